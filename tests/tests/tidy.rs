@@ -22,7 +22,7 @@ use serde_json::Value;
 use code::{code_only, words};
 
 /// Each crate and the crates of the workspace that it may depend on.
-const ARROWS: [(&str, &[&str]); 14] = [
+const ARROWS: [(&str, &[&str]); 15] = [
     ("tidemill-model", &[]),
     ("tidemill-proto", &["tidemill-model"]),
     ("tidemill-event-log", &["tidemill-model"]),
@@ -65,6 +65,7 @@ const ARROWS: [(&str, &[&str]); 14] = [
     ),
     ("tidemill-jepsen", &["tidemill-model", "tidemill"]),
     ("tidemill-chaos", &[]),
+    ("tidemill-workloads", &["tidemill"]),
 ];
 
 /// Words that pure code has no use for: effects, clocks, chance, hash order.

@@ -1,0 +1,100 @@
+//! The workloads over event time: windows, sessions and joins.
+
+use std::time::Duration;
+
+use tidemill::{DataStream, Environment, Pipe, WatermarkStrategy, Windows};
+use tidemill_workloads::digest::{DigestSink, text_field};
+use tidemill_workloads::events::{self, FEW_KEYS, GAP_MS, JOIN_WINDOW_MS, SLIDE_MS, SOME_KEYS, TOP, WINDOW_MS};
+use tidemill_workloads::options::Options;
+
+const WINDOW: Duration = Duration::from_millis(WINDOW_MS);
+
+/// A count and a sum.
+type Sums = (u64, u64);
+
+pub(crate) fn tumbling(env: &Environment, options: &Options) {
+    let keys = options.keys;
+    let events = numbers(env, options).map(move |number| events::keyed(number, keys));
+    let windows = events.key_by(|event| event.0).window(Windows::tumbling(WINDOW));
+    digest(env, windows.fold_merging((0, 0), count, merge));
+}
+
+pub(crate) fn sliding(env: &Environment, options: &Options) {
+    let events = numbers(env, options).map(|number| events::keyed(number, FEW_KEYS));
+    let windows = events.key_by(|event| event.0).window(Windows::sliding(WINDOW, Duration::from_millis(SLIDE_MS)));
+    digest(env, windows.fold_merging((0, 0), count, merge));
+}
+
+pub(crate) fn sessions(env: &Environment, options: &Options) {
+    let keys = options.keys;
+    let events = numbers(env, options).map(move |number| events::keyed(number, keys));
+    let windows = events.key_by(|event| event.0).window(Windows::session(Duration::from_millis(GAP_MS)));
+    digest(env, windows.fold_merging((0, 0), count, merge));
+}
+
+pub(crate) fn string_keys(env: &Environment, options: &Options) {
+    numbers(env, options)
+        .map(events::named)
+        .key_by_ref(|event| &event.0)
+        .window(Windows::tumbling(WINDOW))
+        .fold((0, 0), count)
+        .sink_to(DigestSink::new(env, |(key, (count, sum)): (String, Sums)| [text_field(&key), count, sum]));
+}
+
+pub(crate) fn top_n(env: &Environment, options: &Options) {
+    numbers(env, options)
+        .map(|number| events::keyed(number, SOME_KEYS))
+        .key_by(|event| event.0)
+        .window(Windows::tumbling(WINDOW))
+        .sum(|event| &mut event.1)
+        .window_all(Windows::tumbling(WINDOW))
+        .fold(Vec::new(), |best: &mut Vec<[u64; 2]>, (key, sum)| {
+            best.insert(best.partition_point(|other| *other > [sum, key]), [sum, key]);
+            best.truncate(TOP);
+        })
+        .flat_map(|(_, best)| best)
+        .sink_to(DigestSink::new(env, |ranked: [u64; 2]| ranked));
+}
+
+pub(crate) fn interval_join(env: &Environment, options: &Options) {
+    let [left, right] = [0, 1].map(|side| half(env, options, side).key_by(|event| event.0));
+    let within = options.within.cast_signed();
+    left.interval_join(right, -within, within).process(pair).sink_to(DigestSink::new(env, |pair: [u64; 3]| pair));
+}
+
+pub(crate) fn window_join(env: &Environment, options: &Options) {
+    let [left, right] = [0, 1].map(|side| half(env, options, side).key_by(|event| event.0));
+    let windows = Windows::tumbling(Duration::from_millis(JOIN_WINDOW_MS));
+    left.join(right).window(windows).apply(pair).sink_to(DigestSink::new(env, |pair: [u64; 3]| pair));
+}
+
+fn numbers(env: &Environment, options: &Options) -> DataStream<impl Pipe<Out = u64> + use<>> {
+    timed(env.generate_sequence(0..options.n, None))
+}
+
+/// Returns the left (0) or right (1) input of a join.
+fn half(env: &Environment, options: &Options, side: u64) -> DataStream<impl Pipe<Out = (u64, u64)> + use<>> {
+    timed(env.generate_sequence(0..options.n / 2, None).map(move |pair| 2 * pair + side)).map(events::paired)
+}
+
+fn timed<P: Pipe<Out = u64>>(numbers: DataStream<P>) -> DataStream<impl Pipe<Out = u64> + use<P>> {
+    let strategy = WatermarkStrategy::monotonous(|number: &u64| events::time(*number).cast_signed());
+    numbers.assign_timestamps_and_watermarks(strategy)
+}
+
+fn digest(env: &Environment, sums: DataStream<impl Pipe<Out = (u64, Sums)>>) {
+    sums.sink_to(DigestSink::new(env, |(key, (count, sum)): (u64, Sums)| [key, count, sum]));
+}
+
+fn count<K>(sums: &mut Sums, (_, value): (K, u64)) {
+    merge(sums, (1, value));
+}
+
+fn merge(sums: &mut Sums, (count, sum): Sums) {
+    sums.0 += count;
+    sums.1 += sum;
+}
+
+fn pair(left: &(u64, u64), right: &(u64, u64)) -> [u64; 3] {
+    [left.0, 1, left.1 + right.1]
+}

@@ -1,0 +1,9 @@
+//! What the benchmark's programs in `examples/` share: events, digests, hand-written operators and the report.
+//!
+//! `docs/performance.md` defines the workloads.
+
+pub mod digest;
+pub mod events;
+pub mod options;
+pub mod plain;
+pub mod report;
