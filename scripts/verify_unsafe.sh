@@ -8,6 +8,7 @@ cd "$(dirname "$0")/.."
 # File, and the crate and the tests that run it.
 guarded=(
   "dataflow/src/runtime/process/descriptor.rs tidemill-dataflow runtime::process"
+  "dataflow/src/state/huge_pages.rs tidemill-dataflow state::huge_pages"
   "dataflow/src/state/prefetch.rs tidemill-dataflow state::"
   "jepsen/src/disk/power.rs tidemill-jepsen disk::power"
   "jepsen-shim/src/lib.rs tidemill-chaos tests"

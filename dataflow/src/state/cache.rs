@@ -216,7 +216,7 @@ impl<K: Key, V: Data> Cache<K, V> {
                     disk.write(*hash, &table.of_hash(*hash).collect::<Vec<_>>());
                     evicted.push(*hash);
                 }
-                table.retain_hash(*hash, &mut |_, _| false);
+                table.retain_hash(*hash, |_, _| false);
                 *bytes = bytes.saturating_sub(Self::SLOT_BYTES + residency.heap_bytes as usize);
                 false
             });
@@ -310,7 +310,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         }
         self.disk.commit();
         for hash in in_memory {
-            if groups.table_mut(hash).retain_hash(hash, keep) > 0 {
+            if groups.table_mut(hash).retain_hash(hash, &mut *keep) > 0 {
                 self.change(hash, groups);
             }
         }
@@ -349,7 +349,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
             return;
         }
         for (hash, _, _) in self.resident.drain() {
-            groups.table_mut(hash).retain_hash(hash, &mut |_, _| false);
+            groups.table_mut(hash).retain_hash(hash, |_, _| false);
         }
         (self.bytes, self.spared_bytes) = (0, 0);
         self.disk.clear();

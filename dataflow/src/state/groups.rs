@@ -83,7 +83,7 @@ fn bring_back<K, V>(
     before: &mut Table<K, V>,
 ) {
     if hashes.remove(hash, |_| true).is_some() {
-        before.retain_hash(hash, &mut |_, _| false);
+        before.retain_hash(hash, |_, _| false);
         while let Some((key, value)) = now.pop_hash(hash) {
             before.add(hash, key, value);
         }

@@ -11,6 +11,7 @@ mod groups;
 #[cfg(feature = "rocksdb")]
 mod handed_over;
 mod handles;
+mod huge_pages;
 mod kept;
 mod keyed_table;
 mod list;

@@ -4,6 +4,7 @@ use std::num::NonZeroU64;
 
 use tidemill_model::key::KeyHash;
 
+use super::huge_pages::HugePages;
 use super::prefetch::prefetch;
 
 /// A key and its value.
@@ -14,6 +15,8 @@ struct Entry<K, V> {
     key: K,
     value: V,
 }
+
+type Slots<K, V> = allocator_api2::vec::Vec<Option<Entry<K, V>>, HugePages>;
 
 /// Where a key is, or would be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +33,7 @@ pub(crate) enum Place {
 /// between a key's home and its slot no slot is free.
 #[derive(Debug, Clone)]
 pub(crate) struct Table<K, V> {
-    slots: Vec<Option<Entry<K, V>>>,
+    slots: Slots<K, V>,
     len: usize,
 }
 
@@ -39,8 +42,10 @@ fn kept(hash: KeyHash) -> NonZeroU64 {
     NonZeroU64::new(hash.0).unwrap_or(NonZeroU64::MIN)
 }
 
-fn free_slots<K, V>(count: usize) -> Vec<Option<Entry<K, V>>> {
-    std::iter::repeat_with(|| None).take(count).collect()
+fn free_slots<K, V>(count: usize) -> Slots<K, V> {
+    let mut slots = Slots::with_capacity_in(count, HugePages);
+    slots.resize_with(count, || None);
+    slots
 }
 
 /// How many slots a table needs for so many keys.
@@ -172,7 +177,8 @@ impl<K, V> Table<K, V> {
     }
 
     /// Takes out the keys of a hash that `keep` refuses; answers how many.
-    pub(crate) fn retain_hash(&mut self, hash: KeyHash, keep: &mut dyn FnMut(&K, &mut V) -> bool) -> usize {
+    #[inline]
+    pub(crate) fn retain_hash(&mut self, hash: KeyHash, mut keep: impl FnMut(&K, &mut V) -> bool) -> usize {
         let (hash, mask) = (kept(hash), self.slots.len() - 1);
         let (mut index, mut refused) = (self.home(hash), 0);
         while let Some(entry) = &mut self.slots[index] {

@@ -1,0 +1,173 @@
+//! The allocator of large tables: it packs them into slabs that the kernel can back with huge pages.
+//!
+//! Random access to tens of megabytes misses the TLB every time with pages of 4 KiB. The table of one key group is
+//! usually smaller than a huge page, so advising each table by itself has no effect. The tables of a state have equal
+//! sizes and grow together, so a slab holds blocks of one size.
+
+#![expect(unsafe_code, reason = "an allocator hands out raw memory")]
+
+use std::alloc::Layout;
+use std::collections::BTreeMap;
+use std::ptr::{NonNull, null_mut};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use allocator_api2::alloc::{AllocError, Allocator, Global};
+use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
+
+const HUGE_PAGE_BYTES: usize = 2 * 1024 * 1024;
+
+/// A multiple of every base page size of Linux.
+const PAGE_BYTES: usize = 64 * 1024;
+
+/// The least size of a slab. One live block retains its whole slab, so slabs are small.
+const SLAB_BYTES: usize = 2 * HUGE_PAGE_BYTES;
+
+/// Smaller blocks come from the global allocator: 128 of them fit into the TLB.
+const BLOCK_BYTES_MIN: usize = 64 * 1024;
+
+static POOL: Mutex<Pool> = Mutex::new(Pool::new());
+
+/// Allocates large blocks from the process's slabs, and small ones from the global allocator.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct HugePages;
+
+// SAFETY: a block lies within a mapping that lasts until all its blocks are released, and is handed out once at a time.
+// Slabs are aligned to a huge page and block sizes are multiples of their alignment. All values share one pool.
+unsafe impl Allocator for HugePages {
+    fn allocate(&self, layout: Layout) -> Result<NonNull<[u8]>, AllocError> {
+        let Some(bytes) = block_bytes(layout) else { return Global.allocate(layout) };
+        let block = pool().take(bytes).ok_or(AllocError)?;
+        Ok(NonNull::slice_from_raw_parts(block, layout.size()))
+    }
+
+    unsafe fn deallocate(&self, block: NonNull<u8>, layout: Layout) {
+        match block_bytes(layout) {
+            Some(bytes) => {
+                let unused = pool().release(block, bytes);
+                // Unmapping is slow, so it follows the unlock.
+                drop(unused);
+            }
+            // SAFETY: the caller passes the layout of the allocation, which `allocate` passed on as well.
+            None => unsafe { Global.deallocate(block, layout) },
+        }
+    }
+}
+
+/// Returns the size of the layout's block in a slab; `None` if it belongs to the global allocator.
+fn block_bytes(layout: Layout) -> Option<usize> {
+    (layout.size() >= BLOCK_BYTES_MIN && layout.align() <= HUGE_PAGE_BYTES).then(|| layout.pad_to_align().size())
+}
+
+fn pool() -> MutexGuard<'static, Pool> {
+    POOL.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+struct Pool {
+    /// Slabs with a live block, by block size and address.
+    slabs: BTreeMap<(usize, usize), Slab>,
+    /// The slab that was emptied last. Without it, a scratch table would map and unmap a slab each time.
+    spare: Option<Slab>,
+}
+
+impl Pool {
+    const fn new() -> Self {
+        Self { slabs: BTreeMap::new(), spare: None }
+    }
+
+    fn take(&mut self, bytes: usize) -> Option<NonNull<u8>> {
+        let mut of_size = self.slabs.range_mut((bytes, 0)..=(bytes, usize::MAX));
+        if let Some(block) = of_size.find_map(|(_, slab)| slab.free.pop()) {
+            return Some(block);
+        }
+        let mut slab = self.spare.take_if(|spare| spare.block_bytes == bytes).or_else(|| Slab::map(bytes))?;
+        let block = slab.free.pop();
+        self.slabs.insert((bytes, slab.start.addr()), slab);
+        block
+    }
+
+    /// Returns a slab that is no longer needed.
+    fn release(&mut self, block: NonNull<u8>, bytes: usize) -> Option<Slab> {
+        let (&key, slab) = self.slabs.range_mut((bytes, 0)..=(bytes, block.addr().get())).next_back()?;
+        slab.free.push(block);
+        if slab.free.len() < block_count(bytes) {
+            return None;
+        }
+        let empty = self.slabs.remove(&key)?;
+        if bytes < SLAB_BYTES { self.spare.replace(empty) } else { Some(empty) }
+    }
+}
+
+fn block_count(block_bytes: usize) -> usize {
+    SLAB_BYTES.div_ceil(block_bytes)
+}
+
+/// An anonymous mapping that starts at a huge page.
+struct Slab {
+    start: *mut u8,
+    length: usize,
+    block_bytes: usize,
+    free: Vec<NonNull<u8>>,
+}
+
+// SAFETY: the slab owns its mapping, which belongs to no thread.
+unsafe impl Send for Slab {}
+
+impl Slab {
+    fn map(block_bytes: usize) -> Option<Self> {
+        let length = (block_count(block_bytes) * block_bytes).next_multiple_of(PAGE_BYTES);
+        let access = ProtFlags::READ | ProtFlags::WRITE;
+        // SAFETY: the kernel chooses an unused range. The other calls stay within it, and nothing refers to it yet.
+        let start = unsafe {
+            let mapped = mmap_anonymous(null_mut(), length + HUGE_PAGE_BYTES, access, MapFlags::PRIVATE).ok()?;
+            let head = mapped.addr().next_multiple_of(HUGE_PAGE_BYTES) - mapped.addr();
+            let start = mapped.byte_add(head);
+            // Failures are harmless: the head may be empty, and a kernel without huge pages uses small ones.
+            let _ = munmap(mapped, head);
+            let _ = munmap(start.byte_add(length), HUGE_PAGE_BYTES - head);
+            let _ = madvise(start, length, Advice::LinuxHugepage);
+            start.cast::<u8>()
+        };
+        let blocks = (0..block_count(block_bytes)).rev().map(|index| start.wrapping_add(index * block_bytes));
+        Some(Self { start, length, block_bytes, free: blocks.filter_map(NonNull::new).collect() })
+    }
+}
+
+impl Drop for Slab {
+    fn drop(&mut self) {
+        // SAFETY: this is the range that `map` retained, and the pool drops only slabs without live blocks.
+        let _ = unsafe { munmap(self.start.cast(), self.length) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use allocator_api2::vec::Vec as VecIn;
+
+    use super::*;
+
+    #[test]
+    fn blocks_of_any_size_do_not_overlap() {
+        let sizes = [0, 100, BLOCK_BYTES_MIN, BLOCK_BYTES_MIN + 1, 1_300_000, SLAB_BYTES + 5];
+        let mut live: Vec<(u8, VecIn<u8, HugePages>)> = Vec::new();
+        for (mark, size) in (0..60).zip(sizes.into_iter().cycle()) {
+            let mut block = VecIn::with_capacity_in(size, HugePages);
+            block.resize(size, mark);
+            live.push((mark, block));
+            if mark % 5 < 2 {
+                live.swap_remove(usize::from(mark) * 7 % live.len());
+            }
+        }
+        assert!(live.iter().all(|(mark, block)| block[..] == vec![*mark; block.len()]));
+    }
+
+    #[test]
+    fn slabs_are_aligned_and_all_but_one_are_unmapped_when_empty() {
+        let bytes = SLAB_BYTES / 8;
+        let mut pool = Pool::new();
+        let blocks: Vec<_> = (0..24).map(|_| pool.take(bytes).unwrap()).collect();
+        assert_eq!(pool.slabs.keys().map(|(_, start)| start % HUGE_PAGE_BYTES).collect::<Vec<_>>(), [0; 3]);
+        assert_eq!(blocks.iter().filter_map(|block| pool.release(*block, bytes)).count(), 2);
+        assert!(pool.slabs.is_empty());
+        assert_eq!(pool.take(bytes), blocks.last().copied());
+    }
+}
