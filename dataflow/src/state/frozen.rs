@@ -6,6 +6,7 @@
 //! ```
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroup;
@@ -41,6 +42,14 @@ pub trait FrozenState: Send {
     fn stored(&self) -> Option<&StoredState> {
         None
     }
+}
+
+/// Returns the first of 2³² versions that no other table of this process uses.
+///
+/// Windows move between tables while they run. An equal version would make a checkpoint reuse the other table's section.
+pub(super) fn first_version() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    NEXT.fetch_add(1 << 32, Ordering::Relaxed)
 }
 
 /// The tables of one state at one moment, shared with the task until it changes them.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tidemill_model::key::KeyHash;
 use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
 
-use super::frozen::FrozenTable;
+use super::frozen::{FrozenTable, first_version};
 use super::table::{Table, slots_for};
 
 /// The slots of a key group that has no key yet.
@@ -232,7 +232,8 @@ pub(crate) struct Groups<K, V> {
 impl<K, V> Groups<K, V> {
     /// The groups of a range, empty.
     pub(super) fn of(KeyGroupRange(range): &KeyGroupRange, max_parallelism: u32) -> Self {
-        let group = |_| Group { version: 0, table: Holding::Own(Table::with_slots(SLOTS_INITIAL)) };
+        let version = first_version();
+        let group = |_| Group { version, table: Holding::Own(Table::with_slots(SLOTS_INITIAL)) };
         Self { groups: range.clone().map(group).collect(), first: range.start, max_parallelism, copyable: 0 }
     }
 
@@ -243,7 +244,8 @@ impl<K, V> Groups<K, V> {
         keys: impl Fn(usize) -> usize,
     ) -> Self {
         let table = |index| Table::with_slots(slots_for(keys(index)));
-        let group = |(index, _)| Group { version: 0, table: Holding::Own(table(index)) };
+        let version = first_version();
+        let group = |(index, _)| Group { version, table: Holding::Own(table(index)) };
         let groups = range.clone().enumerate().map(group).collect();
         Self { groups, first: range.start, max_parallelism, copyable: 0 }
     }

@@ -7,6 +7,7 @@ use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroupRange;
 
 use super::FrozenState;
+use super::frozen::first_version;
 use super::frozen_panes::FrozenPanes;
 use super::groups::Groups;
 use super::table::{Place, Table, slots_for};
@@ -66,7 +67,7 @@ fn only_group() -> (KeyGroupRange, u32) {
 impl<K: Key, A: Data> PaneTables<K, A> {
     /// None yet, for the key groups of a sub-task.
     pub(crate) fn new(layout: Panes, range: KeyGroupRange, max_parallelism: u32) -> Self {
-        let versions = range.0.clone().map(|_| (0, Vec::new())).collect();
+        let versions = vec![(first_version(), Vec::new()); range.0.len()];
         Self { layout, range, max_parallelism, panes: Vec::new(), next_id: 0, versions }
     }
 

@@ -122,3 +122,11 @@ fn a_key_group_has_another_version_whenever_it_has_changed() {
         assert!(versions(&mut tables, 3).iter().zip(&second).any(|(one, other)| one != other));
     }
 }
+
+#[test]
+fn a_table_that_replaces_panes_shares_no_version_with_them() {
+    let empty = tables(10, 10, 0).freeze(-1).groups();
+    let mut by_key = crate::state::KeyedTable::<u64, u64>::of(&KeyGroupRange(0..128), 128);
+    by_key.put(7u64.key_hash(), &7, 7);
+    assert!(by_key.freeze().groups().iter().all(|group| !empty.contains(group)));
+}
