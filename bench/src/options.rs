@@ -13,6 +13,8 @@ pub struct Options {
     pub keys: u64,
     /// `--within`: the greatest distance between partners of the interval join, in milliseconds.
     pub within: u64,
+    /// `--watermark-ms`: the time between Tidemill's watermarks by the clock; `None`: the default.
+    pub watermark_ms: Option<u64>,
     /// `--seconds`: the time for which latency is measured.
     pub seconds: u64,
     /// `--workers`: the threads of timely dataflow.
@@ -35,6 +37,7 @@ impl Options {
             n: 50_000_000,
             keys: KEYS,
             within: WITHIN_MS,
+            watermark_ms: None,
             seconds: 30,
             workers: 2,
             input: None,
@@ -54,12 +57,13 @@ impl Options {
                 "--n" => options.n = at_least(0)?,
                 "--keys" => options.keys = at_least(1)?,
                 "--within" => options.within = at_least(0)?,
+                "--watermark-ms" => options.watermark_ms = Some(at_least(1)?),
                 "--seconds" => options.seconds = at_least(0)?,
                 "--workers" => options.workers = at_least(1)?,
                 "--input" => options.input = Some(value.clone()),
                 "--output" => options.output = Some(value.clone()),
                 _ => {
-                    let known = "--n, --keys, --within, --seconds, --workers, --input or --output";
+                    let known = "--n, --keys, --within, --watermark-ms, --seconds, --workers, --input or --output";
                     return Err(format!("{name} is no option: use {known}"));
                 }
             }

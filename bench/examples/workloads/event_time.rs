@@ -69,16 +69,19 @@ pub(crate) fn window_join(env: &Environment, options: &Options) {
 }
 
 fn numbers(env: &Environment, options: &Options) -> DataStream<impl Pipe<Out = u64> + use<>> {
-    timed(env.generate_sequence(0..options.n, None))
+    timed(options, env.generate_sequence(0..options.n, None))
 }
 
 /// Returns the left (0) or right (1) input of a join.
 fn half(env: &Environment, options: &Options, side: u64) -> DataStream<impl Pipe<Out = (u64, u64)> + use<>> {
-    timed(env.generate_sequence(0..options.n / 2, None).map(move |pair| 2 * pair + side)).map(events::paired)
+    timed(options, env.generate_sequence(0..options.n / 2, None).map(move |pair| 2 * pair + side)).map(events::paired)
 }
 
-fn timed<P: Pipe<Out = u64>>(numbers: DataStream<P>) -> DataStream<impl Pipe<Out = u64> + use<P>> {
-    let strategy = WatermarkStrategy::monotonous(|number: &u64| events::time(*number).cast_signed());
+fn timed<P: Pipe<Out = u64>>(options: &Options, numbers: DataStream<P>) -> DataStream<impl Pipe<Out = u64> + use<P>> {
+    let mut strategy = WatermarkStrategy::monotonous(|number: &u64| events::time(*number).cast_signed());
+    if let Some(interval) = options.watermark_ms {
+        strategy = strategy.with_interval(Duration::from_millis(interval));
+    }
     numbers.assign_timestamps_and_watermarks(strategy)
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidemill_dataflow::engine::watermark_clock::WatermarkClock;
 use tidemill_dataflow::flow::{self, WatermarkAlignment};
 use tidemill_dataflow::operator::{AssignTimestamps, BoundedOutOfOrderness, WatermarkGenerator};
 use tidemill_dataflow::pipe::Pipe;
@@ -12,7 +13,7 @@ use super::{DataStream, types};
 /// How records get their event times, and watermarks come about.
 ///
 /// Times are milliseconds since the epoch. A watermark says that no record with a time up to it will come; what comes
-/// all the same is late. They are sent every 200 ms while records come (a generator of one's own may send one with any
+/// all the same is late. By default they are sent every 200 ms while records come (a generator of one's own may send one with any
 /// record). At the end of input come that of the latest record, and one for all times; in batch mode only these two, so
 /// that nothing is late.
 ///
@@ -35,7 +36,7 @@ use super::{DataStream, types};
 pub struct WatermarkStrategy<F, G> {
     assigner: F,
     generator: G,
-    idle: Option<Duration>,
+    clock: WatermarkClock,
     splits_in_order: bool,
     alignment: Option<WatermarkAlignment>,
 }
@@ -70,7 +71,7 @@ impl<F> WatermarkStrategy<F, BoundedOutOfOrderness> {
         Self {
             assigner,
             generator: BoundedOutOfOrderness::new(bound),
-            idle: None,
+            clock: WatermarkClock::default(),
             splits_in_order: false,
             alignment: None,
         }
@@ -104,12 +105,12 @@ impl<F, G> WatermarkStrategy<F, G> {
         F: FnMut(&T) -> i64,
         G: WatermarkGenerator<T>,
     {
-        Self { assigner, generator, idle: None, splits_in_order: false, alignment: None }
+        Self { assigner, generator, clock: WatermarkClock::default(), splits_in_order: false, alignment: None }
     }
 
     /// The same, split by split, and whom the splits wait for.
     pub(super) fn per_split(self) -> (WithTimes<F, G>, Option<WatermarkAlignment>) {
-        (WithTimes::new(self.assigner, self.generator, self.idle), self.alignment)
+        (WithTimes::new(self.assigner, self.generator, self.clock), self.alignment)
     }
 
     /// A sub-task, or a split of a source, without records for this long does not hold back the watermarks of others.
@@ -123,7 +124,34 @@ impl<F, G> WatermarkStrategy<F, G> {
     /// ```
     #[must_use]
     pub fn with_idleness(self, after: Duration) -> Self {
-        Self { idle: Some(after), ..self }
+        Self { clock: WatermarkClock { idle_after: Some(after), ..self.clock }, ..self }
+    }
+
+    /// Sends watermarks this often by the clock instead of every 200 ms, in whole milliseconds and at least one.
+    ///
+    /// Windows and joins retain all that arrives between two watermarks. A job that replays millions of records a second
+    /// needs less memory and runs faster with a short interval. A record that is more out of order than the strategy
+    /// allows is then more likely to be late.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use tidemill::WatermarkStrategy;
+    /// use tidemill::testing::{TestHarness, TestStream};
+    ///
+    /// # fn main() -> Result<(), tidemill::Error> {
+    /// let strategy = WatermarkStrategy::monotonous(|time: &i64| *time).with_interval(Duration::from_millis(5));
+    /// let mut harness = TestHarness::new(|times: TestStream<i64>| times.assign_timestamps_and_watermarks(strategy))?;
+    /// harness.push(1000, None)?;
+    /// harness.set_processing_time(4)?;
+    /// assert!(harness.watermarks().is_empty());
+    /// harness.set_processing_time(5)?;
+    /// assert_eq!(harness.watermarks(), [999]);
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn with_interval(self, interval: Duration) -> Self {
+        Self { clock: WatermarkClock { interval, ..self.clock }, ..self }
     }
 
     /// The splits of the source come in the order of time, as daily logs do that are named by their dates: event time goes on
@@ -260,11 +288,11 @@ impl<P: Pipe> DataStream<P> {
         F: FnMut(&P::Out) -> i64 + Clone + Send + Sync + 'static,
         G: WatermarkGenerator<P::Out>,
     {
-        let WatermarkStrategy { mut assigner, generator, idle, splits_in_order, alignment } = strategy;
+        let WatermarkStrategy { mut assigner, generator, clock, splits_in_order, alignment } = strategy;
         let assigner = move |record: &P::Out, _time: i64| assigner(record);
         let name = "Timestamps/Watermarks";
         let stream = self.then(name, types::<P::Out, P::Out>(), |pipe, operator| {
-            let assign = AssignTimestamps::new(pipe, (assigner, generator), idle, operator);
+            let assign = AssignTimestamps::new(pipe, (assigner, generator), clock, operator);
             if splits_in_order { assign.with_splits_in_order() } else { assign }
         });
         stream.environment.build(|builder| {

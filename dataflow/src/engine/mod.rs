@@ -22,5 +22,6 @@ pub mod state_shape;
 pub mod timers;
 pub mod topology;
 pub mod transactions;
+pub mod watermark_clock;
 pub mod watermark_groups;
 pub mod window;

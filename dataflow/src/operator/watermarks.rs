@@ -7,15 +7,12 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::job::RuntimeMode;
 
 use crate::engine::snapshot::StateId;
+use crate::engine::watermark_clock::WatermarkClock;
 use crate::id::OperatorIndex;
 use crate::pipe::{Pipe, Placement, Upstream};
 use crate::push::{Push, Stopped, blame, blame_on};
 use crate::record::{Control, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::task::{Task, TaskContext};
-
-/// How often watermarks are sent at most, while records come: a millisecond figure, as Flink's
-/// `pipeline.auto-watermark-interval`.
-const WATERMARK_INTERVAL_MS: Timestamp = 200;
 
 /// Says from the times of the records so far up to which time no more will come.
 pub trait WatermarkGenerator<T>: Clone + Send + Sync + 'static {
@@ -30,27 +27,28 @@ pub trait WatermarkGenerator<T>: Clone + Send + Sync + 'static {
 #[derive(Debug, Clone, Copy)]
 pub struct BoundedOutOfOrderness {
     bound_ms: Timestamp,
-    latest: Option<Timestamp>,
+    /// [`NO_TIME`] before the first record.
+    latest: Timestamp,
 }
 
 impl BoundedOutOfOrderness {
     /// A record comes at most `bound` (whole milliseconds) after one with a later time.
     #[must_use]
     pub fn new(bound: Duration) -> Self {
-        Self { bound_ms: Timestamp::try_from(bound.as_millis()).unwrap_or(Timestamp::MAX), latest: None }
+        Self { bound_ms: Timestamp::try_from(bound.as_millis()).unwrap_or(Timestamp::MAX), latest: NO_TIME }
     }
 }
 
 impl<T> WatermarkGenerator<T> for BoundedOutOfOrderness {
     #[inline(always)]
     fn on_record(&mut self, _record: &T, time: Timestamp) -> Option<Timestamp> {
-        self.latest = self.latest.max(Some(time));
+        self.latest = self.latest.max(time);
         None
     }
 
     fn on_interval(&mut self) -> Option<Timestamp> {
         // Another record of the latest time may come.
-        self.latest.map(|latest| latest.saturating_sub(self.bound_ms).saturating_sub(1))
+        (self.latest != NO_TIME).then(|| self.latest.saturating_sub(self.bound_ms).saturating_sub(1))
     }
 }
 
@@ -59,8 +57,7 @@ pub struct AssignTimestamps<P, F, G> {
     upstream: P,
     assigner: F,
     generator: G,
-    /// Milliseconds without a record after which the stream counts as idle.
-    idle_after_ms: Option<Timestamp>,
+    clock: WatermarkClock,
     /// Whether splits that wait hold back event time.
     awaits_splits: bool,
     operator: OperatorIndex,
@@ -68,9 +65,8 @@ pub struct AssignTimestamps<P, F, G> {
 
 impl<P, F, G> AssignTimestamps<P, F, G> {
     /// Times by `assigner`, watermarks by `generator`.
-    pub fn new(upstream: P, (assigner, generator): (F, G), idle: Option<Duration>, operator: OperatorIndex) -> Self {
-        let idle_after_ms = idle.map(|idle| Timestamp::try_from(idle.as_millis()).unwrap_or(Timestamp::MAX));
-        Self { upstream, assigner, generator, idle_after_ms, awaits_splits: true, operator }
+    pub fn new(upstream: P, (assigner, generator): (F, G), clock: WatermarkClock, operator: OperatorIndex) -> Self {
+        Self { upstream, assigner, generator, clock, awaits_splits: true, operator }
     }
 
     /// The splits of the source come in the order of their times: nothing is earlier in those that wait.
@@ -93,7 +89,7 @@ where
             assigner: self.assigner.clone(),
             first_generator: self.generator.clone(),
             generator: self.generator.clone(),
-            idle_after_ms: self.idle_after_ms,
+            clock: self.clock,
             awaits_splits: self.awaits_splits,
             splits_wait: false,
             latest: context.restored_watermark(&state)?,
@@ -122,9 +118,9 @@ where
     }
 
     fn place(self, placement: &mut Placement<'_>) -> Self::Placed {
-        let Self { upstream, assigner, generator, idle_after_ms, awaits_splits, operator } = self;
+        let Self { upstream, assigner, generator, clock, awaits_splits, operator } = self;
         let upstream = placement.after(upstream);
-        AssignTimestamps { upstream, assigner, generator, idle_after_ms, awaits_splits, operator }
+        AssignTimestamps { upstream, assigner, generator, clock, awaits_splits, operator }
     }
 }
 
@@ -136,7 +132,7 @@ struct AssignTimestampsOperator<F, G, N> {
     /// What each split begins with.
     first_generator: G,
     generator: G,
-    idle_after_ms: Option<Timestamp>,
+    clock: WatermarkClock,
     awaits_splits: bool,
     /// Whether event time stands still, since it may be earlier in splits that wait.
     splits_wait: bool,
@@ -164,13 +160,8 @@ struct AssignTimestampsOperator<F, G, N> {
 }
 
 impl<F, G, N> AssignTimestampsOperator<F, G, N> {
-    /// The time between two looks at the clock.
-    fn interval(&self) -> Timestamp {
-        self.idle_after_ms.map_or(WATERMARK_INTERVAL_MS, |idle| WATERMARK_INTERVAL_MS.min(idle.max(1)))
-    }
-
     fn sleep(&mut self) {
-        self.next_look = self.context.processing_time().saturating_add(self.interval());
+        self.next_look = self.context.processing_time().saturating_add(self.clock.interval_ms());
         self.context.wake_at(self.next_look);
     }
 
@@ -235,9 +226,13 @@ impl<F, G, N> AssignTimestampsOperator<F, G, N> {
         }
         self.ask()?;
         let silent = now.saturating_sub(self.last_record);
-        self.overdue = self.idle_after_ms.is_some_and(|limit| silent >= limit);
+        self.overdue = self.clock.idle_after_ms().is_some_and(|limit| silent >= limit);
         // What is before it in the chain may drop all that comes, without an end.
-        if self.idle_after_ms.is_some_and(|limit| self.busy_looks.saturating_mul(self.interval()) > limit) {
+        if self
+            .clock
+            .idle_after_ms()
+            .is_some_and(|limit| self.busy_looks.saturating_mul(self.clock.interval_ms()) > limit)
+        {
             self.say_idle()?;
         }
         self.sleep();

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::job::RuntimeMode;
 
-use self::event_time::{LATEST_TIME, interval};
+use self::event_time::LATEST_TIME;
 use self::open_split::OpenSplit;
 use self::waiting::Waiting;
 use super::split_output::{End, Output, Target};
@@ -302,7 +302,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> Task for SplitTask<S, W, N> {
             self.input.drain()?;
             return self.target.say(vec![Control::FinishedBefore]);
         }
-        self.next_interval = self.context.processing_time().saturating_add(interval(self.times.idle_after_ms()));
+        self.next_interval = self.context.processing_time().saturating_add(self.times.clock().interval_ms());
         self.sleep_until_interval();
         loop {
             self.context.poll()?;

@@ -1,7 +1,6 @@
 //! How the records of a source get event times: split by split, so that each has watermarks of its own.
 
-use std::time::Duration;
-
+use crate::engine::watermark_clock::WatermarkClock;
 use crate::operator::WatermarkGenerator;
 use crate::record::Timestamp;
 
@@ -16,8 +15,8 @@ pub trait Times<T>: Clone + Send + Sync + 'static {
     /// A split begins.
     fn begin(&self) -> Self::Split;
 
-    /// Milliseconds without a record after which a split counts as idle.
-    fn idle_after_ms(&self) -> Option<Timestamp>;
+    /// How often watermarks are sent, and when a split is idle.
+    fn clock(&self) -> WatermarkClock;
 }
 
 /// The event time of one split.
@@ -42,8 +41,8 @@ impl<T> Times<T> for NoTimes {
         Self
     }
 
-    fn idle_after_ms(&self) -> Option<Timestamp> {
-        None
+    fn clock(&self) -> WatermarkClock {
+        WatermarkClock::default()
     }
 }
 
@@ -63,14 +62,13 @@ impl<T> SplitTimes<T> for NoTimes {
 pub struct WithTimes<F, G> {
     assigner: F,
     generator: G,
-    idle_after_ms: Option<Timestamp>,
+    clock: WatermarkClock,
 }
 
 impl<F, G> WithTimes<F, G> {
-    /// A split without records for `idle` does not hold back others.
-    pub fn new(assigner: F, generator: G, idle: Option<Duration>) -> Self {
-        let idle_after_ms = idle.map(|idle| Timestamp::try_from(idle.as_millis()).unwrap_or(Timestamp::MAX));
-        Self { assigner, generator, idle_after_ms }
+    /// A split that is idle by the `clock` does not hold back others.
+    pub fn new(assigner: F, generator: G, clock: WatermarkClock) -> Self {
+        Self { assigner, generator, clock }
     }
 }
 
@@ -87,8 +85,8 @@ where
         self.clone()
     }
 
-    fn idle_after_ms(&self) -> Option<Timestamp> {
-        self.idle_after_ms
+    fn clock(&self) -> WatermarkClock {
+        self.clock
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::*;
+use crate::engine::watermark_clock::WatermarkClock;
 use crate::flow::WatermarkAlignment;
 use crate::operator::BoundedOutOfOrderness;
 use crate::runtime::source::{
@@ -74,7 +75,8 @@ impl SplitReader for Ticks {
 fn slow_and_fast() -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     for (name, last) in [("Slow", 1), ("Fast", i64::MAX)] {
-        let times = WithTimes::new(|time: &i64| *time, BoundedOutOfOrderness::new(Duration::ZERO), None);
+        let times =
+            WithTimes::new(|time: &i64| *time, BoundedOutOfOrderness::new(Duration::ZERO), WatermarkClock::default());
         let ticks = Ticks { split: Some(0), last };
         let (vertex, operator, pipe) = add_source(&mut builder, (name, Vec::new()), 1, ticks, times);
         builder.align_watermarks(operator, WatermarkAlignment { group: "ticks".to_owned(), drift_max_ms: DRIFT });

@@ -8,6 +8,7 @@ use tidemill_model::job::RuntimeMode;
 
 use super::checkpoints::command;
 use super::*;
+use crate::engine::watermark_clock::WatermarkClock;
 use crate::function::{Collector, ProcessContext, ProcessFunction};
 use crate::operator::{AssignTimestamps, BoundedOutOfOrderness, Process, WatermarkGenerator};
 use crate::pipe::Input;
@@ -113,7 +114,12 @@ fn timestamps<P: crate::pipe::Pipe<Out = u64>>(
 ) -> impl crate::pipe::Pipe<Out = u64> + use<P> {
     let operator = builder.add_operator(vertex, "Timestamps/Watermarks", Vec::new());
     let assigner = |_: &u64, _: Timestamp| 0;
-    AssignTimestamps::new(records, (assigner, BoundedOutOfOrderness::new(IDLE)), Some(IDLE), operator)
+    AssignTimestamps::new(
+        records,
+        (assigner, BoundedOutOfOrderness::new(IDLE)),
+        WatermarkClock { idle_after: Some(IDLE), ..WatermarkClock::default() },
+        operator,
+    )
 }
 
 #[test]
@@ -316,7 +322,11 @@ fn a_split_that_waits_for_its_turn_is_not_idle() {
     let (source, slow) = (InTurn::default(), Slow::default());
     let slow = Slow { enough: Arc::clone(&source.enough), ..slow };
     let mut builder = FlowBuilder::new(Counters::default());
-    let times = WithTimes::new(|time: &Timestamp| *time, Punctuated, Some(IDLE));
+    let times = WithTimes::new(
+        |time: &Timestamp| *time,
+        Punctuated,
+        WatermarkClock { idle_after: Some(IDLE), ..WatermarkClock::default() },
+    );
     let (vertex, _, records) = add_source(&mut builder, ("Source", Vec::new()), 1, source, times);
     let operator = builder.add_operator(vertex, "Process", Vec::new());
     let records = Process::new(records, slow.clone(), operator);

@@ -9,6 +9,7 @@ use tidemill_model::job::RuntimeMode;
 
 use super::checkpoints::{acknowledged, command};
 use super::*;
+use crate::engine::watermark_clock::WatermarkClock;
 use crate::function::{Collector, ProcessContext, ProcessFunction};
 use crate::operator::{Process, WatermarkGenerator};
 use crate::record::Timestamp;
@@ -132,7 +133,7 @@ fn a_checkpoint_makes_no_record_late_whose_split_waits() {
     let folder = tempfile::tempdir().unwrap();
     let (source, late) = (OneByOne::default(), Late::default());
     let mut builder = FlowBuilder::new(Counters::default());
-    let times = WithTimes::new(|time: &Timestamp| *time, Ascending, None);
+    let times = WithTimes::new(|time: &Timestamp| *time, Ascending, WatermarkClock::default());
     let (vertex, _, records) = add_source(&mut builder, ("Source", Vec::new()), 1, source.clone(), times);
     let operator = builder.add_operator(vertex, "Process", Vec::new());
     let records = Process::new(records, late.clone(), operator);

@@ -6,16 +6,8 @@ use crate::push::{Push, Stopped};
 use crate::record::{Control, END_OF_TIME, Timestamp};
 use crate::runtime::source::{Source, Times};
 
-/// How often watermarks are sent at most, as behind `assign_timestamps_and_watermarks`.
-const WATERMARK_INTERVAL_MS: Timestamp = 200;
-
 /// The name of the state that says how far event time has come.
 pub(super) const LATEST_TIME: &str = "$latest-time";
-
-/// The time between two looks at the clock.
-pub(super) fn interval(idle_after_ms: Option<Timestamp>) -> Timestamp {
-    idle_after_ms.map_or(WATERMARK_INTERVAL_MS, |idle| WATERMARK_INTERVAL_MS.min(idle.max(1)))
-}
 
 impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     /// Whether operators behind it can follow event time split by split: what they get is of one after the other.
@@ -60,8 +52,8 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
 
     /// Sends the watermarks that are due, and notices splits from which nothing has come for long.
     pub(super) fn on_interval(&mut self, now: Timestamp) -> Result<(), Stopped> {
-        let idle_after_ms = self.times.idle_after_ms();
-        self.next_interval = now.saturating_add(interval(idle_after_ms));
+        let idle_after_ms = self.times.clock().idle_after_ms();
+        self.next_interval = now.saturating_add(self.times.clock().interval_ms());
         for split in &mut self.open {
             // Nor is one idle that is not let read.
             if std::mem::take(&mut split.seen) || split.is_paused() {

@@ -1,0 +1,36 @@
+//! The times by the clock that a watermark strategy sets: how often it sends, and when a stream is idle.
+
+use std::time::Duration;
+
+use crate::record::Timestamp;
+
+/// When a watermark generator is asked, and when silence means idleness.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WatermarkClock {
+    /// The time between two periodic watermarks.
+    pub interval: Duration,
+    /// The silence after which a stream or split is idle; `None`: never.
+    pub idle_after: Option<Duration>,
+}
+
+impl Default for WatermarkClock {
+    /// Has the interval of Flink's `pipeline.auto-watermark-interval`.
+    fn default() -> Self {
+        Self { interval: Duration::from_millis(200), idle_after: None }
+    }
+}
+
+impl WatermarkClock {
+    pub(crate) fn idle_after_ms(self) -> Option<Timestamp> {
+        self.idle_after.map(milliseconds)
+    }
+
+    /// Returns the time between two looks at the clock, which must also notice idleness.
+    pub(crate) fn interval_ms(self) -> Timestamp {
+        milliseconds(self.interval.min(self.idle_after.unwrap_or(Duration::MAX))).max(1)
+    }
+}
+
+fn milliseconds(duration: Duration) -> Timestamp {
+    Timestamp::try_from(duration.as_millis()).unwrap_or(Timestamp::MAX)
+}
