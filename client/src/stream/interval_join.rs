@@ -1,9 +1,9 @@
 //! `interval_join`: pairs of records whose event times lie close to each other.
 
 use tidemill_dataflow::flow;
-use tidemill_dataflow::function::{CoProcess, EitherKey, IntervalJoin, OutputTag};
+use tidemill_dataflow::function::{EitherKey, OutputTag};
 use tidemill_dataflow::key_selector::KeySelector;
-use tidemill_dataflow::operator::KeyedProcess;
+use tidemill_dataflow::operator::IntervalJoin;
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_dataflow::record::Data;
 
@@ -184,8 +184,7 @@ where
             }
             (target, operator)
         });
-        let join = IntervalJoin::new((lower, upper), function, (late_left, late_right));
-        let pipe = KeyedProcess::new(selector, CoProcess(join), operator);
+        let pipe = IntervalJoin::new(selector, (lower, upper), function, (late_left, late_right), operator);
         DataStream { environment, pipe, vertex, operator }
     }
 }

@@ -6,7 +6,6 @@ mod broadcast;
 mod co_process;
 mod collector;
 mod context;
-mod interval_join;
 mod process;
 mod side_output;
 mod window;
@@ -18,7 +17,6 @@ pub use broadcast::{BroadcastProcess, BroadcastProcessFunction, KeyedBroadcastPr
 pub use co_process::{CoProcess, CoProcessFunction, Either, EitherKey, KeyedCoProcessFunction};
 pub use collector::Collector;
 pub use context::{KeyedContext, ProcessContext, Timer};
-pub use interval_join::IntervalJoin;
 pub use process::{KeyedProcessFunction, ProcessFunction};
 pub use side_output::OutputTag;
 pub use window::{ProcessWindowFunction, WindowContext};

@@ -1,0 +1,143 @@
+//! The records that one key of an interval join retains: their partners, and when they expire.
+
+use serde::{Deserialize, Serialize};
+
+use super::few::Few;
+use crate::record::Timestamp;
+
+/// A right record joins a left one if it is from `lower` to `upper` milliseconds later, both included.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Bounds {
+    pub(crate) lower: i64,
+    pub(crate) upper: i64,
+}
+
+/// The times of a record's partners, both included. The record expires when the watermark reaches `last`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Reach {
+    first: Timestamp,
+    pub(crate) last: Timestamp,
+}
+
+impl Bounds {
+    #[inline(always)]
+    pub(crate) fn of_left(self, time: Timestamp) -> Reach {
+        Reach { first: time.saturating_add(self.lower), last: time.saturating_add(self.upper) }
+    }
+
+    #[inline(always)]
+    pub(crate) fn of_right(self, time: Timestamp) -> Reach {
+        Reach { first: time.saturating_sub(self.upper), last: time.saturating_sub(self.lower) }
+    }
+}
+
+/// The records of one side, ordered by time and then by arrival.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Buffer<T>(Few<(Timestamp, T)>);
+
+impl<T> Buffer<T> {
+    #[inline(always)]
+    pub(crate) fn insert(&mut self, time: Timestamp, record: T) {
+        self.0.insert(self.0.partition_point(|(other, _)| *other <= time), (time, record));
+    }
+
+    #[inline(always)]
+    pub(crate) fn within(&self, reach: Reach) -> impl Iterator<Item = &(Timestamp, T)> {
+        let first = self.0.partition_point(|(time, _)| *time < reach.first);
+        self.0.iter_from(first).take_while(move |(time, _)| *time <= reach.last)
+    }
+
+    #[inline(always)]
+    fn earliest(&self) -> Option<Timestamp> {
+        self.0.get(0).map(|(time, _)| *time)
+    }
+
+    #[inline(always)]
+    fn discard_while(&mut self, is_expired: impl Fn(Timestamp) -> bool) {
+        while self.earliest().is_some_and(&is_expired) {
+            self.0.remove(0);
+        }
+    }
+}
+
+/// The state of one key. Snapshots store its name and its fields.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Buffers<L, R> {
+    pub(crate) left: Buffer<L>,
+    pub(crate) right: Buffer<R>,
+    timer: UnusedTimer,
+}
+
+impl<L, R> Buffers<L, R> {
+    #[inline(always)]
+    pub(crate) fn new() -> Self {
+        Self { left: Buffer(Few::Empty), right: Buffer(Few::Empty), timer: UnusedTimer }
+    }
+
+    /// Returns when the first record expires; `None` if there is no record.
+    #[inline(always)]
+    pub(crate) fn next_expiry(&self, bounds: Bounds) -> Option<Timestamp> {
+        let left = self.left.earliest().map(|time| bounds.of_left(time).last);
+        let right = self.right.earliest().map(|time| bounds.of_right(time).last);
+        match (left, right) {
+            (Some(left), Some(right)) => Some(left.min(right)),
+            _ => left.or(right),
+        }
+    }
+
+    /// Discards the records whose partners would all be late.
+    #[inline(always)]
+    pub(crate) fn expire(&mut self, bounds: Bounds, watermark: Timestamp) {
+        self.left.discard_while(|time| bounds.of_left(time).last <= watermark);
+        self.right.discard_while(|time| bounds.of_right(time).last <= watermark);
+    }
+}
+
+/// A field of the stored format that takes no memory: the time follows from the records.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(from = "Option<Timestamp>", into = "Option<Timestamp>")]
+struct UnusedTimer;
+
+impl From<Option<Timestamp>> for UnusedTimer {
+    fn from(_: Option<Timestamp>) -> Self {
+        Self
+    }
+}
+
+impl From<UnusedTimer> for Option<Timestamp> {
+    fn from(_: UnusedTimer) -> Self {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_are_found_by_their_times_with_both_bounds() {
+        let mut buffer = Buffer(Few::Empty);
+        for (time, record) in [(5, 'a'), (1, 'b'), (9, 'c'), (5, 'd'), (i64::MAX, 'e')] {
+            buffer.insert(time, record);
+        }
+        let found = |first, last| buffer.within(Reach { first, last }).map(|(_, record)| *record).collect::<String>();
+        assert_eq!(found(1, 9), "badc");
+        assert_eq!(found(2, 8), "ad");
+        assert_eq!(found(6, 4), "");
+        assert_eq!(found(10, i64::MAX), "e");
+        assert_eq!(found(i64::MIN, 0), "");
+    }
+
+    #[test]
+    fn a_record_expires_with_its_last_possible_partner() {
+        let bounds = Bounds { lower: -3, upper: 5 };
+        let mut buffers = Buffers::new();
+        buffers.left.insert(10, ());
+        buffers.right.insert(10, ());
+        for (watermark, next) in [(12, Some(13)), (13, Some(15)), (14, Some(15)), (15, None)] {
+            buffers.expire(bounds, watermark);
+            assert_eq!(buffers.next_expiry(bounds), next);
+        }
+    }
+}

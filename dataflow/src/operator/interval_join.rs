@@ -1,0 +1,280 @@
+//! Joins records of two streams whose event times lie close to each other.
+
+use std::any::type_name;
+use std::borrow::Borrow;
+use std::convert::Infallible;
+use std::rc::Rc;
+
+use tidemill_model::execution::Failure;
+use tidemill_model::key::{Key, KeyHash};
+
+use super::process::user_failure;
+use super::window::LATE_RECORDS_DROPPED;
+use crate::engine::interval_join::{Bounds, Buffers};
+use crate::engine::snapshot::StateType;
+use crate::engine::state_shape::{StateKind, StateShape};
+use crate::engine::timer_wheel::TimerWheel;
+use crate::function::{Either, KeyedRuntime, OutputTag};
+use crate::id::OperatorIndex;
+use crate::key_selector::KeySelector;
+use crate::pipe::{Input, Pipe, Placement};
+use crate::push::{Push, Stopped, blame_on};
+use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
+use crate::runtime::counter::Counter;
+use crate::runtime::task::{Task, TaskContext};
+use crate::state::{KeyedTable, Place};
+use crate::user_error::UserError;
+
+/// The name of the state in snapshots.
+const BUFFERS: &str = "buffers";
+
+/// The name of its type there. Checkpoints compare it, so it must not follow the code's layout.
+const BUFFERS_TYPE: &str = "tidemill_dataflow::function::interval_join::Buffers";
+
+/// The most keys that are read together when their records expire.
+const EXPIRED_TOGETHER: usize = 1024;
+
+/// A keyed exchange followed by an interval join.
+///
+/// A record whose time the watermark has reached is late and joins nothing. Other records are retained for as long as a
+/// partner can arrive in time.
+#[derive(Clone)]
+pub struct IntervalJoin<L, R, S, F> {
+    selector: S,
+    bounds: Bounds,
+    function: F,
+    late_left: Option<OutputTag<L>>,
+    late_right: Option<OutputTag<R>>,
+    operator: OperatorIndex,
+}
+
+impl<L, R, S, F> IntervalJoin<L, R, S, F> {
+    /// Calls `function` for each right record from `lower` to `upper` milliseconds after a left one, both included.
+    /// Late records go to the side outputs, or are discarded and counted.
+    pub fn new(
+        selector: S,
+        (lower, upper): (i64, i64),
+        function: F,
+        (late_left, late_right): (Option<OutputTag<L>>, Option<OutputTag<R>>),
+        operator: OperatorIndex,
+    ) -> Self {
+        Self { selector, bounds: Bounds { lower, upper }, function, late_left, late_right, operator }
+    }
+}
+
+impl<L: Data, R: Data, O: Data, S, F> Pipe for IntervalJoin<L, R, S, F>
+where
+    S: KeySelector<Either<L, R>>,
+    F: FnMut(&L, &R) -> O + Clone + Send + Sync + 'static,
+{
+    type Out = O;
+    type Placed = Self;
+
+    fn fuse<N: Push<O> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
+        let state = JoinState::open(self.bounds, self.operator, context)?;
+        let operator = JoinOperator { join: self.clone(), state, hashes: Vec::new(), dropped: None, next };
+        Input::new().fuse(operator, context)
+    }
+
+    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
+        JoinState::<S::Key, L, R>::open(self.bounds, self.operator, context).map(|_| ())
+    }
+
+    fn place(self, placement: &mut Placement<'_>) -> Self {
+        placement.whole_vertex();
+        self
+    }
+}
+
+/// The retained records of one sub-task. Invariant: each key has a timer at its next expiry.
+struct JoinState<K, L, R> {
+    table: KeyedTable<K, Buffers<L, R>>,
+    timers: TimerWheel,
+    runtime: KeyedRuntime<K>,
+    operator: Rc<str>,
+}
+
+impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
+    fn open(bounds: Bounds, operator: OperatorIndex, context: &TaskContext) -> Result<Self, Failure> {
+        let runtime = KeyedRuntime::new(operator, context)?;
+        let operator = context.operator_name(operator);
+        let mut table = Self::typed(|of| KeyedTable::<K, Buffers<L, R>>::open(context, &runtime.state(BUFFERS), of))?;
+        let mut timers = TimerWheel::default();
+        let Ok(()) = table.revise(|hash, _, buffers| {
+            buffers.next_expiry(bounds).into_iter().for_each(|time| timers.set(time, hash));
+            Ok::<_, Infallible>(false)
+        });
+        table.settle().map_err(|error| user_failure(context, &operator, &error))?;
+        Ok(Self { table, timers, runtime, operator })
+    }
+
+    /// Passes the description that snapshots store with the state.
+    fn typed<T>(with: impl FnOnce(StateType<'_>) -> T) -> T {
+        let shape = StateShape::of(StateKind::Value);
+        let buffers = format!("{BUFFERS_TYPE}<{}, {}>", type_name::<L>(), type_name::<R>());
+        with(StateType { types: &[&shape.first_type(), type_name::<K>(), &buffers], shape: Some(&shape) })
+    }
+
+    fn snapshot(&mut self) {
+        let frozen = self.table.freeze();
+        Self::typed(|of| self.runtime.task.keep_keyed(self.runtime.state(BUFFERS), of, frozen));
+        self.runtime.keep_watermark();
+    }
+
+    /// Discards expired records; `due` is scratch space.
+    fn advance(&mut self, bounds: Bounds, watermark: Timestamp, due: &mut Vec<KeyHash>) -> Result<(), Stopped> {
+        let watermark = self.runtime.advance(watermark);
+        while let Some(time) = self.timers.pop_due(watermark, due) {
+            for hashes in due.chunks(EXPIRED_TOGETHER) {
+                self.runtime.task.poll()?;
+                self.table.prepare(hashes);
+                for (index, &hash) in hashes.iter().enumerate() {
+                    self.table.prefetch_ahead(hashes, index);
+                    self.table.group(hash).retain_hash(hash, |_, buffers| {
+                        if buffers.next_expiry(bounds) != Some(time) {
+                            // An earlier timer has replaced this one.
+                            return true;
+                        }
+                        buffers.expire(bounds, watermark);
+                        buffers.next_expiry(bounds).inspect(|next| self.timers.set(*next, hash)).is_some()
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn settle(&mut self) -> Result<(), Stopped> {
+        self.table.settle().map_err(|error| self.fail(&error))
+    }
+
+    #[cold]
+    fn fail(&self, error: &UserError) -> Stopped {
+        let task = &self.runtime.task;
+        task.fail(user_failure(task, &self.operator, error))
+    }
+}
+
+struct JoinOperator<L, R, S: KeySelector<Either<L, R>>, F, N> {
+    join: IntervalJoin<L, R, S, F>,
+    state: JoinState<S::Key, L, R>,
+    hashes: Vec<KeyHash>,
+    /// `None` until the first late record is discarded.
+    dropped: Option<Counter>,
+    next: N,
+}
+
+impl<L: Data, R: Data, O, S, F, N> JoinOperator<L, R, S, F, N>
+where
+    S: KeySelector<Either<L, R>>,
+    F: FnMut(&L, &R) -> O,
+    N: Push<O>,
+{
+    /// Emits the pairs of a record that is not late, and retains it.
+    #[inline(always)]
+    fn join(&mut self, hash: KeyHash, record: Either<L, R>, time: Timestamp) -> Result<(), Stopped> {
+        let IntervalJoin { selector, bounds, function, .. } = &mut self.join;
+        let JoinState { table, timers, runtime, operator } = &mut self.state;
+        let reach = match record {
+            Either::Left(_) => bounds.of_left(time),
+            Either::Right(_) => bounds.of_right(time),
+        };
+        let is_retained = reach.last > runtime.watermark;
+        let key = blame_on(operator, &record, || S::into_key(selector.select(&record)));
+        let group = table.group(hash);
+        let buffers = match group.probe(hash, |other| *other == key) {
+            Place::Taken(slot) => group.entry(slot).1,
+            Place::Free(slot) if is_retained => group.fill(slot, hash, key, Buffers::new()).1,
+            Place::Free(_) => return Ok(()),
+        };
+        match &record {
+            Either::Left(left) => {
+                for (other, right) in buffers.right.within(reach) {
+                    self.next.push(blame_on(operator, &record, || function(left, right)), time.max(*other))?;
+                }
+            }
+            Either::Right(right) => {
+                for (other, left) in buffers.left.within(reach) {
+                    self.next.push(blame_on(operator, &record, || function(left, right)), time.max(*other))?;
+                }
+            }
+        }
+        if is_retained {
+            if buffers.next_expiry(*bounds).is_none_or(|next| reach.last < next) {
+                timers.set(reach.last, hash);
+            }
+            match record {
+                Either::Left(left) => buffers.left.insert(time, left),
+                Either::Right(right) => buffers.right.insert(time, right),
+            }
+        }
+        Ok(())
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn on_late(&mut self, record: Either<L, R>, time: Timestamp) -> Result<(), Stopped> {
+        if time == NO_TIME {
+            let reason = "join a record by its event time: it has none; call assign_timestamps_and_watermarks before";
+            return Err(self.state.fail(&reason.into()));
+        }
+        let runtime = &mut self.state.runtime;
+        match (record, &self.join.late_left, &self.join.late_right) {
+            (Either::Left(left), Some(tag), _) => runtime.sides.emit(tag, left, time),
+            (Either::Right(right), _, Some(tag)) => runtime.sides.emit(tag, right, time),
+            _ => {
+                self.dropped.get_or_insert_with(|| runtime.task.flow().counters().counter(LATE_RECORDS_DROPPED)).add(1)
+            }
+        }
+        runtime.sides.check()
+    }
+}
+
+impl<L: Data, R: Data, O, S, F, N> Push<Either<L, R>> for JoinOperator<L, R, S, F, N>
+where
+    S: KeySelector<Either<L, R>>,
+    F: FnMut(&L, &R) -> O,
+    N: Push<O>,
+{
+    fn push(&mut self, record: Either<L, R>, time: Timestamp) -> Result<(), Stopped> {
+        self.push_batch(&mut Batch { records: vec![record], times: vec![time] })
+    }
+
+    fn push_batch(&mut self, batch: &mut Batch<Either<L, R>>) -> Result<(), Stopped> {
+        let mut hashes = std::mem::take(&mut self.hashes);
+        hashes.clear();
+        hashes.extend(batch.records.iter().map(|record| {
+            let hash = || Borrow::<S::Key>::borrow(&self.join.selector.select(record)).key_hash();
+            blame_on(&self.state.operator, record, hash)
+        }));
+        self.state.table.prepare(&hashes);
+        for (index, record) in batch.records.drain(..).enumerate() {
+            self.state.table.prefetch_ahead(&hashes, index);
+            let time = batch.times.get(index).copied().unwrap_or(NO_TIME);
+            if time > self.state.runtime.watermark {
+                self.join(hashes[index], record, time)?;
+            } else {
+                self.on_late(record, time)?;
+            }
+        }
+        batch.clear();
+        self.hashes = hashes;
+        self.state.settle()
+    }
+
+    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+        if let Control::Watermark(time) = control {
+            self.state.advance(self.join.bounds, time, &mut self.hashes)?;
+        } else if matches!(control, Control::Barrier(_)) && self.state.runtime.task.takes_checkpoints() {
+            self.state.snapshot();
+        }
+        self.state.settle()?;
+        self.state.runtime.control(control)?;
+        self.next.control(control)
+    }
+
+    fn flush(&mut self) -> Result<(), Stopped> {
+        self.state.runtime.sides.flush()?;
+        self.next.flush()
+    }
+}
