@@ -35,6 +35,12 @@ impl<T> Collector<T> {
         self.time = time;
     }
 
+    /// The number of records that wait.
+    #[inline]
+    pub(crate) fn count(&self) -> usize {
+        self.records.len()
+    }
+
     /// Sends on what was emitted.
     #[inline]
     pub(crate) fn drain_into<N: Push<T>>(&mut self, next: &mut N) -> Result<(), Stopped> {

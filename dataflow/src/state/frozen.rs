@@ -74,6 +74,11 @@ impl<K, V> FrozenTable<K, V> {
         (*version, table)
     }
 
+    /// The key groups in order, each with its version.
+    pub(super) fn versions(&self) -> Vec<(KeyGroup, u64)> {
+        (self.first..).map(KeyGroup).zip(self.groups.iter().map(|(version, _)| *version)).collect()
+    }
+
     /// How many groups there are.
     pub(super) fn count(&self) -> usize {
         self.groups.len()
@@ -89,7 +94,7 @@ impl<K, V> FrozenTable<K, V> {
 
 impl<K: Key, V: Data> FrozenState for FrozenTable<K, V> {
     fn groups(&self) -> Vec<(KeyGroup, u64)> {
-        (self.first..).map(KeyGroup).zip(self.groups.iter().map(|(version, _)| *version)).collect()
+        self.versions()
     }
 
     fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error> {
@@ -119,6 +124,22 @@ pub(crate) fn encode_entries<'a, K: Key, V: Data>(
     Ok(count)
 }
 
+/// Appends entries that are converted for the snapshot, holding one chunk of them at a time. Returns their number.
+pub(super) fn encode_converted<'a, K: Key, V: Data>(
+    mut entries: impl Iterator<Item = (&'a K, V)>,
+    form: Form,
+    section: &mut Vec<u8>,
+) -> Result<u64, record::Error> {
+    let mut count = 0;
+    loop {
+        let chunk: Vec<(&K, V)> = entries.by_ref().take(ENTRIES_PER_CHUNK).collect();
+        if chunk.is_empty() {
+            return Ok(count);
+        }
+        count += encode_entries(chunk.iter().map(|(key, value)| (*key, value)), form, section)?;
+    }
+}
+
 /// All entries of a section, with the hashes of their keys.
 ///
 /// # Errors
@@ -137,7 +158,21 @@ pub(crate) fn decode_entries<K: Key, V: Data>(
     section: &Section,
     mut entry: impl FnMut(K, V),
 ) -> Result<(), record::Error> {
-    let mut left = section.bytes.as_ref();
+    decode_chunks(section.form, &section.bytes, |chunk| {
+        for (key, value) in chunk {
+            section.check(&key)?;
+            entry(key, value);
+        }
+        Ok(())
+    })
+}
+
+/// Passes each chunk of a section's bytes to `each`.
+pub(super) fn decode_chunks<K: Key, V: Data>(
+    form: Form,
+    mut left: &[u8],
+    mut each: impl FnMut(Vec<(K, V)>) -> Result<(), record::Error>,
+) -> Result<(), record::Error> {
     while !left.is_empty() {
         let truncated = || record::Error::Decode {
             record_type: std::any::type_name::<(K, V)>(),
@@ -146,10 +181,7 @@ pub(crate) fn decode_entries<K: Key, V: Data>(
         let (length, rest) = left.split_first_chunk::<LENGTH_BYTES>().ok_or_else(truncated)?;
         let length = usize::try_from(u32::from_le_bytes(*length)).unwrap_or(usize::MAX);
         let (chunk, rest) = rest.split_at_checked(length).ok_or_else(truncated)?;
-        for (key, value) in section.form.decode_entries::<K, V>(chunk)? {
-            section.check(&key)?;
-            entry(key, value);
-        }
+        each(form.decode_entries(chunk)?)?;
         left = rest;
     }
     Ok(())

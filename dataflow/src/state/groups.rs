@@ -341,8 +341,7 @@ impl<K: Clone, V: Clone> Groups<K, V> {
 
     /// Empties all groups, in their order, and shows what was in them.
     pub(super) fn drain<E>(&mut self, each: &mut dyn FnMut(KeyHash, K, V) -> Result<(), E>) -> Result<(), E> {
-        let mut entries = self.groups.iter_mut().flat_map(|group| group.whole().drain());
-        entries.try_for_each(|(hash, key, value)| each(hash, key, value))
+        (0..self.groups.len()).try_for_each(|index| self.take(index).try_each(&mut *each))
     }
 }
 

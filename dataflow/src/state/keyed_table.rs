@@ -63,6 +63,11 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         self.cache.is_some()
     }
 
+    /// Returns the number of keys in memory of the key group at this index.
+    pub(super) fn keys_in(&self, index: usize) -> usize {
+        self.groups.keys_in(index)
+    }
+
     /// An empty one with a disk.
     #[cfg(all(test, feature = "rocksdb"))]
     pub(super) fn with_cache(range: &KeyGroupRange, max_parallelism: u32, cache: super::Cache<K, V>) -> Self {

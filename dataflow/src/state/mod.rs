@@ -21,6 +21,7 @@ mod pane_tables;
 mod prefetch;
 #[cfg(feature = "rocksdb")]
 pub(crate) mod rocks;
+mod session_tables;
 mod store;
 mod stored;
 mod table;
@@ -34,6 +35,7 @@ pub(crate) use keyed_table::{KeyedTable, PREFETCH_DISTANCE};
 pub(crate) use pane_tables::{Pane, PaneHost, PaneTables};
 #[cfg(feature = "rocksdb")]
 pub(crate) use rocks::{RocksStore, StoreFolder};
+pub(crate) use session_tables::SessionTables;
 pub(crate) use table::{Place, Table};
 pub(crate) use table_cache::TableCache;
 

@@ -2,6 +2,7 @@
 //! timer or a list of its own.
 
 use std::convert::Infallible;
+use std::mem::needs_drop;
 
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroupRange;
@@ -14,8 +15,11 @@ use super::table::{Place, Table, slots_for};
 use crate::engine::window::Panes;
 use crate::record::Data;
 
-/// Up to how many keys a pane is one table for all key groups: a table for each would cost more than they do.
-const SMALL_KEYS: usize = 1024;
+/// The bytes of entries that fit into a second-level cache.
+const SMALL_BYTES: usize = 384 * 1024;
+
+/// Up to how many panes of lists are split by key group for a snapshot.
+const SPLIT_FOR_SNAPSHOTS: usize = 32;
 
 /// Of how many panes before it a new one learns how many keys come.
 const PANES_REMEMBERED: usize = 3;
@@ -59,12 +63,11 @@ pub(crate) struct PaneTables<K, A> {
     versions: Vec<(u64, Had)>,
 }
 
-/// A key group that is the only one: what is small need not be cut.
-fn only_group() -> (KeyGroupRange, u32) {
-    (KeyGroupRange(0..1), 1)
-}
-
 impl<K: Key, A: Data> PaneTables<K, A> {
+    /// Up to how many keys a pane is one table for all key groups: a table for each would cost more than they do.
+    /// A change during a snapshot may copy that table, so it is smaller where entries own memory.
+    const SMALL_KEYS: usize = if needs_drop::<(K, A)>() { 1024 } else { SMALL_BYTES / Table::<K, A>::slot_bytes() };
+
     /// None yet, for the key groups of a sub-task.
     pub(crate) fn new(layout: Panes, range: KeyGroupRange, max_parallelism: u32) -> Self {
         let versions = vec![(first_version(), Vec::new()); range.0.len()];
@@ -93,12 +96,16 @@ impl<K: Key, A: Data> PaneTables<K, A> {
 
     /// Makes a pane that is to have about so many keys.
     pub(crate) fn make(&mut self, start: i64, keys: usize) {
-        if keys > SMALL_KEYS {
-            // Key groups differ a little.
-            let keys = keys / self.versions.len().max(1) * 9 / 8;
-            self.insert(start, Groups::with_room(&self.range, self.max_parallelism, |_| keys));
+        let groups = self.groups_for(keys, keys > Self::SMALL_KEYS);
+        self.insert(start, groups);
+    }
+
+    /// Returns tables with room for so many keys: one for each key group, or one for all.
+    fn groups_for(&self, keys: usize, by_group: bool) -> Groups<K, A> {
+        if by_group {
+            Groups::with_room(&self.range, self.max_parallelism, |_| keys / self.versions.len().max(1))
         } else {
-            self.place(start);
+            Groups::with_room(&KeyGroupRange(0..1), 1, |_| keys)
         }
     }
 
@@ -113,16 +120,9 @@ impl<K: Key, A: Data> PaneTables<K, A> {
     pub(crate) fn place(&mut self, start: i64) -> usize {
         let index = self.panes.partition_point(|pane| pane.start < start);
         if self.panes.get(index).is_none_or(|pane| pane.start != start) {
-            let before = &self.panes[self.panes.len().saturating_sub(PANES_REMEMBERED)..];
-            let large: Vec<_> = before.iter().filter(|pane| !self.is_small(pane)).collect();
-            let groups = if large.is_empty() {
-                let (range, max_parallelism) = only_group();
-                Groups::of(&range, max_parallelism)
-            } else {
-                let keys = |group| large.iter().map(|pane| pane.groups.keys_in(group)).max().unwrap_or(0);
-                Groups::with_room(&self.range, self.max_parallelism, keys)
-            };
-            self.insert(start, groups);
+            // Only the newest pane is expected to fill: stray records must not get a large table each.
+            let remembered = if index == self.panes.len() { PANES_REMEMBERED } else { 0 };
+            self.make(start, self.panes.iter().rev().take(remembered).map(Pane::key_count).max().unwrap_or(0));
         }
         index
     }
@@ -131,7 +131,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
     pub(crate) fn split_large(&mut self) {
         for index in 0..self.panes.len() {
             let pane = &self.panes[index];
-            if pane.groups.count() == 1 && pane.groups.keys_in(0) > SMALL_KEYS {
+            if pane.groups.count() == 1 && pane.groups.keys_in(0) > Self::SMALL_KEYS {
                 self.split(index);
             }
         }
@@ -142,7 +142,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         if !self.is_small(&self.panes[index]) {
             return;
         }
-        let mut groups = Groups::of(&self.range, self.max_parallelism);
+        let mut groups = self.groups_for(self.panes[index].key_count(), true);
         let pane = &mut self.panes[index];
         let moved: Result<(), Infallible> = pane.groups.take(0).try_each(|hash, key, value| {
             groups.table_mut(hash).add(hash, key, value);
@@ -195,9 +195,8 @@ impl<K: Key, A: Data> PaneTables<K, A> {
 
     /// Everything, key by key: what each holds in which panes.
     pub(crate) fn into_keys(mut self) -> impl Iterator<Item = (KeyHash, K, Vec<(i64, A)>)> {
-        let groups =
-            |pane: &Pane<K, A>| (0..pane.groups.count()).map(|group| pane.groups.keys_in(group)).sum::<usize>();
-        let mut by_key: Table<K, Vec<(i64, A)>> = Table::with_slots(slots_for(self.panes.iter().map(groups).sum()));
+        let mut by_key: Table<K, Vec<(i64, A)>> =
+            Table::with_slots(slots_for(self.panes.iter().map(Pane::key_count).sum()));
         for pane in &mut self.panes {
             for group in 0..pane.groups.count() {
                 let taken: Result<(), Infallible> = pane.groups.take(group).try_each(|hash, key, held| {
@@ -230,6 +229,10 @@ impl<K: Key, A: Data> PaneTables<K, A> {
 
     /// Everything as it is now, in the form in which other windows keep it; event time has reached `passed`.
     pub(crate) fn freeze(&mut self, passed: i64) -> Box<dyn FrozenState> {
+        if needs_drop::<A>() && self.panes.len() <= SPLIT_FOR_SNAPSHOTS {
+            // Few keys may hold long lists. A change of one must not have all of them copied and written again.
+            (0..self.panes.len()).for_each(|index| self.split(index));
+        }
         let layout = self.layout;
         let is_small: Vec<bool> = self.panes.iter().map(|pane| self.is_small(pane)).collect();
         let tables: Vec<_> = self.panes.iter_mut().map(|pane| (pane.start, pane.groups.share())).collect();
@@ -285,6 +288,16 @@ impl<K: Key, A: Data> Pane<K, A> {
     #[inline(always)]
     pub(crate) fn prefetch(&self, hash: KeyHash) {
         self.groups.table(hash).prefetch(hash);
+    }
+
+    fn key_count(&self) -> usize {
+        (0..self.groups.count()).map(|group| self.groups.keys_in(group)).sum()
+    }
+
+    /// The table of a pane with few keys, unless a snapshot shares it.
+    #[inline]
+    pub(crate) fn only_table(&mut self) -> Option<&mut Table<K, A>> {
+        self.groups.only_table().filter(|table| table.len() <= PaneTables::<K, A>::SMALL_KEYS)
     }
 
     /// The table of a hash, to be changed.

@@ -199,7 +199,6 @@ impl<K, V> Table<K, V> {
     }
 
     /// The bytes of a slot.
-    #[cfg(feature = "rocksdb")]
     pub(crate) const fn slot_bytes() -> usize {
         size_of::<Option<Entry<K, V>>>()
     }

@@ -58,6 +58,10 @@ impl<A> KeyPanes<A> {
         self.panes.iter().filter_map(|pane| Some((pane.start, pane.contents.as_ref()?)))
     }
 
+    pub(super) fn into_panes(self) -> impl Iterator<Item = (i64, A)> {
+        self.panes.into_iter().filter_map(|pane| Some((pane.start, pane.contents?)))
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.panes.is_empty()
     }

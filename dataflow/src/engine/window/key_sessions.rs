@@ -15,7 +15,7 @@ impl<A> KeyEntries<A> {
         now: Now,
         host: &mut impl Host<T, A>,
     ) -> Added<T> {
-        let window = session_of(time, gap);
+        let window = TimeWindow::session(time, gap);
         // Those that it overlaps lie side by side, since sessions do not overlap each other.
         let first = self.entries.partition_point(|entry| entry.window.end <= window.start);
         let overlapped = self.entries[first..].iter().take_while(|entry| entry.window.overlaps(window)).count();
@@ -55,10 +55,4 @@ impl<A> KeyEntries<A> {
         windowing.trigger().on_merge(merged, &mut first.trigger, others, now);
         self.entries.drain(range.start + 1..range.end);
     }
-}
-
-/// The window that a record alone would have. It is never empty, not even at the end of time.
-fn session_of(time: i64, gap: i64) -> TimeWindow {
-    let start = time.min(i64::MAX - 1);
-    TimeWindow::new(start, start.saturating_add(gap))
 }

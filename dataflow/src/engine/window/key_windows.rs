@@ -1,12 +1,14 @@
 //! The windows of one key, each with contents of its own: any trigger, any kind of window.
 
+use std::collections::VecDeque;
+
 use serde::{Deserialize, Serialize};
 
 use super::assigner::Kind;
 use super::timer::Armed;
 use super::trigger_state::TriggerState;
 use super::windowing::Windowing;
-use super::{Added, Contents, Host, Now, TimeDomain, TimeWindow, TriggerResult};
+use super::{Added, Contents, Host, Now, OpenSessions, Session, TimeDomain, TimeWindow, TriggerResult};
 
 /// What one key keeps.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -16,7 +18,7 @@ pub(super) struct KeyEntries<A> {
     event: Armed,
     processing: Armed,
     /// What event time has reached for this key: after a restart the watermark begins anew, these windows do not.
-    passed: i64,
+    pub(super) passed: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -36,6 +38,30 @@ impl<A> Default for KeyEntries<A> {
 impl<A> KeyEntries<A> {
     pub(super) fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+
+    /// Converts sessions at the watermark `passed`.
+    pub(super) fn of_sessions(sessions: &OpenSessions<A>, passed: i64) -> Self
+    where
+        A: Clone,
+    {
+        let entry =
+            |Session { window, contents }| Entry { window, contents: Some(contents), trigger: TriggerState::Empty };
+        let mut entries = Vec::with_capacity(sessions.0.len());
+        entries.extend(sessions.iter().cloned().map(entry));
+        let event = Armed::at(entries.first().map(|first| first.window.max_timestamp()));
+        Self { entries, event, processing: Armed::NONE, passed }
+    }
+
+    /// Checks that no window has fired or been purged, as one may have under an earlier trigger or lateness.
+    pub(super) fn are_all_open(&self, watermark: i64) -> bool {
+        let is_open = |entry: &Entry<A>| entry.contents.is_some() && entry.window.max_timestamp() > watermark;
+        self.passed <= watermark && self.entries.iter().all(is_open)
+    }
+
+    pub(super) fn into_sessions(self) -> OpenSessions<A> {
+        let session = |entry: Entry<A>| Some(Session { window: entry.window, contents: entry.contents? });
+        OpenSessions(self.entries.into_iter().filter_map(session).collect::<VecDeque<_>>().into())
     }
 
     /// The times that it waits for.

@@ -21,8 +21,10 @@ mod host;
 mod key_layouts;
 mod key_panes;
 mod key_sessions;
+mod key_state;
 mod key_windows;
 mod layout;
+mod open_sessions;
 mod panes;
 mod time_window;
 mod timer;
@@ -37,12 +39,14 @@ pub use assigner::Assigner;
 pub use custom::{CustomState, Trigger, TriggerContext};
 pub use evictor::{AnyEvictor, Evictor, Order, Stamped};
 pub use host::{Added, Contents, Hooks, Host};
+pub use key_state::KeyWindows;
 pub use layout::WindowLayout;
+pub(crate) use open_sessions::{OpenSessions, Session, SessionDue};
 pub(crate) use panes::Panes;
 pub use time_window::TimeWindow;
 pub use timer::{Now, TimeDomain, TimerSink};
 pub use trigger::{AnyTrigger, TriggerResult};
-pub use windowing::{KeyWindows, Sharing, Windowing};
+pub use windowing::{Sharing, Windowing};
 
 /// Why windows cannot be built as asked.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]

@@ -23,12 +23,14 @@ impl TimeWindow {
 
     /// Whether it is the one that everything is in.
     #[must_use]
+    #[inline]
     pub fn is_global(self) -> bool {
         self == Self::GLOBAL
     }
 
     /// The last millisecond that is in it: it is complete when the watermark reaches this time.
     #[must_use]
+    #[inline]
     pub fn max_timestamp(self) -> i64 {
         if self.is_global() { i64::MAX } else { self.end.saturating_sub(1) }
     }
@@ -37,6 +39,7 @@ impl TimeWindow {
     ///
     /// Windows that only meet are two: the first is complete before a record at the start of the second can be missing.
     #[must_use]
+    #[inline]
     pub fn overlaps(self, other: Self) -> bool {
         self.start < other.end && other.start < self.end
     }
@@ -49,8 +52,16 @@ impl TimeWindow {
 
     /// The smallest window over both.
     #[must_use]
+    #[inline]
     pub fn cover(self, other: Self) -> Self {
         Self { start: self.start.min(other.start), end: self.end.max(other.end) }
+    }
+
+    /// The session of a single record. It is never empty, not even at the end of time.
+    #[inline]
+    pub(crate) fn session(time: i64, gap: i64) -> Self {
+        let start = time.min(i64::MAX - 1);
+        Self::new(start, start.saturating_add(gap))
     }
 
     /// The window with these bounds, as far as it lies in `i64`.

@@ -1,10 +1,9 @@
-//! Windowing as a job defines it, and the state that it keeps for one key.
-
-use serde::{Deserialize, Serialize};
+//! Windowing as a job defines it: what a record or a timer does to the windows of its key.
 
 use super::assigner::{Assigner, Kind};
 use super::key_layouts::KeyLayouts;
 use super::key_panes::KeyPanes;
+use super::key_state::{Form, KeyWindows};
 use super::key_windows::KeyEntries;
 use super::panes::Panes;
 use super::{Added, AnyTrigger, Error, Host, Now, TimeDomain, TimeWindow, WindowLayout};
@@ -26,21 +25,6 @@ pub struct Windowing<T> {
     lateness: i64,
     /// Present when the fast path serves.
     panes: Option<Panes>,
-}
-
-/// What one key keeps of its windows.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct KeyWindows<A> {
-    form: Form<A>,
-}
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-enum Form<A> {
-    Nothing,
-    Panes(KeyPanes<A>),
-    Entries(KeyEntries<A>),
-    /// Panes, and some of windows that were longer, shorter or elsewhere.
-    PanesOfChangedWindows(Box<KeyLayouts<A>>),
 }
 
 impl<T: Clone> Windowing<T> {
@@ -243,10 +227,7 @@ impl<T: Clone> Windowing<T> {
         now: Now,
         host: &mut impl Host<T, A>,
     ) -> Added<T> {
-        let gap = match self.assigner.kind {
-            Kind::Session { gap: fixed } => fixed.unwrap_or(gap),
-            Kind::Aligned(_) | Kind::Global => 1,
-        };
+        let gap = self.gap(gap);
         if gap <= 0 {
             return Added::BadGap(value);
         }
@@ -282,6 +263,21 @@ impl<T> Windowing<T> {
         self.panes.filter(|panes| panes.domain == TimeDomain::Event)
     }
 
+    /// Whether these are sessions of event time that fire once, at their end.
+    pub(crate) fn has_plain_sessions(&self) -> bool {
+        let fires_once = matches!(self.trigger, AnyTrigger::EventTime) && self.lateness == 0;
+        matches!(self.assigner.kind, Kind::Session { .. }) && self.domain() == TimeDomain::Event && fires_once
+    }
+
+    /// The session gap of a record that brings this one.
+    #[inline(always)]
+    pub(crate) fn gap(&self, own: i64) -> i64 {
+        match self.assigner.kind {
+            Kind::Session { gap: fixed } => fixed.unwrap_or(own),
+            Kind::Aligned(_) | Kind::Global => 1,
+        }
+    }
+
     /// Whether there is one window that never ends, so that triggers may go on for ever.
     #[must_use]
     pub fn is_endless(&self) -> bool {
@@ -314,49 +310,5 @@ impl<T> Windowing<T> {
     /// Whether a window of time has been forgotten: nothing comes into it any more.
     pub(super) fn is_late(&self, window: TimeWindow, now: Now) -> bool {
         self.assigner.domain == TimeDomain::Event && self.forgets(window).unwrap_or(i64::MAX) <= now.watermark
-    }
-}
-
-impl<A> KeyWindows<A> {
-    /// What a key keeps that has something in these panes, in order of their starts, when event time has reached `passed`.
-    pub(crate) fn of_panes(layout: &Panes, panes: Vec<(i64, A)>, passed: i64) -> Self {
-        Self { form: Form::Panes(KeyPanes::new(layout, panes, passed)) }
-    }
-
-    /// The panes, if these are all that it keeps, and no window has ended later than `passed`.
-    pub(crate) fn as_panes(&self, passed: i64) -> Option<impl Iterator<Item = (i64, &A)>> {
-        match &self.form {
-            Form::Panes(state) if state.passed() <= passed => Some(state.panes()),
-            Form::Panes(_) | Form::Nothing | Form::PanesOfChangedWindows(_) | Form::Entries(_) => None,
-        }
-    }
-
-    /// Whether there is nothing to keep for the key.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        match &self.form {
-            Form::Nothing => true,
-            Form::Panes(state) => state.is_empty(),
-            Form::PanesOfChangedWindows(state) => state.is_empty(),
-            Form::Entries(state) => state.is_empty(),
-        }
-    }
-}
-
-#[cfg(test)]
-impl<A> KeyWindows<A> {
-    pub(super) fn check_invariants(&self, sessions: bool) {
-        match &self.form {
-            Form::Nothing => {}
-            Form::Panes(state) => state.check_invariants(),
-            Form::PanesOfChangedWindows(_) => {}
-            Form::Entries(state) => state.check_invariants(sessions),
-        }
-    }
-}
-
-impl<A> Default for KeyWindows<A> {
-    fn default() -> Self {
-        Self { form: Form::Nothing }
     }
 }

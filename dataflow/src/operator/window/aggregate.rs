@@ -219,6 +219,7 @@ where
         self.aggregate.merge(into, from);
     }
 
+    #[inline(always)]
     fn fire(
         &mut self,
         contents: Contents<'_, A::Accumulator>,

@@ -1,4 +1,4 @@
-//! Windows of event time that keep one value a key: what they hold is kept by pane, and all keys of a window fire together.
+//! Windows of event time that fire at their end: what they hold is kept by pane, and all keys of a window fire together.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -10,15 +10,14 @@ use super::host::Works;
 use super::operator::WindowOperator;
 use super::{SessionGap, WindowFunction};
 use crate::engine::window::{Contents, KeyWindows, Panes, TimeWindow};
-use crate::function::WindowContext;
 use crate::key_selector::KeySelector;
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Data, NO_TIME, Timestamp};
 use crate::runtime::task::TaskContext;
-use crate::state::{FrozenState, KeyedTable, PREFETCH_DISTANCE, Pane, PaneHost, PaneTables, Place};
+use crate::state::{FrozenState, KeyedTable, PREFETCH_DISTANCE, Pane, PaneHost, PaneTables, Place, Table};
 
-/// How many results are gathered before they are sent on.
-const RESULTS: usize = 1024;
+/// The most keys that fire between two looks into the mailbox.
+const FIRED_PER_POLL: usize = 256;
 
 /// Up to how many panes are kept so. With more, such as those of short windows that all wait for the end of input, most have a
 /// key or two, and a table for each costs more than a list for each key.
@@ -54,10 +53,10 @@ impl<K: Key, A: Data> ByPane<K, A> {
         let mut tables = PaneTables::new(layout, context.key_groups(), context.max_parallelism());
         keys.into_iter().for_each(|(start, keys)| tables.make(start, keys));
         let taken: Result<(), ()> = table.drain(|hash, key, windows| {
-            for (start, held) in windows.as_panes(passed).into_iter().flatten() {
+            for (start, held) in windows.into_panes() {
                 let place = tables.place(start);
                 if let Some(pane) = tables.get_mut(place) {
-                    pane.table_mut(hash).put(hash, key.clone(), held.clone());
+                    pane.table_mut(hash).put(hash, key.clone(), held);
                 }
             }
             Ok(())
@@ -90,9 +89,11 @@ impl<K: Key, A: Data> ByPane<K, A> {
         let pane = self.tables.get_mut(place)?;
         // A pane that begins before all times seems to have records without a time, too.
         let (start, last) = (pane.start.max(NO_TIME + 1), pane.last);
-        // Without a way out in between this is a few instructions for many times.
-        let strays = times.iter().filter(|time| **time < start || **time > last).count();
-        (strays == 0 && !pane.fires_again).then_some(pane)
+        let length = last.checked_sub(start).filter(|length| *length >= 0)?;
+        // A time outside the pane makes one of the differences negative. This form compiles to vector instructions.
+        let offsets = times.iter().map(|time| time.wrapping_sub(start));
+        let signs = offsets.fold(0, |signs, offset| signs | offset | length.wrapping_sub(offset));
+        (signs >= 0 && !pane.fires_again).then_some(pane)
     }
 
     /// Finds the pane of each record, so that slots can be fetched ahead whatever the order of times.
@@ -160,14 +161,11 @@ where
         blame(self.operator, || function.merge(into, from));
     }
 
-    #[inline]
+    #[inline(always)]
     fn emit(&mut self, key: &K, held: F::Contents) -> Result<(), Stopped> {
-        let Works { function, runtime, out, fired, error } = &mut *self.works;
-        let mut context = WindowContext { key, window: self.window, runtime };
-        *error = blame(self.operator, || function.fire(Contents::Given(held), &mut context, out)).err();
-        *fired = true;
+        blame(self.operator, || self.works.fire(key, self.window, Contents::Given(held)));
         self.gathered += 1;
-        if self.gathered < RESULTS && error.is_none() {
+        if self.gathered < FIRED_PER_POLL && !self.works.must_send() {
             return Ok(());
         }
         self.gathered = 0;
@@ -195,14 +193,7 @@ where
         }
         if let Some(pane) = panes.only_pane(&batch.times) {
             // Nearly all batches of a stream in order.
-            hashes.iter().take(PREFETCH_DISTANCE).for_each(|hash| pane.prefetch(*hash));
-            for (index, record) in batch.records.drain(..).enumerate() {
-                if let Some(hash) = hashes.get(index + PREFETCH_DISTANCE) {
-                    pane.prefetch(*hash);
-                }
-                self.add_to_pane(pane, hashes[index], record, batch.times[index]);
-            }
-            batch.clear();
+            self.fill_pane(pane, batch, hashes);
             panes.tables.split_large();
             return Ok(());
         }
@@ -217,35 +208,58 @@ where
             }
             let (time, hash) = (batch.times[index], hashes[index]);
             match panes.tables.get_mut(panes.places[index]) {
-                Some(pane) if !pane.fires_again => self.add_to_pane(pane, hash, record, time),
+                Some(pane) if !pane.fires_again => self.add_to_table(pane.table_mut(hash), hash, record, time),
                 Some(_) => self.add_late(panes, panes.places[index], hash, record, time)?,
                 None if time == NO_TIME => return Err(self.refuse_untimed()),
                 None if panes.layout.of(time).is_some() => self.on_late(record, time)?,
                 None => {}
             }
         }
-        batch.clear();
         panes.tables.split_large();
         Ok(())
     }
 
-    #[inline(always)]
-    fn add_to_pane(&mut self, pane: &mut Pane<S::Key, F::Contents>, hash: KeyHash, record: T, time: Timestamp) {
-        let (selector, function, table) = (&mut self.selector, &mut self.works.function, pane.table_mut(hash));
-        blame(&self.operator, || {
-            let found = selector.select(&record);
-            match table.probe(hash, |key| key == Borrow::<S::Key>::borrow(&found)) {
-                Place::Taken(slot) => {
-                    drop(found);
-                    function.add(table.entry(slot).1, record, time);
-                }
-                Place::Free(slot) => {
-                    let key = S::into_key(found);
-                    let first = function.first(record, time);
-                    table.fill(slot, hash, key, first);
-                }
+    /// Adds a batch whose records are all in one pane.
+    #[inline(never)]
+    fn fill_pane(&mut self, pane: &mut Pane<S::Key, F::Contents>, batch: &mut Batch<T>, hashes: &[KeyHash]) {
+        let records = batch.records.drain(..).zip(hashes.iter().zip(&batch.times));
+        if let Some(table) = pane.only_table() {
+            // It fits into the cache.
+            for (record, (&hash, &time)) in records {
+                self.add_to_table(table, hash, record, time);
             }
-        });
+            return;
+        }
+        hashes.iter().take(PREFETCH_DISTANCE).for_each(|hash| pane.prefetch(*hash));
+        for (index, (record, (&hash, &time))) in records.enumerate() {
+            if let Some(hash) = hashes.get(index + PREFETCH_DISTANCE) {
+                pane.prefetch(*hash);
+            }
+            self.add_to_table(pane.table_mut(hash), hash, record, time);
+        }
+    }
+
+    #[inline(always)]
+    fn add_to_table(&mut self, table: &mut Table<S::Key, F::Contents>, hash: KeyHash, record: T, time: Timestamp) {
+        let Self { selector, operator, works: Works { function, .. }, .. } = self;
+        blame(
+            operator,
+            #[inline(always)]
+            || {
+                let found = selector.select(&record);
+                match table.probe(hash, |key| key == Borrow::<S::Key>::borrow(&found)) {
+                    Place::Taken(slot) => {
+                        drop(found);
+                        function.add(table.entry(slot).1, record, time);
+                    }
+                    Place::Free(slot) => {
+                        let key = S::into_key(found);
+                        let first = function.first(record, time);
+                        table.fill(slot, hash, key, first);
+                    }
+                }
+            },
+        );
     }
 
     /// Adds a record whose pane is part of windows that have fired: they fire again for its key.
@@ -278,7 +292,6 @@ where
         while window <= layout.last_window(start) && layout.window_fires(window) <= panes.passed {
             if layout.window_forgotten(window) > panes.passed {
                 let (shown, operator, works) = (layout.window(window), &self.operator, &mut self.works);
-                works.out.set_time(shown.max_timestamp());
                 let mut firing = Firing { window: shown, operator, works, send: |_: &mut _| Ok(()), gathered: 0 };
                 if let Some(held) = panes.tables.of_key(window, hash, &key, &mut firing) {
                     firing.emit(&key, held)?;
@@ -314,7 +327,6 @@ where
     fn fire_panes(&mut self, panes: &mut ByPane<S::Key, F::Contents>, window: i128) -> Result<(), Stopped> {
         let shown = panes.layout.window(window);
         let Self { works, next, operator, .. } = self;
-        works.out.set_time(shown.max_timestamp());
         let send = |works: &mut Works<S::Key, T, F>| {
             works.runtime.task.poll()?;
             works.send_results(operator, next)

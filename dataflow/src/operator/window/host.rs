@@ -12,6 +12,9 @@ use crate::push::{Push, Stopped};
 use crate::record::Timestamp;
 use crate::runtime::sink::UserError;
 
+/// How many results are gathered before they are sent on.
+const RESULTS: usize = 256;
+
 /// What all keys of a sub-task share.
 pub(super) struct Works<K, T, F: WindowFunction<K, T>>
 where
@@ -27,6 +30,26 @@ where
 }
 
 impl<K: Key, T, F: WindowFunction<K, T>> Works<K, T, F> {
+    /// Calls the function for a window, unless it has failed. The results wait for [`send_results`](Self::send_results).
+    #[inline(always)]
+    pub(super) fn fire(&mut self, key: &K, window: TimeWindow, contents: Contents<'_, F::Contents>) {
+        self.fired = true;
+        if self.error.is_some() {
+            return;
+        }
+        self.out.set_time(window.max_timestamp());
+        let mut context = WindowContext { key, window, runtime: &mut self.runtime };
+        if let Err(error) = self.function.fire(contents, &mut context, &mut self.out) {
+            self.error = Some(error);
+        }
+    }
+
+    /// Whether enough results wait, or a failure.
+    #[inline(always)]
+    pub(super) fn must_send(&self) -> bool {
+        self.out.count() >= RESULTS || self.error.is_some()
+    }
+
     /// Sends on what windows emitted.
     #[inline(never)]
     pub(super) fn send_results<N: Push<F::Out>>(&mut self, operator: &Rc<str>, next: &mut N) -> Result<(), Stopped> {
@@ -81,13 +104,6 @@ impl<K: Key, T, F: WindowFunction<K, T>> Host<T, F::Contents> for KeyHost<'_, K,
     }
 
     fn emit(&mut self, window: TimeWindow, contents: Contents<'_, F::Contents>) {
-        let Works { function, runtime, out, fired, error } = &mut *self.works;
-        *fired = true;
-        if error.is_some() {
-            return;
-        }
-        out.set_time(window.max_timestamp());
-        let mut context = WindowContext { key: self.key, window, runtime };
-        *error = function.fire(contents, &mut context, out).err();
+        self.works.fire(self.key, window, contents);
     }
 }

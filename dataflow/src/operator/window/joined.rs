@@ -1,7 +1,5 @@
 //! Windows over two streams: what came from either is kept side by side.
 
-use std::marker::PhantomData;
-
 use serde::{Deserialize, Serialize};
 use tidemill_model::key::Key;
 
@@ -24,13 +22,14 @@ pub struct Sides<L, R> {
 /// Calls a function with all records of both streams in a window.
 pub struct CoGroupWindow<F, O> {
     function: F,
-    out: PhantomData<fn() -> O>,
+    /// Scratch space for the results of one key.
+    results: Vec<O>,
 }
 
 impl<F, O> CoGroupWindow<F, O> {
     /// Calls `function`.
     pub fn new(function: F) -> Self {
-        Self { function, out: PhantomData }
+        Self { function, results: Vec::new() }
     }
 }
 
@@ -79,9 +78,9 @@ where
         context: &mut WindowContext<'_, K>,
         out: &mut Collector<O>,
     ) -> Result<(), UserError> {
-        let (sides, mut records) = (contents.get(), Vec::new());
-        (self.function)(context.key, &sides.left, &sides.right, &mut records);
-        records.into_iter().for_each(|record| out.emit(record));
+        let sides = contents.get();
+        (self.function)(context.key, &sides.left, &sides.right, &mut self.results);
+        self.results.drain(..).for_each(|record| out.emit(record));
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 mod aggregate;
 mod by_pane;
+mod by_session;
 mod elements;
 mod evicting;
 mod host;
@@ -49,8 +50,8 @@ pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
     /// Whether contents can be merged, as sessions need it.
     const MERGES: bool = true;
 
-    /// Whether contents are small, so that they can be kept by pane and copied for each window.
-    const BY_PANE: bool = false;
+    /// Whether firing leaves the contents unchanged, so that they can be kept by pane.
+    const BY_PANE: bool = matches!(Self::SHARING, Sharing::Panes);
 
     /// Called once in each sub-task, before the first record.
     ///

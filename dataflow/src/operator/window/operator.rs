@@ -6,11 +6,11 @@ use std::rc::Rc;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::key::{Key, KeyHash};
 
-use super::by_pane::ByPane;
 use super::host::{KeyHost, Works};
-use super::state::{WindowState, arm, typed};
+use super::state::{Path, WindowState, arm, typed};
 use super::{LATE_RECORDS_DROPPED, SessionGap, Window, WindowFunction};
 use crate::engine::snapshot::StateId;
+use crate::engine::timers::TimerQueue;
 use crate::engine::window::{Added, KeyWindows, Now, TimeDomain, Windowing};
 use crate::function::{Collector, OutputTag};
 use crate::key_selector::KeySelector;
@@ -23,13 +23,13 @@ use crate::runtime::task::TaskContext;
 use crate::state::{KeyedTable, PREFETCH_DISTANCE, Place};
 
 pub(super) struct WindowOperator<T, S: KeySelector<T>, G, F: WindowFunction<S::Key, T>, N> {
+    /// Empty unless the path is general.
     table: KeyedTable<S::Key, KeyWindows<F::Contents>>,
-    /// Present when what windows hold is kept by pane; the table has nothing then.
-    panes: Option<Box<ByPane<S::Key, F::Contents>>>,
+    path: Path<S::Key, F::Contents>,
     state: StateId,
-    windowing: Windowing<T>,
+    pub(super) windowing: Windowing<T>,
     pub(super) selector: S,
-    gap: G,
+    pub(super) gap: G,
     late: Option<OutputTag<T>>,
     /// Made when the first record is dropped.
     dropped: Option<Counter>,
@@ -52,10 +52,10 @@ where
         let subtask = Subtask { index: context.subtask().0, parallelism: context.parallelism() };
         blame(&operator, || function.open(subtask)).map_err(|error| user_failure(context, &operator, &error))?;
         let mut merge = |into: &mut F::Contents, from| function.merge(into, from);
-        let WindowState { table, state, runtime, panes } = WindowState::open(window, context, Some(&mut merge))?;
+        let WindowState { table, state, runtime, path } = WindowState::open(window, context, Some(&mut merge))?;
         Ok(Self {
             table,
-            panes,
+            path,
             state,
             windowing: window.windowing.clone(),
             selector: window.selector.clone(),
@@ -73,6 +73,18 @@ where
     fn hash(&mut self, record: &T) -> KeyHash {
         let selector = &mut self.selector;
         blame(&self.operator, || Borrow::<S::Key>::borrow(&selector.select(record)).key_hash())
+    }
+
+    fn push_general(&mut self, batch: &mut Batch<T>, hashes: &[KeyHash]) -> Result<(), Stopped> {
+        // A batch is short: one look at the clock serves for it.
+        let clock = self.works.runtime.task.processing_time();
+        self.table.prepare(hashes);
+        for (index, record) in batch.records.drain(..).enumerate() {
+            self.table.prefetch_ahead(hashes, index);
+            let time = batch.times.get(index).copied().unwrap_or(NO_TIME);
+            self.push_hashed(hashes[index], record, time, clock)?;
+        }
+        self.settle()
     }
 
     /// Takes a record with its event time; `clock` is the processing time.
@@ -102,6 +114,12 @@ where
         if self.works.fired {
             self.send_results()?;
         }
+        self.on_added(added, time)
+    }
+
+    /// Handles a record that no window has taken.
+    #[inline(always)]
+    pub(super) fn on_added(&mut self, added: Added<T>, time: Timestamp) -> Result<(), Stopped> {
         match added {
             Added::Kept | Added::NoWindow(_) => Ok(()),
             Added::Late(record) => self.on_late(record, time),
@@ -153,6 +171,25 @@ where
     fn settle(&mut self) -> Result<(), Stopped> {
         let task = &self.works.runtime.task;
         self.table.settle().map_err(|error| task.fail(user_failure(task, &self.operator, &error)))
+    }
+
+    /// Fires the windows that a watermark ends.
+    fn advance(&mut self, watermark: Timestamp) -> Result<(), Stopped> {
+        let watermark = self.works.runtime.advance(watermark);
+        let mut path = std::mem::replace(&mut self.path, Path::General);
+        match &mut path {
+            Path::Panes(panes) => self.advance_panes(panes, watermark)?,
+            Path::Sessions(sessions) => self.advance_sessions(sessions, watermark)?,
+            Path::General | Path::GeneralUntil(_) => self.fire_timers(TimeDomain::Event, watermark)?,
+        }
+        if matches!(path, Path::GeneralUntil(until) if until <= watermark) {
+            path = Path::choose(&self.windowing, F::BY_PANE, &mut self.table, &self.works.runtime);
+            if !path.is_general() {
+                self.works.runtime.event_timers = TimerQueue::default();
+            }
+        }
+        self.path = path;
+        Ok(())
     }
 
     /// Fires the timers of a domain up to this time.
@@ -210,61 +247,41 @@ where
     N: Push<F::Out>,
 {
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
-        if self.panes.is_some() {
-            return self.push_batch(&mut Batch { records: vec![record], times: vec![time] });
-        }
-        let hash = self.hash(&record);
-        self.push_hashed(hash, record, time, self.works.runtime.task.processing_time())
+        self.push_batch(&mut Batch { records: vec![record], times: vec![time] })
     }
 
     fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), Stopped> {
-        // A batch is short: one look at the clock serves for it.
-        let clock = self.works.runtime.task.processing_time();
         let mut hashes = std::mem::take(&mut self.hashes);
         hashes.clear();
         hashes.extend(batch.records.iter().map(|record| self.hash(record)));
-        if let Some(mut panes) = self.panes.take() {
-            self.push_by_pane(&mut panes, batch, &hashes)?;
-            self.hashes = hashes;
-            if panes.has_too_many() {
-                panes.leave(&mut self.table);
-                arm(&self.windowing, &mut self.table, &mut self.works.runtime);
-            } else {
-                self.panes = Some(panes);
-            }
-            return Ok(());
+        let mut path = std::mem::replace(&mut self.path, Path::General);
+        match &mut path {
+            Path::Panes(panes) => self.push_by_pane(panes, batch, &hashes)?,
+            Path::Sessions(sessions) => self.push_by_session(sessions, batch, &hashes)?,
+            Path::General | Path::GeneralUntil(_) => self.push_general(batch, &hashes)?,
         }
-        let mut records = batch.records.drain(..);
-        self.table.prepare(&hashes);
-        for (index, record) in (&mut records).enumerate() {
-            self.table.prefetch_ahead(&hashes, index);
-            let time = batch.times.get(index).copied().unwrap_or(NO_TIME);
-            self.push_hashed(hashes[index], record, time, clock)?;
-        }
-        drop(records);
         batch.clear();
         self.hashes = hashes;
-        self.settle()
+        match path {
+            Path::Panes(panes) if panes.has_too_many() => {
+                panes.leave(&mut self.table);
+                arm(&self.windowing, &mut self.table, &mut self.works.runtime);
+            }
+            Path::Panes(_) | Path::Sessions(_) | Path::General | Path::GeneralUntil(_) => self.path = path,
+        }
+        Ok(())
     }
 
     fn control(&mut self, control: Control) -> Result<(), Stopped> {
         match control {
-            Control::Watermark(time) => {
-                let time = self.works.runtime.advance(time);
-                match self.panes.take() {
-                    Some(mut panes) => {
-                        self.advance_panes(&mut panes, time)?;
-                        self.panes = Some(panes);
-                    }
-                    None => self.fire_timers(TimeDomain::Event, time)?,
-                }
-            }
+            Control::Watermark(time) => self.advance(time)?,
             Control::ProcessingTime(time) => self.fire_timers(TimeDomain::Processing, time)?,
             Control::EndOfInput => self.fire_timers(TimeDomain::Processing, END_OF_TIME)?,
             Control::Barrier(_) if self.works.runtime.task.takes_checkpoints() => {
-                let frozen = match &mut self.panes {
-                    Some(panes) => panes.freeze(),
-                    None => self.table.freeze(),
+                let frozen = match &mut self.path {
+                    Path::Panes(panes) => panes.freeze(),
+                    Path::Sessions(sessions) => sessions.freeze(self.works.runtime.watermark),
+                    Path::General | Path::GeneralUntil(_) => self.table.freeze(),
                 };
                 let runtime = &self.works.runtime;
                 typed::<S::Key, T, F, _>(&self.windowing, |of| {

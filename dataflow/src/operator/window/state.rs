@@ -7,12 +7,13 @@ use tidemill_model::execution::Failure;
 use tidemill_model::key::Key;
 
 use super::by_pane::ByPane;
+use super::by_session::BySession;
 use super::{Window, WindowFunction};
 use crate::engine::snapshot::{StateId, StateType};
 use crate::engine::state_shape::StateShape;
 use crate::engine::window::{KeyWindows, Now, TimeDomain, Windowing};
 use crate::function::KeyedRuntime;
-use crate::record::Data;
+use crate::record::{Data, Timestamp};
 use crate::runtime::checkpoint::{Error, StateName};
 use crate::runtime::task::TaskContext;
 use crate::state::KeyedTable;
@@ -37,8 +38,50 @@ pub(super) struct WindowState<K, A> {
     pub(super) table: KeyedTable<K, KeyWindows<A>>,
     pub(super) state: StateId,
     pub(super) runtime: KeyedRuntime<K>,
-    /// What the windows hold by pane, if that is how it is kept; the table is empty then.
-    pub(super) panes: Option<Box<ByPane<K, A>>>,
+    pub(super) path: Path<K, A>,
+}
+
+/// Where the windows of a sub-task are. Snapshots have the general form whatever the path.
+pub(super) enum Path<K, A> {
+    /// In the general table, with timers in the queue.
+    General,
+    /// The same until the watermark reaches this time, which some restored keys had reached in another sub-task.
+    GeneralUntil(Timestamp),
+    Panes(Box<ByPane<K, A>>),
+    Sessions(Box<BySession<K, A>>),
+}
+
+impl<K: Key, A: Data> Path<K, A> {
+    /// Moves the windows of a table in memory to the fastest path that serves. `by_pane`: the function allows panes.
+    #[cold]
+    pub(super) fn choose<T>(
+        windowing: &Windowing<T>,
+        by_pane: bool,
+        table: &mut KeyedTable<K, KeyWindows<A>>,
+        KeyedRuntime { watermark, task, .. }: &KeyedRuntime<K>,
+    ) -> Self {
+        let layout = windowing.panes().filter(|_| by_pane);
+        if layout.is_none() && !windowing.has_plain_sessions() {
+            return Self::General;
+        }
+        let mut passed = Timestamp::MIN;
+        let Ok(()) = table.revise(|_, _, windows| {
+            passed = passed.max(windows.passed());
+            Ok::<_, Infallible>(false)
+        });
+        if passed > *watermark {
+            return Self::GeneralUntil(passed);
+        }
+        let fast = match layout {
+            Some(layout) => ByPane::take_over(layout, table, *watermark, task).map(Box::new).map(Self::Panes),
+            None => BySession::take_over(table, *watermark, task).map(Box::new).map(Self::Sessions),
+        };
+        fast.unwrap_or(Self::General)
+    }
+
+    pub(super) fn is_general(&self) -> bool {
+        matches!(self, Self::General | Self::GeneralUntil(_))
+    }
 }
 
 impl<K: Key, A: Data> WindowState<K, A> {
@@ -55,15 +98,15 @@ impl<K: Key, A: Data> WindowState<K, A> {
         let runtime = KeyedRuntime::new(window.operator, context)?;
         let state = runtime.state(WINDOWS);
         let table = typed::<K, T, F, _>(&window.windowing, |of| KeyedTable::open(context, &state, of))?;
-        let layout = window.windowing.panes().filter(|_| F::BY_PANE && merge.is_some() && !table.is_on_disk());
-        let mut opened = Self { table, state, runtime, panes: None };
-        opened.go_on(&window.windowing, merge, layout.is_none())?;
-        if let Some(layout) = layout {
-            let (passed, task) = (opened.runtime.watermark, &opened.runtime.task);
-            opened.panes = ByPane::take_over(layout, &mut opened.table, passed, task).map(Box::new);
-            if opened.panes.is_none() {
-                arm(&window.windowing, &mut opened.table, &mut opened.runtime);
-            }
+        let chooses_path = merge.is_some() && !table.is_on_disk();
+        let mut opened = Self { table, state, runtime, path: Path::General };
+        opened.go_on(&window.windowing, merge, !chooses_path)?;
+        if chooses_path {
+            opened.path = Path::choose(&window.windowing, F::BY_PANE, &mut opened.table, &opened.runtime);
+            arm(&window.windowing, &mut opened.table, &mut opened.runtime);
+        }
+        if let Some(time) = opened.runtime.queue(TimeDomain::Processing).next_time() {
+            context.wake_at(time);
         }
         Ok(opened)
     }
@@ -113,11 +156,7 @@ impl<K: Key, A: Data> WindowState<K, A> {
         for (hash, key) in ended {
             table.remove(hash, |other| *other == key);
         }
-        table.settle().map_err(|error| failed(error.to_string()))?;
-        if let Some(time) = runtime.queue(TimeDomain::Processing).next_time() {
-            task.wake_at(time);
-        }
-        Ok(())
+        table.settle().map_err(|error| failed(error.to_string()))
     }
 }
 

@@ -36,6 +36,12 @@ impl<K, V> Groups<K, V> {
         self.groups.len()
     }
 
+    /// The table of the only group, unless there are more or a snapshot shares it.
+    #[inline]
+    pub(in crate::state) fn only_table(&mut self) -> Option<&mut Table<K, V>> {
+        if let [Group { table: Holding::Own(table), .. }] = &mut self.groups[..] { Some(table) } else { None }
+    }
+
     /// About how many keys a group has.
     pub(in crate::state) fn keys_in(&self, index: usize) -> usize {
         match &self.groups[index].table {

@@ -1,0 +1,100 @@
+//! The windows of one key in their general form, which is also the form of all snapshots.
+
+use serde::{Deserialize, Serialize};
+
+use super::key_layouts::KeyLayouts;
+use super::key_panes::KeyPanes;
+use super::key_windows::KeyEntries;
+use super::open_sessions::OpenSessions;
+use super::panes::Panes;
+
+/// What one key keeps of its windows.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct KeyWindows<A> {
+    pub(super) form: Form<A>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) enum Form<A> {
+    Nothing,
+    Panes(KeyPanes<A>),
+    Entries(KeyEntries<A>),
+    /// Panes, and some of windows that were longer, shorter or elsewhere.
+    PanesOfChangedWindows(Box<KeyLayouts<A>>),
+}
+
+impl<A> KeyWindows<A> {
+    /// What a key keeps that has something in these panes, in order of their starts, when event time has reached `passed`.
+    pub(crate) fn of_panes(layout: &Panes, panes: Vec<(i64, A)>, passed: i64) -> Self {
+        Self { form: Form::Panes(KeyPanes::new(layout, panes, passed)) }
+    }
+
+    /// The panes, if these are all that it keeps, and no window has ended later than `passed`.
+    pub(crate) fn as_panes(&self, passed: i64) -> Option<impl Iterator<Item = (i64, &A)>> {
+        match &self.form {
+            Form::Panes(state) if state.passed() <= passed => Some(state.panes()),
+            Form::Panes(_) | Form::Nothing | Form::PanesOfChangedWindows(_) | Form::Entries(_) => None,
+        }
+    }
+
+    /// The same panes, by value.
+    pub(crate) fn into_panes(self) -> impl Iterator<Item = (i64, A)> {
+        let panes = if let Form::Panes(state) = self.form { Some(state.into_panes()) } else { None };
+        panes.into_iter().flatten()
+    }
+
+    /// Converts sessions at the watermark `passed`.
+    pub(crate) fn of_sessions(sessions: &OpenSessions<A>, passed: i64) -> Self
+    where
+        A: Clone,
+    {
+        Self { form: Form::Entries(KeyEntries::of_sessions(sessions, passed)) }
+    }
+
+    /// Checks that [`into_sessions`](Self::into_sessions) loses nothing at this watermark.
+    pub(crate) fn are_open_sessions(&self, watermark: i64) -> bool {
+        matches!(&self.form, Form::Entries(state) if state.are_all_open(watermark))
+    }
+
+    pub(crate) fn into_sessions(self) -> Option<OpenSessions<A>> {
+        if let Form::Entries(state) = self.form { Some(state.into_sessions()) } else { None }
+    }
+
+    /// Returns the event time that the key has reached. After rescaling, the sub-task's watermark may be lower.
+    pub(crate) fn passed(&self) -> i64 {
+        match &self.form {
+            Form::Panes(state) => state.passed(),
+            Form::Entries(state) => state.passed,
+            Form::Nothing | Form::PanesOfChangedWindows(_) => i64::MIN,
+        }
+    }
+
+    /// Whether there is nothing to keep for the key.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        match &self.form {
+            Form::Nothing => true,
+            Form::Panes(state) => state.is_empty(),
+            Form::PanesOfChangedWindows(state) => state.is_empty(),
+            Form::Entries(state) => state.is_empty(),
+        }
+    }
+}
+
+#[cfg(test)]
+impl<A> KeyWindows<A> {
+    pub(super) fn check_invariants(&self, sessions: bool) {
+        match &self.form {
+            Form::Nothing => {}
+            Form::Panes(state) => state.check_invariants(),
+            Form::PanesOfChangedWindows(_) => {}
+            Form::Entries(state) => state.check_invariants(sessions),
+        }
+    }
+}
+
+impl<A> Default for KeyWindows<A> {
+    fn default() -> Self {
+        Self { form: Form::Nothing }
+    }
+}

@@ -1,0 +1,157 @@
+//! Sessions of event time that fire once: a key's session lies in its slot, and its timer in a wheel.
+
+use std::borrow::Borrow;
+
+use tidemill_model::key::{Key, KeyHash};
+
+use super::operator::WindowOperator;
+use super::{SessionGap, WindowFunction};
+use crate::engine::timer_wheel::TimerWheel;
+use crate::engine::window::{Added, Contents, KeyWindows, OpenSessions, Session, SessionDue, TimeWindow};
+use crate::key_selector::KeySelector;
+use crate::push::{Push, Stopped, blame};
+use crate::record::{Batch, Data, NO_TIME, Timestamp};
+use crate::runtime::task::TaskContext;
+use crate::state::{FrozenState, KeyedTable, Place, SessionTables};
+
+/// The most keys whose sessions fire between two looks into the mailbox.
+const FIRED_PER_POLL: usize = 256;
+
+/// Invariant: each session has a timer within its window and after the watermark.
+pub(super) struct BySession<K, A> {
+    tables: SessionTables<K, A>,
+    timers: TimerWheel,
+    /// Scratch space for the timers of one millisecond.
+    due: Vec<KeyHash>,
+}
+
+impl<K: Key, A: Data> BySession<K, A> {
+    /// Empties a table in the general form; `None` if one of its keys needs that form.
+    pub(super) fn take_over(
+        table: &mut KeyedTable<K, KeyWindows<A>>,
+        watermark: Timestamp,
+        context: &TaskContext,
+    ) -> Option<Self> {
+        table.revise(|_, _, windows| if windows.are_open_sessions(watermark) { Ok(false) } else { Err(()) }).ok()?;
+        let mut timers = TimerWheel::default();
+        let tables =
+            SessionTables::take_over(table, &context.key_groups(), context.max_parallelism(), |hash, sessions| {
+                sessions.iter().for_each(|session| timers.set(session.window.max_timestamp(), hash));
+            });
+        Some(Self { tables, timers, due: Vec::new() })
+    }
+
+    pub(super) fn freeze(&mut self, watermark: Timestamp) -> Box<dyn FrozenState> {
+        self.tables.freeze(watermark)
+    }
+}
+
+impl<T, S, G, F, N> WindowOperator<T, S, G, F, N>
+where
+    T: Data,
+    S: KeySelector<T>,
+    G: SessionGap<T>,
+    F: WindowFunction<S::Key, T>,
+    N: Push<F::Out>,
+{
+    pub(super) fn push_by_session(
+        &mut self,
+        sessions: &mut BySession<S::Key, F::Contents>,
+        batch: &mut Batch<T>,
+        hashes: &[KeyHash],
+    ) -> Result<(), Stopped> {
+        for (index, record) in batch.records.drain(..).enumerate() {
+            let time = batch.times.get(index).copied().unwrap_or(NO_TIME);
+            let added = self.add_to_session(sessions, hashes, index, record, time);
+            self.on_added(added, time)?;
+        }
+        Ok(())
+    }
+
+    #[inline(always)]
+    fn add_to_session(
+        &mut self,
+        BySession { tables, timers, .. }: &mut BySession<S::Key, F::Contents>,
+        hashes: &[KeyHash],
+        index: usize,
+        record: T,
+        time: Timestamp,
+    ) -> Added<T> {
+        let Self { selector, gap, windowing, works, operator, .. } = self;
+        let hash = hashes[index];
+        let table = tables.table_at(hashes, index);
+        blame(
+            operator,
+            #[inline(always)]
+            || {
+                let gap = windowing.gap(gap.gap(&record));
+                if gap <= 0 {
+                    return Added::BadGap(record);
+                }
+                if time == NO_TIME {
+                    return Added::NoTimestamp(record);
+                }
+                let window = TimeWindow::session(time, gap);
+                let is_late = window.max_timestamp() <= works.runtime.watermark;
+                let function = &mut works.function;
+                let found = selector.select(&record);
+                match table.probe(hash, |key| key == Borrow::<S::Key>::borrow(&found)) {
+                    Place::Taken(slot) => {
+                        drop(found);
+                        let (_, sessions) = table.entry(slot);
+                        if let Some(contents) = sessions.extend(window, |into, from| function.merge(into, from)) {
+                            function.add(contents, record, time);
+                            return Added::Kept;
+                        }
+                        if is_late {
+                            return Added::Late(record);
+                        }
+                        sessions.insert(Session { window, contents: function.first(record, time) });
+                    }
+                    Place::Free(slot) => {
+                        let key = S::into_key(found);
+                        if is_late {
+                            return Added::Late(record);
+                        }
+                        let first = Session { window, contents: function.first(record, time) };
+                        table.fill(slot, hash, key, OpenSessions::new(first));
+                    }
+                }
+                timers.set(window.max_timestamp(), hash);
+                Added::Kept
+            },
+        )
+    }
+
+    /// Fires the sessions that end up to a watermark, in the order of their ends and then of their keys' hashes.
+    pub(super) fn advance_sessions(
+        &mut self,
+        BySession { tables, timers, due }: &mut BySession<S::Key, F::Contents>,
+        watermark: Timestamp,
+    ) -> Result<(), Stopped> {
+        while let Some(time) = timers.pop_due(watermark, due) {
+            // Sessions that have merged bring a timer each.
+            due.sort_unstable();
+            due.dedup();
+            for hashes in due.chunks(FIRED_PER_POLL) {
+                self.works.runtime.task.poll()?;
+                for (index, &hash) in hashes.iter().enumerate() {
+                    tables.table_at(hashes, index).retain_hash(hash, |key, sessions| {
+                        match sessions.on_timer(time) {
+                            SessionDue::Ended(Session { window, contents }) => {
+                                blame(&self.operator, || self.works.fire(key, window, Contents::Given(contents)));
+                            }
+                            SessionDue::Later(end) => timers.set(end, hash),
+                            SessionDue::Nothing => {}
+                        }
+                        !sessions.is_empty()
+                    });
+                    if self.works.must_send() {
+                        self.send_results()?;
+                    }
+                }
+            }
+        }
+        self.send_results()
+    }
+}

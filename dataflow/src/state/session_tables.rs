@@ -1,0 +1,70 @@
+//! The open sessions of one sub-task by key, and their snapshots in the general form of windows.
+
+use std::convert::Infallible;
+
+use tidemill_model::key::{Key, KeyHash};
+use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
+
+use super::frozen::{FrozenState, FrozenTable, encode_converted};
+use super::groups::Groups;
+use super::keyed_table::{KeyedTable, PREFETCH_DISTANCE};
+use super::table::Table;
+use crate::engine::snapshot::Form;
+use crate::engine::window::{KeyWindows, OpenSessions};
+use crate::record::{self, Data};
+
+pub(crate) struct SessionTables<K, A>(Groups<K, OpenSessions<A>>);
+
+impl<K: Key, A: Data> SessionTables<K, A> {
+    /// Moves the sessions out of a table in the general form, and passes each key's to `taken`.
+    pub(crate) fn take_over(
+        table: &mut KeyedTable<K, KeyWindows<A>>,
+        range: &KeyGroupRange,
+        max_parallelism: u32,
+        mut taken: impl FnMut(KeyHash, &OpenSessions<A>),
+    ) -> Self {
+        let mut groups = Groups::with_room(range, max_parallelism, |index| table.keys_in(index));
+        let Ok(()) = table.drain(|hash, key, windows| {
+            if let Some(sessions) = windows.into_sessions() {
+                taken(hash, &sessions);
+                groups.table_mut(hash).add(hash, key, sessions);
+            }
+            Ok::<(), Infallible>(())
+        });
+        Self(groups)
+    }
+
+    /// Returns the table of `hashes[index]`, and prefetches the slots of the hashes that follow.
+    #[inline(always)]
+    pub(crate) fn table_at(&mut self, hashes: &[KeyHash], index: usize) -> &mut Table<K, OpenSessions<A>> {
+        if index == 0 {
+            hashes.iter().take(PREFETCH_DISTANCE).for_each(|&hash| self.0.table(hash).prefetch(hash));
+        }
+        if let Some(&hash) = hashes.get(index + PREFETCH_DISTANCE) {
+            self.0.table(hash).prefetch(hash);
+        }
+        self.0.table_mut(hashes[index])
+    }
+
+    /// Shares the sessions with a snapshot.
+    pub(crate) fn freeze(&mut self, watermark: i64) -> Box<dyn FrozenState> {
+        Box::new(FrozenSessions { tables: self.0.share(), watermark })
+    }
+}
+
+struct FrozenSessions<K, A> {
+    tables: FrozenTable<K, OpenSessions<A>>,
+    watermark: i64,
+}
+
+impl<K: Key, A: Data> FrozenState for FrozenSessions<K, A> {
+    fn groups(&self) -> Vec<(KeyGroup, u64)> {
+        self.tables.versions()
+    }
+
+    fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error> {
+        let (_, table) = self.tables.group(index);
+        let entries = table.iter().map(|(_, key, sessions)| (key, KeyWindows::of_sessions(sessions, self.watermark)));
+        encode_converted(entries, form, section)
+    }
+}
