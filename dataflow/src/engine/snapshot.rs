@@ -14,8 +14,14 @@ use tidemill_model::checkpoint::StateHandle;
 
 use super::state_shape::StateShape;
 
-/// The version of the format; a snapshot of another one is refused.
+/// The version of snapshots without pages, which every release reads.
 const VERSION: u8 = 2;
+
+/// The version of snapshots that list pages. A release without pages must refuse them: large maps would seem empty.
+const VERSION_WITH_PAGES: u8 = 3;
+
+/// The prefix of the name under which a state's pages are listed.
+const PAGES: &str = "$pages of ";
 
 /// Which operator's state, by the operator's uid and the state's name in it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -31,6 +37,11 @@ impl StateId {
     #[must_use]
     pub fn store() -> Self {
         Self { operator: String::new(), name: "$store".to_owned() }
+    }
+
+    /// Names the pages of this state's large maps or lists in a store.
+    pub(crate) fn pages(&self) -> Self {
+        Self { operator: self.operator.clone(), name: format!("{PAGES}{}", self.name) }
     }
 }
 
@@ -179,7 +190,8 @@ impl Location {
 pub enum Error {
     /// It is of another release.
     #[error(
-        "read snapshot: format {version}, this program reads format {VERSION}; use a program built with a release that fits"
+        "read snapshot: format {version}, this program reads formats {VERSION} and {VERSION_WITH_PAGES}; \
+         use a program built with a release that fits"
     )]
     Version {
         /// The format's version.
@@ -200,7 +212,9 @@ impl SnapshotIndex {
     /// It is too large.
     pub fn encode(&self) -> Result<Vec<u8>, Error> {
         let failed = |error: postcard::Error| Error::Encode(error.to_string());
-        let bytes = postcard::to_extend(self, vec![VERSION]).map_err(failed)?;
+        let has_pages = self.states.iter().any(|state| state.id.name.starts_with(PAGES));
+        let version = if has_pages { VERSION_WITH_PAGES } else { VERSION };
+        let bytes = postcard::to_extend(self, vec![version]).map_err(failed)?;
         let shapes: Vec<_> = self.states.iter().map(|state| state.shape.as_ref()).collect();
         if shapes.iter().all(Option::is_none) {
             return Ok(bytes);
@@ -214,7 +228,7 @@ impl SnapshotIndex {
     /// The bytes are something else.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let body = match bytes.split_first() {
-            Some((&VERSION, body)) => body,
+            Some((&(VERSION | VERSION_WITH_PAGES), body)) => body,
             Some((&version, _)) => return Err(Error::Version { version }),
             None => return Err(Error::Damaged),
         };

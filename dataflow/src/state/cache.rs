@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use tidemill_model::key::{Key, KeyHash};
 
+use self::memory::Share;
 use self::residency::Residency;
 use super::FrozenState;
 use super::groups::Groups;
@@ -63,7 +64,7 @@ pub(crate) struct Cache<K, V> {
     /// How much of it does not count, since it belongs to large hashes in use; with room for half as much more, so that they
     /// are measured only now and then while they grow.
     spared_bytes: usize,
-    memory: Rc<CacheMemory>,
+    memory: Share,
     /// Where eviction goes on.
     hand: usize,
     /// Where [`retain_some`](Self::retain_some) goes on.
@@ -80,7 +81,6 @@ fn kept(hash: KeyHash) -> KeyHash {
 impl<K: Key, V: Data> Cache<K, V> {
     /// Nothing of a disk is in memory yet; at most about its share of `memory` will be.
     pub(crate) fn new(disk: Box<dyn Disk<K, V>>, memory: &Rc<CacheMemory>) -> Self {
-        memory.caches.set(memory.caches.get() + 1);
         Self {
             disk,
             resident: Table::with_slots(64),
@@ -90,7 +90,7 @@ impl<K: Key, V: Data> Cache<K, V> {
             sizes: Sizes::default(),
             bytes: 0,
             spared_bytes: 0,
-            memory: Rc::clone(memory),
+            memory: Share::of(memory),
             hand: 0,
             scanned_to: KeyHash(0),
             missing: Vec::new(),
@@ -176,7 +176,7 @@ impl<K: Key, V: Data> Cache<K, V> {
     /// Lets go of what was not used for long, if memory is short.
     #[inline]
     fn make_room(&mut self, groups: &mut Groups<K, V>) {
-        let (share, bytes) = (self.memory.share(), self.bytes.saturating_sub(self.spared_bytes));
+        let (share, bytes) = (self.memory.bytes(), self.bytes.saturating_sub(self.spared_bytes));
         if bytes > share && (bytes > share + share / OVERFLOW_PART || self.disk.is_settled()) {
             self.evict(groups);
         }
@@ -191,9 +191,10 @@ impl<K: Key, V: Data> Cache<K, V> {
             // How much they really take is known then.
             self.write_back(groups);
         }
-        let share = self.memory.share();
+        let share = self.memory.bytes();
         let goal = share - share / Self::EVICTED_PART;
-        let (bytes, disk, evicted, epoch) = (&mut self.bytes, &mut self.disk, &mut self.evicted, self.epoch);
+        let bytes = &mut self.bytes;
+        let mut leaving = Vec::new();
         let (spared_bytes, mut spared) = (&mut self.spared_bytes, Vec::new());
         *spared_bytes = 0;
         // Once around, everything is unused.
@@ -211,16 +212,29 @@ impl<K: Key, V: Data> Cache<K, V> {
                     }
                     return true;
                 }
-                let table = groups.table_mut(*hash);
-                if residency.changed_in() == epoch {
-                    disk.write(*hash, &table.of_hash(*hash).collect::<Vec<_>>());
-                    evicted.push(*hash);
-                }
-                table.retain_hash(*hash, |_, _| false);
+                leaving.push((*hash, residency.changed_in() == self.epoch));
                 *bytes = bytes.saturating_sub(Self::SLOT_BYTES + residency.heap_bytes as usize);
                 false
             });
             self.hand = next.unwrap_or(0);
+        }
+        self.remove(leaving, groups);
+    }
+
+    /// Removes hashes from memory, and writes those that are marked as changed.
+    fn remove(&mut self, mut leaving: Vec<(KeyHash, bool)>, groups: &mut Groups<K, V>) {
+        // RocksDB inserts faster in the order of its keys.
+        leaving.sort_unstable();
+        for (index, &(hash, is_changed)) in leaving.iter().enumerate() {
+            if let Some(&(next, _)) = leaving.get(index + 1) {
+                groups.table(next).prefetch(next);
+            }
+            let table = groups.table_mut(hash);
+            if is_changed {
+                self.disk.write(hash, &table.of_hash(hash).collect::<Vec<_>>());
+                self.evicted.push(hash);
+            }
+            table.retain_hash(hash, |_, _| false);
         }
         self.disk.commit();
         if self.evicted.len() > self.changed.len() / 2 {
@@ -242,15 +256,19 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
     fn prepare(&mut self, hashes: &mut dyn Iterator<Item = KeyHash>, groups: &mut Groups<K, V>) {
         self.take_sizes();
         self.make_room(groups);
-        for hash in hashes.map(kept) {
-            match self.resident.probe(hash, |other| *other == hash) {
-                Place::Taken(slot) => self.resident.entry(slot).1.set_used(),
-                Place::Free(slot) => {
-                    self.resident.fill(slot, hash, hash, Residency::new());
-                    self.missing.push(hash);
-                }
+        self.missing.extend(hashes.map(kept));
+        self.missing.iter().for_each(|&hash| self.resident.prefetch(hash));
+        self.missing.retain(|&hash| match self.resident.probe(hash, |other| *other == hash) {
+            Place::Taken(slot) => {
+                self.resident.entry(slot).1.set_used();
+                false
             }
-        }
+            Place::Free(slot) => {
+                self.resident.fill(slot, hash, hash, Residency::new());
+                groups.table(hash).prefetch(hash);
+                true
+            }
+        });
         self.read_missing(groups);
     }
 
@@ -273,6 +291,13 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
             residency.set_changed_in(self.epoch);
             self.changed.push(hash);
         }
+    }
+
+    fn note_growth(&mut self, hash: KeyHash, bytes: usize) {
+        let Some(residency) = self.residency(kept(hash)) else { return };
+        let bytes = Self::heap_bytes(bytes);
+        residency.heap_bytes = residency.heap_bytes.saturating_add(bytes);
+        self.bytes += bytes as usize;
     }
 
     fn retain_some(&mut self, budget: usize, groups: &mut Groups<K, V>, keep: &mut dyn FnMut(&K, &mut V) -> bool) {

@@ -166,6 +166,13 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         self.group(hash).put(hash, key.clone(), value);
     }
 
+    /// Tells the cache, if any, that a value which was just changed has grown by about so many bytes.
+    pub(super) fn note_growth(&mut self, hash: KeyHash, bytes: usize) {
+        if let Some(cache) = &mut self.cache {
+            cache.note_growth(hash, bytes);
+        }
+    }
+
     /// Takes out the key for which `is_key` holds.
     pub(crate) fn remove(&mut self, hash: KeyHash, is_key: impl Fn(&K) -> bool) -> Option<V> {
         self.group(hash).remove(hash, is_key)

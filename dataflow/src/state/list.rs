@@ -1,13 +1,15 @@
 //! Lists by key, whose elements may end one by one.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use tidemill_model::key::{Key, KeyHash};
 
 use super::frozen::entries_of;
+use super::pages::Pages;
 use super::store::{AnyState, Tables};
 use super::time_to_live::Expiry;
-use super::value::ValueTable;
-use super::{FrozenState, Section};
+use super::{FrozenState, KeyedTable, Section};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data, Timestamp};
 use crate::runtime::sink::UserError;
@@ -42,40 +44,74 @@ impl<T> List<T> {
     }
 }
 
+/// Elements by their position, each with its time if elements end.
+type ListPages<K, T> = Pages<K, u64, (T, Option<Timestamp>)>;
+
+impl<T: Data> List<T> {
+    /// Appends the elements to the key's pages, and leaves this list empty.
+    fn move_to<K: Key>(&mut self, pages: &mut ListPages<K, T>, hash: KeyHash, key: &K) {
+        let Self { elements, times } = std::mem::replace(self, Self::new());
+        let (next, latest) = pages.last(hash, key).map_or((0, None), |(last, (_, time))| (last + 1, *time));
+        let mut times = times.into_iter();
+        for (position, element) in (next..).zip(elements) {
+            pages.put(hash, key, position, (element, times.next().max(latest)));
+        }
+    }
+
+    fn append_page(&mut self, page: BTreeMap<u64, (T, Option<Timestamp>)>) {
+        for (element, time) in page.into_values() {
+            self.elements.push(element);
+            self.times.extend(time);
+        }
+    }
+}
+
 /// The lists of one state.
+///
+/// On disk, a large list moves into pages when its length passes a power of two, and comes back whole when it is read.
+/// A list that only grows takes no memory then, and one that is read all the time moves rarely.
 pub(super) struct ListTable<K, T> {
-    lists: ValueTable<K, List<T>>,
+    /// An empty list marks a key that has pages.
+    lists: KeyedTable<K, List<T>>,
+    /// `None` on the heap.
+    pages: Option<ListPages<K, T>>,
     expiry: Option<Expiry>,
 }
 
 impl<K: Key, T: Data> ListTable<K, T> {
     pub(super) fn new(tables: &Tables<'_>, expiry: Option<Expiry>) -> Self {
-        // Elements end, not lists.
-        Self { lists: ValueTable::new(tables, None), expiry }
+        let lists = tables.open();
+        Self { pages: lists.is_on_disk().then(|| tables.open_pages()), lists, expiry }
     }
 
-    /// Takes out what has ended; answers whether something is left.
-    fn check(&mut self, hash: KeyHash, key: &K, used: bool) -> bool {
-        let Some(expiry) = &self.expiry else { return true };
+    /// Returns the pages if the key's list is in them.
+    fn pages_of(&mut self, hash: KeyHash, key: &K) -> Option<&mut ListPages<K, T>> {
+        let pages = self.pages.as_mut()?;
+        self.lists.get(hash, |other| other == key)?.elements.is_empty().then_some(pages)
+    }
+
+    /// Has a key's list whole, without the elements that have ended.
+    fn load(&mut self, hash: KeyHash, key: &K, used: bool) {
+        if let Some(pages) = self.pages_of(hash, key) {
+            let mut list = List::new();
+            pages.drain(hash, key, |page| list.append_page(page));
+            self.lists.put(hash, key, list);
+        }
+        let Some(expiry) = &self.expiry else { return };
         let now = expiry.now();
-        let Some(list) = self.lists.get_mut(hash, key) else { return false };
+        let Some(list) = self.lists.get_mut(hash, |other| other == key) else { return };
         list.drop_ended(expiry, now);
         if list.elements.is_empty() {
-            self.lists.remove(hash, key);
-            return false;
-        }
-        if used && expiry.reads_count() {
+            self.lists.remove(hash, |other| other == key);
+        } else if used && expiry.reads_count() {
             list.times.clear();
             list.stamp(now);
         }
-        true
     }
 
     pub(super) fn get(&mut self, hash: KeyHash, key: &K) -> &[T] {
-        if !self.check(hash, key, true) {
-            return &[];
-        }
-        self.lists.get(hash, key).map_or(&[], |list| &list.elements)
+        self.load(hash, key, true);
+        self.lists.get(hash, |other| other == key).map_or(&[], |list| &list.elements)
     }
 
     pub(super) fn extend(&mut self, hash: KeyHash, key: &K, elements: impl IntoIterator<Item = T>) {
@@ -83,62 +119,92 @@ impl<K: Key, T: Data> ListTable<K, T> {
         if elements.peek().is_none() {
             return;
         }
-        self.check(hash, key, false);
+        let is_paged = self.pages_of(hash, key).is_some();
         let list = self.lists.get_or_insert_with(hash, key, List::new);
+        let before = list.elements.len();
         list.elements.extend(elements);
         if let Some(expiry) = &self.expiry {
-            list.stamp(expiry.now());
+            let now = expiry.now();
+            list.drop_ended(expiry, now);
+            list.stamp(now);
+        }
+        let Some(pages) = &mut self.pages else { return };
+        list.elements.iter().skip(before).for_each(|element| pages.observe(&0, element));
+        let length = list.elements.len();
+        // A list that is set as a whole is likely to be read as a whole.
+        let has_doubled = before > 0 && before.ilog2() < length.ilog2();
+        if is_paged || (has_doubled && pages.is_large(length)) {
+            list.move_to(pages, hash, key);
         }
     }
 
     pub(super) fn set(&mut self, hash: KeyHash, key: &K, elements: Vec<T>) {
-        self.lists.remove(hash, key);
+        if let Some(pages) = self.pages_of(hash, key) {
+            pages.drain(hash, key, drop);
+        }
+        self.lists.remove(hash, |other| other == key);
         self.extend(hash, key, elements);
     }
 
     pub(super) fn clear(&mut self, hash: KeyHash, key: &K) -> Vec<T> {
-        if !self.check(hash, key, false) {
-            return Vec::new();
-        }
-        self.lists.remove(hash, key).map_or_else(Vec::new, |list| list.elements)
+        self.load(hash, key, false);
+        self.lists.remove(hash, |other| other == key).map_or_else(Vec::new, |list| list.elements)
     }
 }
 
 impl<K: Key, T: Data> AnyState<K> for ListTable<K, T> {
     fn prepare(&mut self, keys: &[(KeyHash, K)]) {
-        self.lists.prepare(keys);
+        self.lists.prepare_keys(keys);
     }
 
     fn sweep(&mut self, budget: usize) {
         let Some(expiry) = &self.expiry else { return };
         let now = expiry.now();
         self.lists.retain_some(budget, &mut |_, list| {
+            let is_mark = list.elements.is_empty();
             list.drop_ended(expiry, now);
-            !list.elements.is_empty()
+            is_mark || !list.elements.is_empty()
         });
+        let Some(pages) = &mut self.pages else { return };
+        for key in pages.retain_some(budget, &mut |_, (_, time)| time.is_none_or(|time| !expiry.is_over(time, now))) {
+            self.lists.remove(key.key_hash(), |other| *other == key);
+        }
     }
 
     fn settle(&mut self) -> Result<(), UserError> {
-        self.lists.settle()
+        self.lists.settle().and(self.pages.as_mut().map_or(Ok(()), Pages::settle))
     }
 
     fn freeze(&mut self) -> Box<dyn FrozenState> {
-        self.lists.freeze()
+        let whole = self.lists.freeze();
+        let Some(pages) = &mut self.pages else { return whole };
+        pages.freeze(whole, |elements| {
+            let mut list = List::new();
+            list.append_page(elements);
+            list
+        })
     }
 
     fn restore(&mut self, section: &Section, was: Option<StoredTimeToLive>) -> Result<(), record::Error> {
-        if self.expiry.is_some() == was.is_some() {
-            return self.lists.restore(section, None);
-        }
         let now = self.expiry.as_ref().map(Expiry::now);
         let mut lists: Vec<(KeyHash, K, List<T>)> = entries_of(section)?;
-        lists.retain_mut(|(_, _, list)| {
-            let ended = was.map_or(0, |was| list.times.partition_point(|time| *time <= was.ended));
-            list.elements.drain(..ended);
-            list.times.clear();
-            now.into_iter().for_each(|now| list.stamp(now));
-            !list.elements.is_empty()
-        });
+        if self.expiry.is_some() != was.is_some() {
+            lists.retain_mut(|(_, _, list)| {
+                let ended = was.map_or(0, |was| list.times.partition_point(|time| *time <= was.ended));
+                list.elements.drain(..ended);
+                list.times.clear();
+                now.into_iter().for_each(|now| list.stamp(now));
+                !list.elements.is_empty()
+            });
+        }
+        if let Some(pages) = &mut self.pages {
+            for (hash, key, list) in &mut lists {
+                list.elements.iter().for_each(|element| pages.observe(&0, element));
+                if pages.is_large(list.elements.len()) {
+                    list.move_to(pages, *hash, key);
+                }
+            }
+        }
         self.lists.take_in(lists);
         Ok(())
     }

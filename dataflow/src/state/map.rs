@@ -6,6 +6,7 @@ use tidemill_model::key::{Key, KeyHash};
 
 use super::backend::MapTable;
 use super::frozen::entries_of;
+use super::paged_map::PagedMaps;
 use super::store::{AnyState, Tables};
 use super::time_to_live::{Expiry, Timed};
 use super::{FrozenState, Section};
@@ -19,12 +20,19 @@ pub(super) struct Maps<K, U, V>(pub(super) Box<dyn MapTable<K, U, V>>);
 impl<K: Key, U: Ord + Data, V: Data> Maps<K, U, V> {
     pub(super) fn new(tables: &Tables<'_>, expiry: Option<Expiry>) -> Self {
         match expiry {
-            None => Self(Box::new(tables.open::<K, BTreeMap<U, V>>())),
-            Some(expiry) => {
-                let entries = Box::new(tables.open::<K, BTreeMap<U, Timed<V>>>());
-                Self(Box::new(TtlMap { entries, expiry }))
-            }
+            None => Self(open(tables)),
+            Some(expiry) => Self(Box::new(TtlMap { entries: open(tables), expiry })),
         }
+    }
+}
+
+fn open<K: Key, U: Ord + Data, V: Data>(tables: &Tables<'_>) -> Box<dyn MapTable<K, U, V>> {
+    let whole = tables.open::<K, BTreeMap<U, V>>();
+    // The constant spares programs without RocksDB the code of pages.
+    if cfg!(feature = "rocksdb") && whole.is_on_disk() {
+        Box::new(PagedMaps { whole, pages: tables.open_pages() })
+    } else {
+        Box::new(whole)
     }
 }
 

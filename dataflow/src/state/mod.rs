@@ -17,6 +17,8 @@ mod keyed_table;
 mod list;
 mod map;
 mod merging;
+mod paged_map;
+mod pages;
 mod pane_tables;
 mod prefetch;
 #[cfg(feature = "rocksdb")]

@@ -13,6 +13,7 @@ use super::handles::{AggregatingState, ListState, MapState, ReducingState, Value
 use super::list::ListTable;
 use super::map::Maps;
 use super::merging::{Merging, Reduce};
+use super::pages::Pages;
 #[cfg(all(test, feature = "rocksdb"))]
 use super::rocks::tests::TestStore;
 use super::time_to_live::Expiry;
@@ -77,6 +78,17 @@ impl Tables<'_> {
             #[cfg(all(test, feature = "rocksdb"))]
             Self::OnDisk(test, name) => test.table(name),
         }
+    }
+
+    /// Opens the second table of a map or list state on disk.
+    pub(super) fn open_pages<K: Key, U: Ord + Data, V: Data>(&self) -> Pages<K, U, V> {
+        Pages::new(match self {
+            Self::Of(task, id) => KeyedTable::empty(task, &id.pages()),
+            #[cfg(test)]
+            Self::InMemory(..) => self.open(),
+            #[cfg(all(test, feature = "rocksdb"))]
+            Self::OnDisk(test, name) => test.table(&format!("pages of {name}")),
+        })
     }
 }
 

@@ -26,6 +26,9 @@ pub(crate) trait TableCache<K, V> {
     /// Has the entries of a hash in memory, to be changed.
     fn change(&mut self, hash: KeyHash, groups: &mut Groups<K, V>);
 
+    /// The entries of a hash that is in memory have grown by about so many bytes.
+    fn note_growth(&mut self, hash: KeyHash, bytes: usize);
+
     /// Whether everything could be read and written since the last time.
     fn check(&mut self) -> Result<(), UserError>;
 

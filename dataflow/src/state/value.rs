@@ -68,21 +68,6 @@ impl<K: Key, V: Data> ValueTable<K, V> {
             Self::Other(table) => table.remove(hash, key),
         }
     }
-
-    /// Takes in values of keys that have none.
-    pub(super) fn take_in(&mut self, entries: Vec<(KeyHash, K, V)>) {
-        match self {
-            Self::Plain(table) => table.take_in(entries),
-            Self::Other(table) => table.take_in(entries),
-        }
-    }
-
-    pub(super) fn retain_some(&mut self, budget: usize, keep: &mut dyn FnMut(&K, &mut V) -> bool) {
-        match self {
-            Self::Plain(table) => table.retain_some(budget, keep),
-            Self::Other(table) => table.retain_some(budget, keep),
-        }
-    }
 }
 
 impl<K: Key, V: Data> AnyState<K> for ValueTable<K, V> {

@@ -7,7 +7,7 @@ use std::rc::Rc;
 #[derive(Debug)]
 pub(crate) struct CacheMemory {
     bytes: usize,
-    pub(super) caches: Cell<usize>,
+    caches: Cell<usize>,
 }
 
 impl CacheMemory {
@@ -15,8 +15,24 @@ impl CacheMemory {
     pub(crate) fn new(bytes: usize) -> Rc<Self> {
         Rc::new(Self { bytes, caches: Cell::new(0) })
     }
+}
 
-    pub(super) fn share(&self) -> usize {
-        self.bytes / self.caches.get().max(1)
+/// The claim of one cache. It counts from its first use: most tables of pages stay empty.
+pub(super) struct Share {
+    memory: Rc<CacheMemory>,
+    is_counted: bool,
+}
+
+impl Share {
+    pub(super) fn of(memory: &Rc<CacheMemory>) -> Self {
+        Self { memory: Rc::clone(memory), is_counted: false }
+    }
+
+    pub(super) fn bytes(&mut self) -> usize {
+        let CacheMemory { bytes, caches } = &*self.memory;
+        if !std::mem::replace(&mut self.is_counted, true) {
+            caches.set(caches.get() + 1);
+        }
+        bytes / caches.get()
     }
 }

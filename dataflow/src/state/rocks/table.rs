@@ -141,7 +141,7 @@ impl<K: Key, V: Data> Disk<K, V> for RocksTable<K, V> {
         let files = self.store.passing();
         files.add(Box::new(move || write_back(&opened.db, number, changed).map_err(|error| error.to_string())));
         Box::new(FrozenRocks {
-            stored: StoredState { number, files },
+            stored: StoredState { number, pages: None, files },
             groups: range.clone().map(KeyGroup).collect(),
             max_parallelism: self.store.max_parallelism,
             version: self.store.barriers(),

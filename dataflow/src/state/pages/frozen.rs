@@ -1,0 +1,67 @@
+//! The snapshot of a state with pages. A checkpoint retains both tables; a savepoint joins them, as the heap has them.
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+
+use tidemill_model::key::Key;
+use tidemill_model::key_group::KeyGroup;
+
+use super::page::{Page, PageKey};
+use crate::engine::snapshot::Form;
+use crate::record::{self, Data};
+use crate::state::frozen::{decode_chunks, encode_entries};
+use crate::state::{FrozenState, StoredState, Table};
+
+pub(super) struct FrozenPages<K, U, V, C> {
+    whole: Box<dyn FrozenState>,
+    pages: Box<dyn FrozenState>,
+    stored: Option<StoredState>,
+    join: fn(BTreeMap<U, V>) -> C,
+    key: PhantomData<fn() -> K>,
+}
+
+impl<K, U, V, C> FrozenPages<K, U, V, C> {
+    pub(super) fn new(whole: Box<dyn FrozenState>, pages: Box<dyn FrozenState>, join: fn(BTreeMap<U, V>) -> C) -> Self {
+        let number = pages.stored().map(|pages| pages.number);
+        let stored = whole.stored().map(|whole| StoredState { pages: number, ..whole.clone() });
+        Self { whole, pages, stored, join, key: PhantomData }
+    }
+}
+
+impl<K: Key, U: Ord + Data, V: Data, C: Data> FrozenState for FrozenPages<K, U, V, C> {
+    fn groups(&self) -> Vec<(KeyGroup, u64)> {
+        self.whole.groups()
+    }
+
+    fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error> {
+        let mut bytes = Vec::new();
+        if self.pages.encode(index, Form::Wire, &mut bytes)? == 0 {
+            return self.whole.encode(index, form, section);
+        }
+        let mut large: Table<K, BTreeMap<U, V>> = Table::with_slots(8);
+        decode_chunks(Form::Wire, &std::mem::take(&mut bytes), |chunk: Vec<(PageKey<K>, Page<U, V>)>| {
+            for (PageKey { key, .. }, page) in chunk {
+                let Page::Entries(entries) = page else { continue };
+                match large.get_mut(key.key_hash(), |other| *other == key) {
+                    Some(all) => all.extend(entries),
+                    None => large.add(key.key_hash(), key, entries),
+                }
+            }
+            Ok(())
+        })?;
+        let count = self.whole.encode(index, Form::Wire, &mut bytes)?;
+        decode_chunks(Form::Wire, &bytes, |mut chunk: Vec<(K, C)>| {
+            for (key, collection) in &mut chunk {
+                if let Some(entries) = large.remove(key.key_hash(), |other| other == key) {
+                    *collection = (self.join)(entries);
+                }
+            }
+            encode_entries(chunk.iter().map(|(key, collection)| (key, collection)), form, section).map(|_| ())
+        })?;
+        Ok(count)
+    }
+
+    fn stored(&self) -> Option<&StoredState> {
+        self.stored.as_ref()
+    }
+}

@@ -1,0 +1,147 @@
+//! Maps and lists in pages against those on the heap, and the work that a large one costs.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use tidemill_model::key_group::KeyGroupRange;
+
+use super::*;
+use crate::runtime::clock::ProcessingClock;
+use crate::state::list::ListTable;
+use crate::state::map::Maps;
+use crate::state::paged_map::PagedMaps;
+use crate::state::rocks::tests::TestStore;
+use crate::state::store::{AnyState, Tables};
+use crate::state::time_to_live::{Expiry, TimeToLive};
+use crate::state::{MapTable, sections};
+
+const GROUPS: u32 = 4;
+const RANGE: KeyGroupRange = KeyGroupRange(0..GROUPS);
+
+/// A store with a clock that the test sets.
+struct Bench {
+    disk: TestStore,
+    clock: Arc<AtomicI64>,
+    expiry: Option<Expiry>,
+}
+
+impl Bench {
+    fn new(expires: bool) -> Self {
+        let clock = Arc::new(AtomicI64::new(0));
+        let time_to_live = TimeToLive::new(Duration::from_millis(600));
+        let expiry = expires.then(|| Expiry::new(time_to_live, ProcessingClock::Manual(Arc::clone(&clock))));
+        Self { disk: TestStore::of_groups(GROUPS), clock, expiry }
+    }
+
+    /// Opens a state on the heap and one on disk.
+    fn open<S>(&self, name: i64, new: fn(&Tables<'_>, Option<Expiry>) -> S) -> [S; 2] {
+        let both = [Tables::InMemory(&RANGE, GROUPS), Tables::OnDisk(&self.disk, name.to_string())];
+        both.map(|tables| new(&tables, self.expiry.clone()))
+    }
+
+    /// Applies `step` to both back-ends. Now and then each goes on from the other's savepoint.
+    fn compare<S: AnyState<u64>>(
+        &self,
+        new: fn(&Tables<'_>, Option<Expiry>) -> S,
+        mut step: impl FnMut(&mut [S; 2], String),
+    ) {
+        let mut both = self.open(0, new);
+        for time in 1..=3_900 {
+            self.clock.store(time, Ordering::Relaxed);
+            step(&mut both, format!("{time:>900}"));
+            for state in &mut both {
+                state.sweep(usize::from(time % 10 == 0));
+                state.settle().unwrap();
+            }
+            if time % 1_000 == 0 {
+                let frozen = both.each_mut().map(AnyState::freeze);
+                self.disk.store.set_aside();
+                both = self.open(time, new);
+                for (state, frozen) in both.iter_mut().zip(frozen.iter().rev()) {
+                    for (section, _) in sections(frozen.as_ref(), Form::Described, GROUPS) {
+                        state.restore(&section, self.expiry.as_ref().map(Expiry::stored)).unwrap();
+                    }
+                }
+            }
+        }
+        if self.expiry.is_some() {
+            self.clock.store(10_000, Ordering::Relaxed);
+            assert!(self.stored_keys(&mut both[1]) > 0);
+            both[1].sweep(1_000_000);
+            assert_eq!(self.stored_keys(&mut both[1]), 0, "a sweep leaves nothing of keys that have ended");
+        }
+    }
+
+    fn stored_keys(&self, state: &mut impl AnyState<u64>) -> u64 {
+        let frozen = state.freeze();
+        self.disk.store.set_aside();
+        sections(frozen.as_ref(), Form::Wire, GROUPS).into_iter().map(|(_, count)| count).sum()
+    }
+}
+
+#[test]
+fn maps_in_pages_behave_as_on_the_heap() {
+    for expires in [false, true] {
+        let mut random = fastrand::Rng::with_seed(1);
+        Bench::new(expires).compare(Maps::<u64, i32, String>::new, |both, value| {
+            let key = random.u64(..3);
+            let hash = key.key_hash();
+            let entry = random.i32(-100..100);
+            let action = random.u32(..1_000);
+            let [heap, disk] = both.each_mut().map(|Maps(maps)| -> Vec<String> {
+                match action {
+                    0 => maps.clear(hash, &key),
+                    1..4 => maps.retain(hash, &key, &mut |other, _| other.abs_diff(entry) > 40),
+                    4..6 => return (-100..100).filter_map(|entry| maps.remove(hash, &key, &entry)).collect(),
+                    6..30 => return maps.iter(hash, &key).map(|(entry, value)| format!("{entry}{value}")).collect(),
+                    30..200 => return maps.remove(hash, &key, &entry).into_iter().collect(),
+                    200..300 => return maps.get(hash, &key, &entry).into_iter().cloned().collect(),
+                    300..400 => maps.get_mut(hash, &key, &entry).into_iter().for_each(|value| value.push('+')),
+                    _ => maps.put(hash, &key, entry, value.clone()),
+                }
+                Vec::new()
+            });
+            assert!(heap == disk, "action {action} at {}", value.trim());
+        });
+    }
+}
+
+#[test]
+fn lists_in_pages_behave_as_on_the_heap() {
+    for expires in [false, true] {
+        let mut random = fastrand::Rng::with_seed(2);
+        Bench::new(expires).compare(ListTable::<u64, String>::new, |both, value| {
+            let key = random.u64(..3);
+            let hash = key.key_hash();
+            let action = random.usize(..1_000);
+            let [heap, disk] = both.each_mut().map(|lists| {
+                match action {
+                    0..2 => return lists.clear(hash, &key),
+                    2..4 => lists.set(hash, &key, vec![value.clone(); 3]),
+                    4..12 => return lists.get(hash, &key).to_vec(),
+                    _ => lists.extend(hash, &key, vec![value.clone(); action % 3]),
+                }
+                Vec::new()
+            });
+            assert!(heap == disk, "action {action} at {}", value.trim());
+        });
+    }
+}
+
+#[test]
+fn a_map_that_outgrows_the_memory_stays_on_disk() {
+    let disk = TestStore::of_groups(GROUPS);
+    let tables = Tables::OnDisk(&disk, "large".to_owned());
+    let mut maps = PagedMaps::<u64, u32, String> { whole: tables.open(), pages: tables.open_pages() };
+    let hash = 7u64.key_hash();
+    (0..10_000).for_each(|entry| maps.put(hash, &7, entry, format!("{entry:>200}")));
+    assert_eq!(maps.get(hash, &7, &17).map(|value| value.trim()), Some("17"));
+    assert_eq!(maps.iter(hash, &7).next().map(|(entry, _)| *entry), Some(0));
+    assert_eq!(maps.pages.lent.len(), 1, "an iterator reads the pages that it reaches");
+    let in_pages = maps.pages.table.memory_bytes(|_, page| 200 * page.entries().map_or(0, BTreeMap::len));
+    let in_memory = in_pages + maps.whole.memory_bytes(|_, map| 200 * map.len());
+    assert!(in_memory < 100_000, "{in_memory} of 2,000,000 bytes are in memory");
+    assert!(maps.iter(hash, &7).map(|(entry, _)| *entry).eq(0..10_000));
+    maps.settle().unwrap();
+}
