@@ -7,7 +7,6 @@ mod subtask;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
@@ -28,39 +27,16 @@ use crate::runtime::clock::ProcessingClock;
 use crate::runtime::counter::on_behalf_of;
 use crate::runtime::mailbox::{Mail, TaskWaker};
 use crate::runtime::network::Network;
+pub use crate::runtime::progress::{Progress, ProgressWatch};
 use crate::runtime::source::{AlignedSubtask, SharedGroup};
 use crate::runtime::spawn::{TaskKind, spawn};
-use crate::runtime::task::{ProgressCounters, TaskEnvironment};
+use crate::runtime::task::TaskEnvironment;
 use crate::runtime::wiring::Wiring;
 
 pub use crate::runtime::event::{CollectedRecords, ExecutorEvent};
 
 /// How much mail may wait: only cancellations, of which the first suffices.
 const MAILBOX_CAPACITY: usize = 4;
-
-/// How far an executor has come.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Progress {
-    /// Records that sources emitted.
-    pub records_in: u64,
-    /// Records that sinks took.
-    pub records_out: u64,
-}
-
-/// A view of an executor's progress; it asks nobody, so that it can be had at any time.
-#[derive(Debug, Clone)]
-pub struct ProgressWatch(Arc<ProgressCounters>);
-
-impl ProgressWatch {
-    /// How far the tasks have come.
-    #[must_use]
-    pub fn get(&self) -> Progress {
-        Progress {
-            records_in: self.0.records_in.load(Ordering::Relaxed),
-            records_out: self.0.records_out.load(Ordering::Relaxed),
-        }
-    }
-}
 
 /// Passes an attempt's states on, and remembers the last.
 struct Reporter {
@@ -114,7 +90,7 @@ pub struct Executor {
     task_manager: TaskManagerId,
     network: Arc<dyn Network>,
     events: Sender<ExecutorEvent>,
-    progress: Arc<ProgressCounters>,
+    progress: ProgressWatch,
     clock: ProcessingClock,
     async_pool: Arc<AsyncPool>,
     wirings: BTreeMap<AttemptNumber, Arc<Wiring>>,
@@ -147,7 +123,7 @@ impl Executor {
         network: Arc<dyn Network>,
         events: Sender<ExecutorEvent>,
     ) -> Self {
-        let (progress, clock) = (Arc::default(), ProcessingClock::System);
+        let (progress, clock) = (ProgressWatch::default(), ProcessingClock::System);
         Self {
             job,
             flow,
@@ -278,7 +254,7 @@ impl Executor {
             flow: Arc::clone(&self.flow),
             mailbox: mails,
             wiring: Arc::clone(wiring),
-            progress: Arc::clone(&self.progress),
+            progress: self.progress.add_task(),
             clock: self.clock.clone(),
             waker,
             async_pool: Arc::clone(&self.async_pool),
@@ -312,7 +288,7 @@ impl Executor {
     /// How far the tasks have come, now and later.
     #[must_use]
     pub fn watch(&self) -> ProgressWatch {
-        ProgressWatch(Arc::clone(&self.progress))
+        self.progress.clone()
     }
 }
 

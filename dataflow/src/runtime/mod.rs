@@ -15,6 +15,7 @@ pub mod network;
 pub(crate) mod output;
 pub mod partition;
 pub mod process;
+pub(crate) mod progress;
 pub(crate) mod sending;
 pub mod sink;
 pub mod source;

@@ -3,7 +3,6 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvError, RecvTimeoutError, TryRecvError};
@@ -25,6 +24,7 @@ use crate::runtime::gate::{InputChannel, InputGate};
 use crate::runtime::mailbox::{Mail, TaskWaker};
 use crate::runtime::network::{ChannelId, ConnectionLost};
 use crate::runtime::output::OutputEdge;
+use crate::runtime::progress::ProgressCounters;
 use crate::runtime::source::AlignedSubtask;
 use crate::runtime::wiring::Wiring;
 #[cfg(feature = "rocksdb")]
@@ -56,13 +56,6 @@ pub trait Task {
 pub(crate) enum StopReason {
     Canceled,
     Failed(Failure),
-}
-
-/// Records that sources of a process emitted and sinks took so far.
-#[derive(Debug, Default)]
-pub(crate) struct ProgressCounters {
-    pub(crate) records_in: AtomicU64,
-    pub(crate) records_out: AtomicU64,
 }
 
 /// What a sub-task needs from the outside; shared with every thread that it may start.
@@ -272,13 +265,13 @@ impl TaskContext {
     /// A source of this task emitted so many more records.
     #[inline]
     pub(crate) fn count_in(&self, records: u64) {
-        self.inner.environment.progress.records_in.fetch_add(records, Ordering::Relaxed);
+        self.inner.environment.progress.count_in(records);
     }
 
     /// A sink of this task took so many more records.
     #[inline]
     pub(crate) fn count_out(&self, records: u64) {
-        self.inner.environment.progress.records_out.fetch_add(records, Ordering::Relaxed);
+        self.inner.environment.progress.count_out(records);
     }
 
     pub(crate) fn hand_out(&self, collected: CollectedRecords) {

@@ -29,6 +29,7 @@ const ROWS: [&[&str]; 12] = [
         "runtime/counter.rs",
         "runtime/event.rs",
         "runtime/mailbox.rs",
+        "runtime/progress.rs",
         "runtime/spawn.rs",
     ],
     &["plan.rs"],

@@ -1,0 +1,61 @@
+//! Counts the records that an executor's sources emit and its sinks take.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// How far an executor has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Progress {
+    /// Records that sources emitted.
+    pub records_in: u64,
+    /// Records that sinks took.
+    pub records_out: u64,
+}
+
+/// A view of an executor's progress that waits for no task.
+#[derive(Debug, Clone, Default)]
+pub struct ProgressWatch(Arc<Mutex<Vec<Arc<ProgressCounters>>>>);
+
+impl ProgressWatch {
+    /// Sums up all tasks, including those that have ended.
+    #[must_use]
+    pub fn get(&self) -> Progress {
+        let tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        Progress {
+            records_in: tasks.iter().map(|task| task.records_in.load(Ordering::Relaxed)).sum(),
+            records_out: tasks.iter().map(|task| task.records_out.load(Ordering::Relaxed)).sum(),
+        }
+    }
+
+    pub(crate) fn add_task(&self) -> Arc<ProgressCounters> {
+        let counters = Arc::default();
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&counters));
+        counters
+    }
+}
+
+/// The counts of one task, alone on their cache lines. Only the task's thread writes them.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+pub(crate) struct ProgressCounters {
+    records_in: AtomicU64,
+    records_out: AtomicU64,
+}
+
+impl ProgressCounters {
+    #[inline]
+    pub(crate) fn count_in(&self, records: u64) {
+        add(&self.records_in, records);
+    }
+
+    #[inline]
+    pub(crate) fn count_out(&self, records: u64) {
+        add(&self.records_out, records);
+    }
+}
+
+/// Avoids an atomic addition, which would wait for all earlier stores of records.
+#[inline]
+fn add(count: &AtomicU64, records: u64) {
+    count.store(count.load(Ordering::Relaxed) + records, Ordering::Relaxed);
+}
