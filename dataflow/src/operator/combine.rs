@@ -9,7 +9,7 @@ use crate::key_selector::KeySelector;
 use crate::push::{Push, Stopped, blame, blame_on, showing};
 use crate::record::{Control, Data, NO_TIME, Timestamp};
 use crate::runtime::partition::HashPartitioner;
-use crate::state::{Place, Table};
+use crate::state::Table;
 
 /// The most keys that are held back. In one process 4, 8 and 32 Ki cost the same; between processes more means less to
 /// send, and the table of 16 Ki keys takes about 2 MiB.
@@ -39,7 +39,7 @@ pub(crate) struct Combine<T, S: KeySelector<T>, F> {
 
 impl<T: Data, S: KeySelector<T>, F: FnMut(&mut T, T)> Combine<T, S, F> {
     pub(crate) fn new(selector: S, function: F, operator: Rc<str>, next: HashPartitioner<T, S>) -> Self {
-        let table = Table::with_slots(64);
+        let table = Table::new();
         Self { table, selector, function, operator, folded: 0, bypassed: 0, next }
     }
 
@@ -51,14 +51,14 @@ impl<T: Data, S: KeySelector<T>, F: FnMut(&mut T, T)> Combine<T, S, F> {
             let found = blame_on(operator, &record, || selector.select(&record));
             let key: &S::Key = found.borrow();
             let hash = key.key_hash();
-            match table.probe(hash, |other| other == key) {
-                Place::Taken(slot) => {
+            match table.find(hash, |other| other == key) {
+                Some(slot) => {
                     drop(found);
                     showing(record, |record| function(table.entry(slot).1, record));
                 }
-                Place::Free(slot) => {
+                None => {
                     let key = S::into_key(found);
-                    table.fill(slot, hash, key, record);
+                    table.add(hash, key, record);
                 }
             }
         });

@@ -22,7 +22,7 @@ use crate::push::{Push, Stopped, blame_on};
 use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
 use crate::runtime::counter::Counter;
 use crate::runtime::task::{Task, TaskContext};
-use crate::state::{KeyedTable, Place};
+use crate::state::KeyedTable;
 use crate::user_error::UserError;
 
 /// The name of the state in snapshots.
@@ -129,7 +129,7 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
                 self.runtime.task.poll()?;
                 self.table.prepare(hashes);
                 for (index, &hash) in hashes.iter().enumerate() {
-                    self.table.prefetch_ahead(hashes, index);
+                    self.table.look_ahead(hashes, index);
                     self.table.group(hash).retain_hash(hash, |_, buffers| {
                         if buffers.next_expiry(bounds) != Some(time) {
                             // An earlier timer has replaced this one.
@@ -182,10 +182,10 @@ where
         let is_retained = reach.last > runtime.watermark;
         let key = blame_on(operator, &record, || S::into_key(selector.select(&record)));
         let group = table.group(hash);
-        let buffers = match group.probe(hash, |other| *other == key) {
-            Place::Taken(slot) => group.entry(slot).1,
-            Place::Free(slot) if is_retained => group.fill(slot, hash, key, Buffers::new()).1,
-            Place::Free(_) => return Ok(()),
+        let buffers = match group.find(hash, |other| *other == key) {
+            Some(slot) => group.entry(slot).1,
+            None if is_retained => group.add(hash, key, Buffers::new()).1,
+            None => return Ok(()),
         };
         match &record {
             Either::Left(left) => {
@@ -249,7 +249,7 @@ where
         }));
         self.state.table.prepare(&hashes);
         for (index, record) in batch.records.drain(..).enumerate() {
-            self.state.table.prefetch_ahead(&hashes, index);
+            self.state.table.look_ahead(&hashes, index);
             let time = batch.times.get(index).copied().unwrap_or(NO_TIME);
             if time > self.state.runtime.watermark {
                 self.join(hashes[index], record, time)?;

@@ -18,7 +18,7 @@ use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame, blame_on, showing};
 use crate::record::{Batch, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::task::{Task, TaskContext};
-use crate::state::{KeyedTable, Place};
+use crate::state::KeyedTable;
 
 /// How many results are emitted between two looks into the mailbox.
 const RESULTS_PER_POLL: usize = 4096;
@@ -240,22 +240,22 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
     }
 
     #[inline(always)]
-    fn push_hashed(&mut self, hash: KeyHash, record: T, time: Timestamp) -> Result<(), Stopped> {
+    fn push_hashed(&mut self, hash: KeyHash, guess: u32, record: T, time: Timestamp) -> Result<(), Stopped> {
         let (selector, function, updates) = (&mut self.selector, &mut self.function, self.updates);
         let group = self.table.group(hash);
         let update = blame(&self.operator, || {
             let found = selector.select(&record);
-            let place = group.probe(hash, |key| key == Borrow::<S::Key>::borrow(&found));
+            let place = group.find_guessed(hash, guess, |key| key == Borrow::<S::Key>::borrow(&found));
             let (key, value) = match place {
-                Place::Taken(slot) => {
+                Some(slot) => {
                     drop(found);
                     let (key, value) = group.entry(slot);
                     showing(record, |record| function.add(value, record));
                     (key, value)
                 }
-                Place::Free(slot) => {
+                None => {
                     let key = S::into_key(found);
-                    group.fill(slot, hash, key, showing(record, |record| function.first(record)))
+                    group.add(hash, key, showing(record, |record| function.first(record)))
                 }
             };
             updates.then(|| function.update(key, value))
@@ -291,7 +291,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
 {
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
         let hash = self.hash(&record);
-        self.push_hashed(hash, record, time)
+        self.push_hashed(hash, 0, record, time)
     }
 
     fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), Stopped> {
@@ -301,9 +301,9 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
         let mut records = batch.records.drain(..);
         self.table.prepare(&hashes);
         for (index, record) in (&mut records).enumerate() {
-            self.table.prefetch_ahead(&hashes, index);
+            let guess = self.table.look_ahead(&hashes, index);
             let time = batch.times.get(index).copied().unwrap_or(NO_TIME);
-            self.push_hashed(hashes[index], record, time)?;
+            self.push_hashed(hashes[index], guess, record, time)?;
         }
         drop(records);
         batch.clear();

@@ -20,6 +20,7 @@ pub(crate) struct HashPartitioner<T, S> {
     consumers: Consumers<T>,
     /// The consumer of each key group.
     routes: Vec<u32>,
+    max_parallelism: u32,
     selector: S,
     operator: Rc<str>,
 }
@@ -34,14 +35,13 @@ impl<T: Data, S: KeySelector<T>> HashPartitioner<T, S> {
     /// `operator` is blamed when the selector panics.
     pub(crate) fn new(selector: S, operator: Rc<str>, context: &TaskContext) -> Result<Self, Failure> {
         let (consumers, max_parallelism) = Consumers::of_only_edge(context)?;
-        Ok(Self { routes: routes(consumers.count(), max_parallelism), consumers, selector, operator })
+        Ok(Self { routes: routes(consumers.count(), max_parallelism), max_parallelism, consumers, selector, operator })
     }
 
     /// Sends a record whose key's hash is known.
     #[inline(always)]
     pub(crate) fn push_hashed(&mut self, hash: KeyHash, record: T, time: Timestamp) -> Result<(), Stopped> {
-        let max_parallelism = u32::try_from(self.routes.len()).expect("made from a u32 range");
-        let group = KeyGroup::of(hash, max_parallelism);
+        let group = KeyGroup::of(hash, self.max_parallelism);
         let consumer = self.routes[group.0 as usize];
         self.consumers.push(consumer as usize, record, time)
     }

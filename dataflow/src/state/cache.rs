@@ -13,12 +13,13 @@ use self::residency::Residency;
 use super::FrozenState;
 use super::groups::Groups;
 use super::handed_over::{HandedOver, Sizes};
-use super::table::{Place, Table};
+use super::table::Table;
 use super::table_cache::{Each, Revise, TableCache};
 use crate::record::Data;
 use crate::runtime::sink::UserError;
 
 mod disk;
+mod eviction;
 mod memory;
 mod residency;
 
@@ -35,20 +36,13 @@ const SCANNED_AT_ONCE: usize = 4096;
 /// How many sizes that the writer of a snapshot has found are taken note of in a batch.
 const SIZES_AT_ONCE: usize = 256;
 
-/// By which part memory may overflow while the writer of a snapshot keeps the disk as it was.
-const OVERFLOW_PART: usize = 4;
-
-/// The entries of one hash are large when they take more than this part of the memory. In use, they stay: they would be
-/// written and read as a whole with every batch.
-const LARGE_PART: usize = 4;
-
 /// How many slots of memory cost as much to look at as one hash on disk.
 const SLOTS_PER_SCAN: usize = 16;
 
 /// Which entries of a state are in memory, and the disk that all others are on.
 pub(crate) struct Cache<K, V> {
     disk: Box<dyn Disk<K, V>>,
-    resident: Table<KeyHash, Residency>,
+    resident: Table<(), Residency>,
     /// How many snapshots have been taken, and one more. Invariant: what was changed in an earlier epoch is written back,
     /// or handed over.
     epoch: u32,
@@ -65,8 +59,8 @@ pub(crate) struct Cache<K, V> {
     /// are measured only now and then while they grow.
     spared_bytes: usize,
     memory: Share,
-    /// Where eviction goes on.
-    hand: usize,
+    /// Where eviction goes on; `None` while the whole state has fitted.
+    hand: Option<usize>,
     /// Where [`retain_some`](Self::retain_some) goes on.
     scanned_to: KeyHash,
     missing: Vec<KeyHash>,
@@ -83,7 +77,7 @@ impl<K: Key, V: Data> Cache<K, V> {
     pub(crate) fn new(disk: Box<dyn Disk<K, V>>, memory: &Rc<CacheMemory>) -> Self {
         Self {
             disk,
-            resident: Table::with_slots(64),
+            resident: Table::new(),
             epoch: Residency::UNCHANGED + 1,
             changed: Vec::new(),
             evicted: Vec::new(),
@@ -91,7 +85,7 @@ impl<K: Key, V: Data> Cache<K, V> {
             bytes: 0,
             spared_bytes: 0,
             memory: Share::of(memory),
-            hand: 0,
+            hand: None,
             scanned_to: KeyHash(0),
             missing: Vec::new(),
         }
@@ -100,19 +94,16 @@ impl<K: Key, V: Data> Cache<K, V> {
     /// Whether entries point to memory of their own.
     const ON_HEAP: bool = std::mem::needs_drop::<(K, V)>();
 
-    /// Which part of the memory is made free when it is full: little, so that nobody waits for long, or more, where all
-    /// that was changed is written for it.
-    const EVICTED_PART: usize = if Self::ON_HEAP { 8 } else { 32 };
-
-    /// The slots of a hash, of which tables have up to twice as many as entries.
-    const SLOT_BYTES: usize = 2 * (Table::<K, V>::slot_bytes() + Table::<KeyHash, Residency>::slot_bytes());
+    /// The slots of a hash. Tables have up to twice as many as entries, unless eviction keeps them full.
+    const SLOT_BYTES: usize =
+        (Table::<K, V>::slot_bytes() + Table::<(), Residency>::slot_bytes()) * if Self::ON_HEAP { 2 } else { 1 };
 
     fn heap_bytes(encoded: usize) -> u32 {
         if Self::ON_HEAP { u32::try_from(encoded).unwrap_or(u32::MAX) } else { 0 }
     }
 
     fn residency(&mut self, hash: KeyHash) -> Option<&mut Residency> {
-        self.resident.get_mut(hash, |other| *other == hash)
+        self.resident.get_mut(hash, |()| true)
     }
 }
 
@@ -128,7 +119,7 @@ impl<K: Key, V: Data> Cache<K, V> {
             let table = groups.table_mut(hash);
             entries.into_iter().for_each(|(key, value)| table.put(hash, key, value));
             let heap_bytes = Self::heap_bytes(encoded);
-            if let Some(residency) = resident.get_mut(hash, |other| *other == hash) {
+            if let Some(residency) = resident.get_mut(hash, |()| true) {
                 residency.heap_bytes = heap_bytes;
                 *bytes += usize::try_from(heap_bytes).unwrap_or(usize::MAX);
             }
@@ -143,7 +134,7 @@ impl<K: Key, V: Data> Cache<K, V> {
         changed.sort_unstable();
         let mut entries: Vec<(&K, &V)> = Vec::new();
         for hash in changed.drain(..) {
-            let residency = self.resident.get_mut(hash, |other| *other == hash);
+            let residency = self.resident.get_mut(hash, |()| true);
             let Some(residency) = residency.filter(|residency| residency.changed_in() == self.epoch) else { continue };
             entries.clear();
             entries.extend(groups.table(hash).of_hash(hash));
@@ -162,7 +153,7 @@ impl<K: Key, V: Data> Cache<K, V> {
     fn take_sizes(&mut self) {
         if Self::ON_HEAP {
             self.sizes.take(SIZES_AT_ONCE, |hash, encoded| {
-                let residency = self.resident.get_mut(hash, |other| *other == hash);
+                let residency = self.resident.get_mut(hash, |()| true);
                 let Some(residency) = residency.filter(|residency| residency.changed_in() != self.epoch) else {
                     return;
                 };
@@ -170,80 +161,6 @@ impl<K: Key, V: Data> Cache<K, V> {
                 let before = std::mem::replace(&mut residency.heap_bytes, heap_bytes);
                 self.bytes = (self.bytes + heap_bytes as usize).saturating_sub(before as usize);
             });
-        }
-    }
-
-    /// Lets go of what was not used for long, if memory is short.
-    #[inline]
-    fn make_room(&mut self, groups: &mut Groups<K, V>) {
-        let (share, bytes) = (self.memory.bytes(), self.bytes.saturating_sub(self.spared_bytes));
-        if bytes > share && (bytes > share + share / OVERFLOW_PART || self.disk.is_settled()) {
-            self.evict(groups);
-        }
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn evict(&mut self, groups: &mut Groups<K, V>) {
-        // What is taken out of memory must be found on disk.
-        self.disk.settle();
-        if Self::ON_HEAP {
-            // How much they really take is known then.
-            self.write_back(groups);
-        }
-        let share = self.memory.bytes();
-        let goal = share - share / Self::EVICTED_PART;
-        let bytes = &mut self.bytes;
-        let mut leaving = Vec::new();
-        let (spared_bytes, mut spared) = (&mut self.spared_bytes, Vec::new());
-        *spared_bytes = 0;
-        // Once around, everything is unused.
-        let mut left = 2 * self.resident.slot_count();
-        while bytes.saturating_sub(*spared_bytes) > goal && left > 0 {
-            let mut budget = left.min(SCANNED_AT_ONCE);
-            left -= budget;
-            let next = self.resident.retain_from(self.hand, &mut budget, &mut |hash, residency| {
-                let used = residency.take_used();
-                if bytes.saturating_sub(*spared_bytes) <= goal || used || spared.contains(hash) {
-                    let heap_bytes = residency.heap_bytes as usize;
-                    if used && heap_bytes > share / LARGE_PART {
-                        spared.push(*hash);
-                        *spared_bytes += heap_bytes + heap_bytes / 2;
-                    }
-                    return true;
-                }
-                leaving.push((*hash, residency.changed_in() == self.epoch));
-                *bytes = bytes.saturating_sub(Self::SLOT_BYTES + residency.heap_bytes as usize);
-                false
-            });
-            self.hand = next.unwrap_or(0);
-        }
-        self.remove(leaving, groups);
-    }
-
-    /// Removes hashes from memory, and writes those that are marked as changed.
-    fn remove(&mut self, mut leaving: Vec<(KeyHash, bool)>, groups: &mut Groups<K, V>) {
-        // RocksDB inserts faster in the order of its keys.
-        leaving.sort_unstable();
-        for (index, &(hash, is_changed)) in leaving.iter().enumerate() {
-            if let Some(&(next, _)) = leaving.get(index + 1) {
-                groups.table(next).prefetch(next);
-            }
-            let table = groups.table_mut(hash);
-            if is_changed {
-                self.disk.write(hash, &table.of_hash(hash).collect::<Vec<_>>());
-                self.evicted.push(hash);
-            }
-            table.retain_hash(hash, |_, _| false);
-        }
-        self.disk.commit();
-        if self.evicted.len() > self.changed.len() / 2 {
-            let (resident, epoch) = (&self.resident, self.epoch);
-            let is_changed = |kept: &Residency| kept.changed_in() == epoch;
-            self.changed.retain(|hash| resident.get(*hash, |other| other == hash).is_some_and(is_changed));
-            self.changed.sort_unstable();
-            self.changed.dedup();
-            self.evicted.clear();
         }
     }
 }
@@ -257,15 +174,16 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         self.take_sizes();
         self.make_room(groups);
         self.missing.extend(hashes.map(kept));
-        self.missing.iter().for_each(|&hash| self.resident.prefetch(hash));
-        self.missing.retain(|&hash| match self.resident.probe(hash, |other| *other == hash) {
-            Place::Taken(slot) => {
+        self.missing.iter().for_each(|&hash| self.resident.prefetch_index(hash));
+        self.missing.iter().for_each(|&hash| self.resident.prefetch_slot(self.resident.guess(hash)));
+        self.missing.retain(|&hash| match self.resident.find(hash, |()| true) {
+            Some(slot) => {
                 self.resident.entry(slot).1.set_used();
                 false
             }
-            Place::Free(slot) => {
-                self.resident.fill(slot, hash, hash, Residency::new());
-                groups.table(hash).prefetch(hash);
+            None => {
+                self.resident.add(hash, (), Residency::new());
+                groups.table(hash).prefetch_index(hash);
                 true
             }
         });
@@ -282,7 +200,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
     fn change(&mut self, hash: KeyHash, groups: &mut Groups<K, V>) {
         self.look(hash, groups);
         let hash = kept(hash);
-        let Some(residency) = self.resident.get_mut(hash, |other| *other == hash) else { return };
+        let Some(residency) = self.resident.get_mut(hash, |()| true) else { return };
         if Self::ON_HEAP {
             residency.heap_bytes = residency.heap_bytes.saturating_add(GROWTH_BYTES);
             self.bytes += GROWTH_BYTES as usize;
@@ -312,7 +230,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
             let mut seen = 0;
             let next = self.disk.scan(self.scanned_to, left, &mut |hash, mut entries| {
                 seen += 1;
-                if resident.get(hash, |other| *other == hash).is_some() {
+                if resident.get(hash, |()| true).is_some() {
                     in_memory.push(hash);
                     return;
                 }
@@ -399,6 +317,6 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
 
     #[cfg(test)]
     fn index_bytes(&self) -> usize {
-        self.resident.slot_count() * Table::<KeyHash, Residency>::slot_bytes()
+        self.resident.slot_count() * Table::<(), Residency>::slot_bytes()
     }
 }

@@ -7,7 +7,7 @@ use tidemill_model::key_group::KeyGroup;
 
 use super::FrozenState;
 use super::frozen::{FrozenTable, encode_entries};
-use super::table::{Place, Table};
+use super::table::Table;
 use crate::engine::snapshot::Form;
 use crate::engine::window::{KeyWindows, Panes};
 use crate::record::{self, Data};
@@ -69,13 +69,13 @@ impl<K: Key, A: Data> FrozenState for FrozenPanes<K, A> {
         let group = self.first + u32::try_from(index).unwrap_or(u32::MAX);
         let slots = self.panes.iter().filter(|(_, table)| !self.has_few(table));
         let slots = slots.map(|(_, table)| table.group(index).1.slot_count()).max().unwrap_or(1);
-        let mut by_key: Table<K, Vec<(i64, A)>> = Table::with_slots(slots);
+        let mut by_key: Table<K, Vec<(i64, A)>> = Table::with_room(slots);
         let mut add = |hash: KeyHash, key: &K, start: i64, held: &A| {
             let held = (start, held.clone());
-            match by_key.probe(hash, |other| other == key) {
-                Place::Taken(slot) => by_key.entry(slot).1.push(held),
-                Place::Free(slot) => {
-                    by_key.fill(slot, hash, key.clone(), vec![held]);
+            match by_key.find(hash, |other| other == key) {
+                Some(slot) => by_key.entry(slot).1.push(held),
+                None => {
+                    by_key.add(hash, key.clone(), vec![held]);
                 }
             }
         };

@@ -12,10 +12,7 @@ use tidemill_model::key::KeyHash;
 use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
 
 use super::frozen::{FrozenTable, first_version};
-use super::table::{Table, slots_for};
-
-/// The slots of a key group that has no key yet.
-const SLOTS_INITIAL: usize = 8;
+use super::table::Table;
 
 /// Up to how many slots a shared table is copied at once: it takes as long as some changes beside it.
 const COPIED_SLOTS: usize = 512;
@@ -38,7 +35,9 @@ struct Group<K, V> {
     table: Holding<K, V>,
 }
 
+/// A tag of its own is cheaper to test than a niche.
 #[derive(Debug)]
+#[repr(u8)]
 enum Holding<K, V> {
     /// Nobody else looks at it.
     Own(Table<K, V>),
@@ -61,7 +60,7 @@ struct Changed<K, V> {
 
 impl<K, V> Changed<K, V> {
     fn new(before: Arc<Table<K, V>>) -> Self {
-        let (hashes, now) = (Table::with_slots(SLOTS_INITIAL), Table::with_slots(SLOTS_INITIAL));
+        let (hashes, now) = (Table::new(), Table::new());
         Self { before, hashes, order: Vec::new(), now }
     }
 
@@ -138,7 +137,7 @@ impl<K, V> Group<K, V> {
     }
 
     fn take(&mut self) -> Holding<K, V> {
-        std::mem::replace(&mut self.table, Holding::Own(Table::with_slots(1)))
+        std::mem::replace(&mut self.table, Holding::Own(Table::new()))
     }
 }
 
@@ -233,7 +232,7 @@ impl<K, V> Groups<K, V> {
     /// The groups of a range, empty.
     pub(super) fn of(KeyGroupRange(range): &KeyGroupRange, max_parallelism: u32) -> Self {
         let version = first_version();
-        let group = |_| Group { version, table: Holding::Own(Table::with_slots(SLOTS_INITIAL)) };
+        let group = |_| Group { version, table: Holding::Own(Table::new()) };
         Self { groups: range.clone().map(group).collect(), first: range.start, max_parallelism, copyable: 0 }
     }
 
@@ -243,7 +242,7 @@ impl<K, V> Groups<K, V> {
         max_parallelism: u32,
         keys: impl Fn(usize) -> usize,
     ) -> Self {
-        let table = |index| Table::with_slots(slots_for(keys(index)));
+        let table = |index| Table::with_room(keys(index));
         let version = first_version();
         let group = |(index, _)| Group { version, table: Holding::Own(table(index)) };
         let groups = range.clone().enumerate().map(group).collect();
@@ -327,7 +326,9 @@ impl<K: Clone, V: Clone> Groups<K, V> {
         // Small tables are not gone through twice.
         for _ in 0..=count {
             let Some(group) = self.groups.get_mut(index).filter(|_| left > 0) else { break };
-            let next = group.free().and_then(|table| table.retain_from(slot, &mut left, keep));
+            let next = group
+                .free()
+                .and_then(|table| table.retain_from(slot, &mut left, &mut |_, key, value| keep(key, value)));
             (index, slot) = next.map_or(((index + 1) % count, 0), |slot| (index, slot));
         }
         (index, slot)

@@ -11,7 +11,8 @@ use tidemill_model::key_group::KeyGroupRange;
 
 use super::frozen::entries_of;
 use super::groups::Groups;
-use super::table::{Place, Table};
+use super::look_ahead::LookAhead;
+use super::table::Table;
 use super::table_cache::TableCache;
 use super::{FrozenState, Section};
 use crate::engine::snapshot::{StateId, StateType};
@@ -19,12 +20,10 @@ use crate::record::{self, Data};
 use crate::runtime::sink::UserError;
 use crate::runtime::task::TaskContext;
 
-/// How many keys ahead slots are fetched: 8 and 32 were slower with a million keys.
-pub(crate) const PREFETCH_DISTANCE: usize = 16;
-
 /// Values by key, in the key groups that one sub-task owns.
 pub(crate) struct KeyedTable<K, V> {
     groups: Groups<K, V>,
+    ahead: LookAhead,
     /// The group and slot at which [`retain_some`](Self::retain_some) goes on.
     cursor: (usize, usize),
     /// None: memory holds all. Else the groups hold what is in use, and change only behind the cache's back where it
@@ -55,7 +54,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
 impl<K: Key, V: Data> KeyedTable<K, V> {
     /// An empty one in memory.
     pub(crate) fn of(range: &KeyGroupRange, max_parallelism: u32) -> Self {
-        Self { groups: Groups::of(range, max_parallelism), cursor: (0, 0), cache: None }
+        Self { groups: Groups::of(range, max_parallelism), ahead: LookAhead::new(), cursor: (0, 0), cache: None }
     }
 
     /// Whether memory holds only what is in use.
@@ -94,28 +93,25 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         self.groups.table_mut(hash)
     }
 
-    /// Begins a batch of keys that will be looked for in this order: has them read, or the first ones fetched.
+    /// Begins a batch of keys that will be looked for in this order: has those on disk read.
     #[inline(always)]
     pub(crate) fn prepare(&mut self, hashes: &[KeyHash]) {
         if let Some(cache) = &mut self.cache {
             cache.prepare(&mut hashes.iter().copied(), &mut self.groups);
         }
-        hashes.iter().take(PREFETCH_DISTANCE).for_each(|&hash| self.prefetch(hash));
     }
 
-    /// Goes on with the batch, at the key of this index: has one fetched that comes later, so that its cache miss
-    /// passes while those before it are worked on.
+    /// Goes on with the batch, prefetching: returns a guess for the slot of the key at this index.
     #[inline(always)]
-    pub(crate) fn prefetch_ahead(&self, hashes: &[KeyHash], index: usize) {
-        if let Some(&hash) = hashes.get(index + PREFETCH_DISTANCE) {
-            self.prefetch(hash);
-        }
+    pub(crate) fn look_ahead(&mut self, hashes: &[KeyHash], index: usize) -> u32 {
+        self.ahead.guess(hashes, index, |_, hash| Some(self.groups.table(hash)))
     }
 
-    /// Has the slots fetched where a key will be looked for.
+    /// Prefetches the slot of a single key.
     #[inline(always)]
     pub(crate) fn prefetch(&self, hash: KeyHash) {
-        self.groups.table(hash).prefetch(hash);
+        let table = self.groups.table(hash);
+        table.prefetch_slot(table.guess(hash));
     }
 
     /// Has all these keys read, or their slots fetched.
@@ -124,6 +120,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         if let Some(cache) = &mut self.cache {
             cache.prepare(&mut keys.iter().map(|(hash, _)| *hash), &mut self.groups);
         }
+        keys.iter().for_each(|&(hash, _)| self.groups.table(hash).prefetch_index(hash));
         keys.iter().for_each(|&(hash, _)| self.prefetch(hash));
     }
 
@@ -155,9 +152,9 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
     #[inline(always)]
     pub(crate) fn get_or_insert_with(&mut self, hash: KeyHash, key: &K, make: impl FnOnce() -> V) -> &mut V {
         let group = self.group(hash);
-        match group.probe(hash, |other| other == key) {
-            Place::Taken(slot) => group.entry(slot).1,
-            Place::Free(slot) => group.fill(slot, hash, key.clone(), make()).1,
+        match group.find(hash, |other| other == key) {
+            Some(slot) => group.entry(slot).1,
+            None => group.add(hash, key.clone(), make()).1,
         }
     }
 

@@ -15,6 +15,7 @@ mod huge_pages;
 mod kept;
 mod keyed_table;
 mod list;
+mod look_ahead;
 mod map;
 mod merging;
 mod paged_map;
@@ -33,12 +34,13 @@ mod value;
 
 #[cfg(feature = "rocksdb")]
 pub(crate) use cache::{Cache, CacheMemory};
-pub(crate) use keyed_table::{KeyedTable, PREFETCH_DISTANCE};
-pub(crate) use pane_tables::{Pane, PaneHost, PaneTables};
+pub(crate) use keyed_table::KeyedTable;
+pub(crate) use pane_tables::{PaneHost, PaneTables};
+pub(crate) use prefetch::{PREFETCH_DISTANCE, prefetch};
 #[cfg(feature = "rocksdb")]
 pub(crate) use rocks::{RocksStore, StoreFolder};
 pub(crate) use session_tables::SessionTables;
-pub(crate) use table::{Place, Table};
+pub(crate) use table::Table;
 pub(crate) use table_cache::TableCache;
 
 pub use crate::engine::state_shape::StateKind;

@@ -11,12 +11,16 @@ use super::FrozenState;
 use super::frozen::first_version;
 use super::frozen_panes::FrozenPanes;
 use super::groups::Groups;
-use super::table::{Place, Table, slots_for};
+use super::look_ahead::LookAhead;
+use super::table::Table;
 use crate::engine::window::Panes;
 use crate::record::Data;
 
 /// The bytes of entries that fit into a second-level cache.
-const SMALL_BYTES: usize = 384 * 1024;
+const SMALL_BYTES: usize = 512 * 1024;
+
+/// With so many hints, about one look-up in twenty finds that of another key.
+const HINTS_PER_SLOT: usize = 8;
 
 /// Up to how many panes of lists are split by key group for a snapshot.
 const SPLIT_FOR_SNAPSHOTS: usize = 32;
@@ -49,6 +53,8 @@ pub(crate) struct Pane<K, A> {
     /// Tells these groups from all others that panes had.
     id: u64,
     groups: Groups<K, A>,
+    /// While a pane with few keys fills: the slot that was last used for the low bits of a hash.
+    hints: Vec<u16>,
 }
 
 /// The panes of one sub-task's windows.
@@ -58,6 +64,7 @@ pub(crate) struct PaneTables<K, A> {
     max_parallelism: u32,
     /// In order of start.
     panes: Vec<Pane<K, A>>,
+    ahead: LookAhead,
     next_id: u64,
     /// For each key group its version, and what it had when that was given.
     versions: Vec<(u64, Had)>,
@@ -71,7 +78,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
     /// None yet, for the key groups of a sub-task.
     pub(crate) fn new(layout: Panes, range: KeyGroupRange, max_parallelism: u32) -> Self {
         let versions = vec![(first_version(), Vec::new()); range.0.len()];
-        Self { layout, range, max_parallelism, panes: Vec::new(), next_id: 0, versions }
+        Self { layout, range, max_parallelism, panes: Vec::new(), ahead: LookAhead::new(), next_id: 0, versions }
     }
 
     pub(crate) fn panes(&self) -> &[Pane<K, A>] {
@@ -83,11 +90,10 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         self.panes.get_mut(place)
     }
 
+    /// Prefetches for a batch, and returns a guess for the slot of its record at `index`. `place` finds a record's pane.
     #[inline(always)]
-    pub(crate) fn prefetch(&self, place: usize, hash: KeyHash) {
-        if let Some(pane) = self.panes.get(place) {
-            pane.prefetch(hash);
-        }
+    pub(crate) fn look_ahead(&mut self, hashes: &[KeyHash], index: usize, place: impl Fn(usize) -> usize) -> u32 {
+        self.ahead.guess(hashes, index, |index, hash| Some(self.panes.get(place(index))?.groups.table(hash)))
     }
 
     fn is_small(&self, pane: &Pane<K, A>) -> bool {
@@ -113,7 +119,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         self.next_id += 1;
         let last = self.layout.last_time(self.layout.start(start));
         let index = self.panes.partition_point(|pane| pane.start < start);
-        self.panes.insert(index, Pane { start, last, fires_again: false, id: self.next_id, groups });
+        self.panes.insert(index, Pane { start, last, fires_again: false, id: self.next_id, groups, hints: Vec::new() });
     }
 
     /// The place of the pane that has this start, which is made if it is not there.
@@ -166,6 +172,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
             (first..behind).for_each(|index| self.split(index));
         }
         let panes = &mut self.panes[first..behind];
+        panes.iter_mut().for_each(|pane| pane.hints = Vec::new());
         let is_last = |start: i64| layout.lateness == 0 && layout.last_window(layout.start(start)) == window;
         for group in 0..panes.first().map_or(0, |pane| pane.groups.count()) {
             match &mut *panes {
@@ -195,16 +202,15 @@ impl<K: Key, A: Data> PaneTables<K, A> {
 
     /// Everything, key by key: what each holds in which panes.
     pub(crate) fn into_keys(mut self) -> impl Iterator<Item = (KeyHash, K, Vec<(i64, A)>)> {
-        let mut by_key: Table<K, Vec<(i64, A)>> =
-            Table::with_slots(slots_for(self.panes.iter().map(Pane::key_count).sum()));
+        let mut by_key: Table<K, Vec<(i64, A)>> = Table::with_room(self.panes.iter().map(Pane::key_count).sum());
         for pane in &mut self.panes {
             for group in 0..pane.groups.count() {
                 let taken: Result<(), Infallible> = pane.groups.take(group).try_each(|hash, key, held| {
                     let held = (pane.start, held);
-                    match by_key.probe(hash, |other| *other == key) {
-                        Place::Taken(slot) => by_key.entry(slot).1.push(held),
-                        Place::Free(slot) => {
-                            by_key.fill(slot, hash, key, vec![held]);
+                    match by_key.find(hash, |other| *other == key) {
+                        Some(slot) => by_key.entry(slot).1.push(held),
+                        None => {
+                            by_key.add(hash, key, vec![held]);
                         }
                     }
                     Ok(())
@@ -261,13 +267,13 @@ fn merged<K: Key, A: Data, H: PaneHost<K, A>>(
     is_last: impl Fn(i64) -> bool,
     host: &mut H,
 ) -> Table<K, A> {
-    // Entries come in the order of their slots, and would not spread over a smaller table.
-    let slots = panes.iter_mut().map(|pane| pane.groups.look(group).slot_count()).max().unwrap_or(1);
-    let mut merged = Table::with_slots(slots);
-    let mut take = |hash: KeyHash, key: K, held: A| match merged.probe(hash, |other| *other == key) {
-        Place::Taken(slot) => host.merge(merged.entry(slot).1, held),
-        Place::Free(slot) => {
-            merged.fill(slot, hash, key, held);
+    let Some((first, panes)) = panes.split_first_mut() else { return Table::new() };
+    let mut merged =
+        if is_last(first.start) { first.groups.take(group).into_table() } else { first.groups.look(group).clone() };
+    let mut take = |hash: KeyHash, key: K, held: A| match merged.find(hash, |other| *other == key) {
+        Some(slot) => host.merge(merged.entry(slot).1, held),
+        None => {
+            merged.add(hash, key, held);
         }
     };
     for pane in panes {
@@ -285,19 +291,16 @@ fn merged<K: Key, A: Data, H: PaneHost<K, A>>(
 }
 
 impl<K: Key, A: Data> Pane<K, A> {
-    #[inline(always)]
-    pub(crate) fn prefetch(&self, hash: KeyHash) {
-        self.groups.table(hash).prefetch(hash);
-    }
-
     fn key_count(&self) -> usize {
         (0..self.groups.count()).map(|group| self.groups.keys_in(group)).sum()
     }
 
-    /// The table of a pane with few keys, unless a snapshot shares it.
+    /// The table of a pane with few keys and its hints, whose number is a power of two. `None` while a snapshot shares it.
     #[inline]
-    pub(crate) fn only_table(&mut self) -> Option<&mut Table<K, A>> {
-        self.groups.only_table().filter(|table| table.len() <= PaneTables::<K, A>::SMALL_KEYS)
+    pub(crate) fn only_table(&mut self) -> Option<(&mut Table<K, A>, &mut [u16])> {
+        let table = self.groups.only_table().filter(|table| table.len() <= PaneTables::<K, A>::SMALL_KEYS)?;
+        self.hints.resize((HINTS_PER_SLOT * table.slot_count()).next_power_of_two(), 0);
+        Some((table, &mut self.hints))
     }
 
     /// The table of a hash, to be changed.

@@ -1,20 +1,24 @@
 //! Asks the processor for memory that will be read soon.
 
-/// Has the cache lines of `place` fetched, without waiting for them.
+/// How many keys ahead of its use memory is prefetched, where keys come one by one.
+pub(crate) const PREFETCH_DISTANCE: usize = 16;
+
+/// Prefetches the first and the last cache line of `place`, which need not be valid.
 #[inline(always)]
-pub(super) fn prefetch<T>(place: &T) {
+pub(crate) fn prefetch<T>(place: *const T) {
     #[cfg(target_arch = "x86_64")]
     {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        let first = std::ptr::from_ref(place).cast::<i8>();
-        let last = first.wrapping_add(size_of::<T>().saturating_sub(1));
+        let first = place.cast::<i8>();
         #[expect(unsafe_code, reason = "the only way to prefetch; it makes keyed updates faster by more than a tenth")]
         // SAFETY: PREFETCHT0 is a hint: it reads nothing into the program, changes nothing and faults at no address
-        // (Intel SDM, volume 2, PREFETCHh); the function is unsafe only because it takes a raw pointer. Both pointers
-        // lie within the borrowed `place` besides.
+        // (Intel SDM, volume 2, PREFETCHh).
         unsafe {
             _mm_prefetch::<_MM_HINT_T0>(first);
-            _mm_prefetch::<_MM_HINT_T0>(last);
+            // Large tables start at a cache line, so slots whose size divides it lie in one.
+            if !64usize.is_multiple_of(size_of::<T>()) {
+                _mm_prefetch::<_MM_HINT_T0>(first.wrapping_add(size_of::<T>().saturating_sub(1)));
+            }
         }
     }
     #[cfg(not(target_arch = "x86_64"))]
@@ -28,9 +32,9 @@ mod tests {
     #[test]
     fn anything_can_be_asked_for() {
         let values = vec![[7u8; 100]; 3];
-        values.iter().for_each(prefetch);
+        (0..5).for_each(|index| prefetch(values.as_ptr().wrapping_add(index)));
         prefetch(&());
-        prefetch(&values);
+        prefetch(std::ptr::null::<u64>());
         assert_eq!(values, vec![[7u8; 100]; 3]);
     }
 }

@@ -7,13 +7,21 @@ use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
 
 use super::frozen::{FrozenState, FrozenTable, encode_converted};
 use super::groups::Groups;
-use super::keyed_table::{KeyedTable, PREFETCH_DISTANCE};
+use super::keyed_table::KeyedTable;
+use super::look_ahead::LookAhead;
+use super::prefetch::prefetch;
 use super::table::Table;
 use crate::engine::snapshot::Form;
 use crate::engine::window::{KeyWindows, OpenSessions};
 use crate::record::{self, Data};
 
-pub(crate) struct SessionTables<K, A>(Groups<K, OpenSessions<A>>);
+/// How many keys ahead the sessions of a key with several are prefetched.
+const SPILLED_DISTANCE: usize = 6;
+
+pub(crate) struct SessionTables<K, A> {
+    groups: Groups<K, OpenSessions<A>>,
+    ahead: LookAhead,
+}
 
 impl<K: Key, A: Data> SessionTables<K, A> {
     /// Moves the sessions out of a table in the general form, and passes each key's to `taken`.
@@ -31,24 +39,26 @@ impl<K: Key, A: Data> SessionTables<K, A> {
             }
             Ok::<(), Infallible>(())
         });
-        Self(groups)
+        Self { groups, ahead: LookAhead::new() }
     }
 
-    /// Returns the table of `hashes[index]`, and prefetches the slots of the hashes that follow.
+    /// Returns the table of `hashes[index]` and a guess for its slot, and prefetches for the hashes that follow.
     #[inline(always)]
-    pub(crate) fn table_at(&mut self, hashes: &[KeyHash], index: usize) -> &mut Table<K, OpenSessions<A>> {
-        if index == 0 {
-            hashes.iter().take(PREFETCH_DISTANCE).for_each(|&hash| self.0.table(hash).prefetch(hash));
+    pub(crate) fn table_at(&mut self, hashes: &[KeyHash], index: usize) -> (&mut Table<K, OpenSessions<A>>, u32) {
+        let guess = self.ahead.guess(hashes, index, |_, hash| Some(self.groups.table(hash)));
+        if let Some(&hash) = hashes.get(index + SPILLED_DISTANCE)
+            && let Some(slot) = self.ahead.peek(index, SPILLED_DISTANCE)
+            && let Some([first, last]) = self.groups.table(hash).peek(slot).and_then(OpenSessions::spilled)
+        {
+            prefetch(first);
+            prefetch(last);
         }
-        if let Some(&hash) = hashes.get(index + PREFETCH_DISTANCE) {
-            self.0.table(hash).prefetch(hash);
-        }
-        self.0.table_mut(hashes[index])
+        (self.groups.table_mut(hashes[index]), guess)
     }
 
     /// Shares the sessions with a snapshot.
     pub(crate) fn freeze(&mut self, watermark: i64) -> Box<dyn FrozenState> {
-        Box::new(FrozenSessions { tables: self.0.share(), watermark })
+        Box::new(FrozenSessions { tables: self.groups.share(), watermark })
     }
 }
 

@@ -1,13 +1,23 @@
-//! An open-addressing table over the pinned hash: linear probing, one slot (half a cache line or one) a key.
+//! A hash table over the pinned hash: entries lie densely in slots, and a small index finds them.
+//!
+//! New entries are appended or fill the slot that was freed last, so adding and iterating walk through memory in order.
+//! A look-up reads the index and then one entry; callers prefetch both, a batch at a time.
+
+mod index;
 
 use std::num::NonZeroU64;
 
 use tidemill_model::key::KeyHash;
 
+use self::index::{Index, Search};
 use super::huge_pages::HugePages;
 use super::prefetch::prefetch;
 
-/// A key and its value.
+const SLOTS_MIN: usize = 4;
+
+/// How far ahead appending prefetches: the processor does not follow as many sequences as there are key groups.
+const APPENDED_AHEAD: usize = 3;
+
 #[derive(Debug, Clone)]
 struct Entry<K, V> {
     /// The pinned hash; 0 counts as 1, so that a free slot needs no mark of its own.
@@ -18,23 +28,14 @@ struct Entry<K, V> {
 
 type Slots<K, V> = allocator_api2::vec::Vec<Option<Entry<K, V>>, HugePages>;
 
-/// Where a key is, or would be.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
-    /// The key is in this slot.
-    Taken(usize),
-    /// The key is not there; this free slot is where it belongs.
-    Free(usize),
-}
-
 /// A map from keys to values.
 ///
-/// Invariants: the number of slots is a power of two; at most three quarters of them are taken, so every probe ends;
-/// between a key's home and its slot no slot is free.
-#[derive(Debug, Clone)]
+/// Invariants: the index has room for the capacity of `slots`, and lists the taken ones; `free` lists the others.
+#[derive(Debug)]
 pub(crate) struct Table<K, V> {
+    index: Index,
     slots: Slots<K, V>,
-    len: usize,
+    free: Vec<u32>,
 }
 
 #[inline(always)]
@@ -42,254 +43,255 @@ fn kept(hash: KeyHash) -> NonZeroU64 {
     NonZeroU64::new(hash.0).unwrap_or(NonZeroU64::MIN)
 }
 
-fn free_slots<K, V>(count: usize) -> Slots<K, V> {
-    let mut slots = Slots::with_capacity_in(count, HugePages);
-    slots.resize_with(count, || None);
-    slots
-}
-
-/// How many slots a table needs for so many keys.
-pub(super) fn slots_for(keys: usize) -> usize {
-    (keys * 4 / 3 + 1).next_power_of_two()
+#[inline(always)]
+fn narrow(slot: usize) -> u32 {
+    u32::try_from(slot).expect("a key group has fewer than 2^32 keys")
 }
 
 impl<K, V> Table<K, V> {
-    /// An empty table with this many slots, a power of two.
-    pub(crate) fn with_slots(count: usize) -> Self {
-        debug_assert!(count.is_power_of_two());
-        Self { slots: free_slots(count), len: 0 }
+    /// Creates a table that has allocated nothing.
+    pub(crate) fn new() -> Self {
+        Self { index: Index::with_room(0), slots: Slots::new_in(HugePages), free: Vec::new() }
     }
 
+    pub(crate) fn with_room(keys: usize) -> Self {
+        let mut table = Self::new();
+        table.reserve(keys);
+        table
+    }
+
+    #[inline(always)]
     pub(crate) fn len(&self) -> usize {
-        self.len
+        self.slots.len() - self.free.len()
     }
 
-    /// The first slot of a hash: its low half, since the high half is the same for all keys of a key group.
-    #[inline(always)]
-    #[expect(clippy::cast_possible_truncation, reason = "only the low bits matter")]
-    fn home(&self, hash: NonZeroU64) -> usize {
-        hash.get() as usize & (self.slots.len() - 1)
+    /// Returns the number of keys that fit without growing.
+    pub(crate) fn slot_count(&self) -> usize {
+        self.slots.capacity()
     }
 
-    /// Has the slots fetched where a key will be looked for first.
-    #[inline(always)]
-    pub(crate) fn prefetch(&self, hash: KeyHash) {
-        prefetch(&self.slots[self.home(kept(hash))]);
+    /// Returns the bytes of a slot, with its share of the index.
+    pub(crate) const fn slot_bytes() -> usize {
+        size_of::<Option<Entry<K, V>>>() + Index::BYTES_PER_KEY
     }
 
-    /// Where the key of this hash is for which `is_key` holds; makes room for it, if it is not there.
+    /// Prefetches the part of the index that has this hash.
     #[inline(always)]
-    pub(crate) fn probe(&mut self, hash: KeyHash, is_key: impl Fn(&K) -> bool) -> Place {
-        if (self.len + 1) * 4 > self.slots.len() * 3 {
-            self.grow();
+    pub(crate) fn prefetch_index(&self, hash: KeyHash) {
+        self.index.prefetch(hash.0);
+    }
+
+    /// Reads the index alone, and returns the slot that most likely has this hash, or the one behind the last.
+    #[inline(always)]
+    pub(crate) fn guess(&self, hash: KeyHash) -> u32 {
+        self.index.guess(hash.0, narrow(self.slots.len()))
+    }
+
+    #[inline(always)]
+    pub(crate) fn prefetch_slot(&self, slot: u32) {
+        prefetch(self.slots.as_ptr().wrapping_add(slot as usize));
+    }
+
+    /// Returns the value in a slot, if any.
+    #[inline(always)]
+    pub(super) fn peek(&self, slot: u32) -> Option<&V> {
+        self.slots.get(slot as usize)?.as_ref().map(|entry| &entry.value)
+    }
+
+    /// Like [`find`](Self::find), but tries a guess first, which may be wrong or outdated.
+    #[inline(always)]
+    pub(crate) fn find_guessed(&self, hash: KeyHash, guess: u32, is_key: impl Fn(&K) -> bool) -> Option<usize> {
+        match self.slots.get(guess as usize) {
+            Some(Some(entry)) if entry.hash.get() == hash.0 && is_key(&entry.key) => Some(guess as usize),
+            _ => self.find(hash, is_key),
         }
-        self.find(kept(hash), is_key)
     }
 
+    /// Returns the slot of the key with this hash for which `is_key` holds.
     #[inline(always)]
-    fn find(&self, hash: NonZeroU64, is_key: impl Fn(&K) -> bool) -> Place {
-        let mask = self.slots.len() - 1;
-        let mut index = self.home(hash);
-        loop {
-            match &self.slots[index] {
-                None => return Place::Free(index),
-                Some(entry) if entry.hash == hash && is_key(&entry.key) => return Place::Taken(index),
-                Some(_) => index = (index + 1) & mask,
-            }
-        }
+    pub(crate) fn find(&self, hash: KeyHash, is_key: impl Fn(&K) -> bool) -> Option<usize> {
+        self.search(kept(hash), |_, key| is_key(key)).map(|(slot, _)| slot)
     }
 
-    /// The key and value in a slot.
+    /// Returns the key and value in a slot.
     ///
     /// # Panics
-    /// The slot is not one that [`probe`](Self::probe) found taken since the last change.
+    /// [`find`](Self::find) has not returned the slot since the last removal.
     #[inline(always)]
     pub(crate) fn entry(&mut self, slot: usize) -> (&K, &mut V) {
-        let entry = self.slots[slot].as_mut().expect("probe found it taken");
+        let entry = self.slots[slot].as_mut().expect("the slot was found");
         (&entry.key, &mut entry.value)
     }
 
-    /// Puts a key into the slot that [`probe`](Self::probe) found free for it.
+    /// Adds a key that is not there.
     #[inline(always)]
-    pub(crate) fn fill(&mut self, slot: usize, hash: KeyHash, key: K, value: V) -> (&K, &mut V) {
-        self.len += 1;
-        let entry = self.slots[slot].insert(Entry { hash: kept(hash), key, value });
-        (&entry.key, &mut entry.value)
+    pub(crate) fn add(&mut self, hash: KeyHash, key: K, value: V) -> (&K, &mut V) {
+        let hash = kept(hash);
+        let slot = match self.free.pop() {
+            Some(slot) => {
+                self.free.last().inspect(|next| self.prefetch_slot(**next));
+                slot
+            }
+            None => {
+                if self.slots.len() == self.slots.capacity() {
+                    self.reserve(1);
+                }
+                prefetch(self.slots.as_ptr().wrapping_add(self.slots.len() + APPENDED_AHEAD));
+                self.slots.push(None);
+                narrow(self.slots.len() - 1)
+            }
+        };
+        self.index.insert(hash.get(), slot);
+        // The slot is empty. Dropping its contents would read it, and wait for the cache line.
+        std::mem::forget(self.slots[slot as usize].replace(Entry { hash, key, value }));
+        self.entry(slot as usize)
     }
 
-    /// Gives a key this value, whether it had one or not.
+    /// Sets a key's value, whether it had one or not.
     pub(crate) fn put(&mut self, hash: KeyHash, key: K, value: V)
     where
         K: Eq,
     {
-        match self.probe(hash, |other| *other == key) {
-            Place::Taken(slot) => *self.entry(slot).1 = value,
-            Place::Free(slot) => {
-                self.fill(slot, hash, key, value);
+        match self.get_mut(hash, |other| *other == key) {
+            Some(old) => *old = value,
+            None => {
+                self.add(hash, key, value);
             }
         }
     }
 
-    /// Adds a key that is not there.
-    pub(super) fn add(&mut self, hash: KeyHash, key: K, value: V) {
-        // No key is another one, so what is found is free.
-        if let Place::Free(slot) = self.probe(hash, |_| false) {
-            self.fill(slot, hash, key, value);
-        }
-    }
-
-    /// The value of the key for which `is_key` holds.
     #[inline(always)]
     pub(crate) fn get(&self, hash: KeyHash, is_key: impl Fn(&K) -> bool) -> Option<&V> {
-        match self.find(kept(hash), is_key) {
-            Place::Taken(slot) => self.slots[slot].as_ref().map(|entry| &entry.value),
-            Place::Free(_) => None,
-        }
+        self.slots[self.find(hash, is_key)?].as_ref().map(|entry| &entry.value)
     }
 
-    /// The value of the key for which `is_key` holds, to be changed.
     #[inline(always)]
     pub(crate) fn get_mut(&mut self, hash: KeyHash, is_key: impl Fn(&K) -> bool) -> Option<&mut V> {
-        match self.find(kept(hash), is_key) {
-            Place::Taken(slot) => Some(self.entry(slot).1),
-            Place::Free(_) => None,
-        }
+        self.find(hash, is_key).map(|slot| self.entry(slot).1)
     }
 
-    /// Takes out the key for which `is_key` holds.
     pub(crate) fn remove(&mut self, hash: KeyHash, is_key: impl Fn(&K) -> bool) -> Option<V> {
-        let Place::Taken(slot) = self.find(kept(hash), is_key) else { return None };
-        self.remove_at(slot).map(|entry| entry.value)
+        let (slot, search) = self.search(kept(hash), |_, key| is_key(key))?;
+        self.release(slot, &search).take().map(|entry| entry.value)
     }
 
-    /// Takes out a key of a hash, if there is any.
+    /// Removes any one key with this hash.
     pub(super) fn pop_hash(&mut self, hash: KeyHash) -> Option<(K, V)> {
-        let Place::Taken(slot) = self.find(kept(hash), |_| true) else { return None };
-        self.remove_at(slot).map(|entry| (entry.key, entry.value))
+        let (slot, search) = self.search(kept(hash), |_, _| true)?;
+        self.release(slot, &search).take().map(|entry| (entry.key, entry.value))
     }
 
-    /// The keys of a hash with their values.
+    /// Returns all entries with this hash.
     pub(crate) fn of_hash(&self, hash: KeyHash) -> impl Iterator<Item = (&K, &V)> {
-        let (hash, mask) = (kept(hash), self.slots.len() - 1);
-        let home = self.home(hash);
-        let slots = (0..self.slots.len()).map_while(move |step| self.slots[(home + step) & mask].as_ref());
-        slots.filter(move |entry| entry.hash == hash).map(|entry| (&entry.key, &entry.value))
+        let hash = kept(hash);
+        let mut search = self.index.search(hash.get());
+        let entries = std::iter::from_fn(move || self.index.next(&mut search)).flat_map(|slot| &self.slots[slot]);
+        entries.filter(move |entry| entry.hash == hash).map(|entry| (&entry.key, &entry.value))
     }
 
-    /// Takes out the keys of a hash that `keep` refuses; answers how many.
-    #[inline]
+    /// Removes the keys with this hash that `keep` refuses, and returns their number.
+    #[inline(always)]
     pub(crate) fn retain_hash(&mut self, hash: KeyHash, mut keep: impl FnMut(&K, &mut V) -> bool) -> usize {
-        let (hash, mask) = (kept(hash), self.slots.len() - 1);
-        let (mut index, mut refused) = (self.home(hash), 0);
-        while let Some(entry) = &mut self.slots[index] {
-            if entry.hash == hash && !keep(&entry.key, &mut entry.value) {
-                // What moves into the slot is looked at next.
-                self.remove_at(index);
+        let hash = kept(hash);
+        let mut search = self.index.search(hash.get());
+        let mut refused = 0;
+        while let Some(slot) = self.index.next(&mut search) {
+            if let Some(entry) = &mut self.slots[slot]
+                && entry.hash == hash
+                && !keep(&entry.key, &mut entry.value)
+            {
+                *self.release(slot, &search) = None;
                 refused += 1;
-            } else {
-                index = (index + 1) & mask;
             }
         }
         refused
     }
 
-    /// How many slots there are.
-    pub(crate) fn slot_count(&self) -> usize {
-        self.slots.len()
-    }
-
-    /// The bytes of a slot.
-    pub(crate) const fn slot_bytes() -> usize {
-        size_of::<Option<Entry<K, V>>>()
-    }
-
-    /// Takes out what is in a slot; another key may move into it.
-    fn remove_at(&mut self, mut hole: usize) -> Option<Entry<K, V>> {
-        let removed = self.slots[hole].take()?;
-        self.len -= 1;
-        // What was pushed behind the hole by it moves up, so that no probe ends early.
-        let mask = self.slots.len() - 1;
-        let mut index = (hole + 1) & mask;
-        while let Some(entry) = &self.slots[index] {
-            let from_home = index.wrapping_sub(self.home(entry.hash)) & mask;
-            let from_hole = index.wrapping_sub(hole) & mask;
-            if from_home >= from_hole {
-                self.slots.swap(hole, index);
-                hole = index;
-            }
-            index = (index + 1) & mask;
-        }
-        Some(removed)
-    }
-
-    /// Makes room for so many more keys. Those of another table come in the order of its slots, and would not spread over one
-    /// that grows meanwhile.
-    pub(super) fn reserve(&mut self, keys: usize) {
-        let wanted = slots_for(self.len + keys);
-        if wanted > self.slots.len() {
-            self.grow_to(wanted);
-        }
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn grow(&mut self) {
-        self.grow_to(self.slots.len() * 2);
-    }
-
-    fn grow_to(&mut self, count: usize) {
-        let larger = free_slots(count);
-        let mask = larger.len() - 1;
-        for entry in std::mem::replace(&mut self.slots, larger).into_iter().flatten() {
-            let mut index = self.home(entry.hash);
-            while self.slots[index].is_some() {
-                index = (index + 1) & mask;
-            }
-            self.slots[index] = Some(entry);
-        }
-    }
-
-    /// Looks at the slots from `start` on, as many as `budget` has left, and takes out what `keep` refuses; answers
-    /// where to go on, unless the end was reached.
+    /// Visits the slots from `start` on, as many as `budget` has left, and removes the keys that `keep` refuses.
+    /// Returns where to go on; `None` at the end.
     pub(crate) fn retain_from(
         &mut self,
         start: usize,
         budget: &mut usize,
-        keep: &mut dyn FnMut(&K, &mut V) -> bool,
+        keep: &mut dyn FnMut(KeyHash, &K, &mut V) -> bool,
     ) -> Option<usize> {
-        let mut index = start;
+        let mut slot = start;
         while *budget > 0 {
             *budget -= 1;
-            let refused = self.slots.get_mut(index)?.as_mut().is_some_and(|entry| !keep(&entry.key, &mut entry.value));
-            if refused {
-                // What moves into the slot is looked at next.
-                self.remove_at(index);
-            } else {
-                index += 1;
+            if let Some(Entry { hash, key, value }) = self.slots.get_mut(slot)?
+                && !keep(KeyHash(hash.get()), key, value)
+            {
+                let hash = *hash;
+                let (_, search) = self.search(hash, |other, _| other == slot).expect("the index lists each entry");
+                *self.release(slot, &search) = None;
             }
+            slot += 1;
         }
-        Some(index)
+        Some(slot)
     }
 
-    /// All keys with their values.
+    /// Makes room for so many more keys.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn reserve(&mut self, keys: usize) {
+        if self.len() + keys <= self.slots.capacity() {
+            return;
+        }
+        let count = (self.len() + keys).next_power_of_two().max(SLOTS_MIN);
+        self.slots.reserve_exact(count - self.slots.len());
+        self.index = Index::with_room(count);
+        for (slot, entry) in self.slots.iter().enumerate() {
+            if let Some(entry) = entry {
+                self.index.insert(entry.hash.get(), narrow(slot));
+            }
+        }
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = (KeyHash, &K, &V)> {
         self.slots.iter().flatten().map(|entry| (KeyHash(entry.hash.get()), &entry.key, &entry.value))
     }
 
-    /// The same, to be changed.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (KeyHash, &K, &mut V)> {
         self.slots.iter_mut().flatten().map(|entry| (KeyHash(entry.hash.get()), &entry.key, &mut entry.value))
     }
 
-    /// All keys with their values, without the table.
     pub(crate) fn into_entries(self) -> impl Iterator<Item = (KeyHash, K, V)> {
         self.slots.into_iter().flatten().map(|entry| (KeyHash(entry.hash.get()), entry.key, entry.value))
     }
 
-    /// Empties the table, keeping its memory; the iterator must be used up.
+    /// Empties the table and retains its memory.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = (KeyHash, K, V)> + '_ {
-        self.len = 0;
-        self.slots.iter_mut().filter_map(Option::take).map(|entry| (KeyHash(entry.hash.get()), entry.key, entry.value))
+        self.index.clear();
+        self.free.clear();
+        self.slots.drain(..).flatten().map(|entry| (KeyHash(entry.hash.get()), entry.key, entry.value))
+    }
+
+    #[inline(always)]
+    fn search(&self, hash: NonZeroU64, is_wanted: impl Fn(usize, &K) -> bool) -> Option<(usize, Search)> {
+        let mut search = self.index.search(hash.get());
+        loop {
+            let slot = self.index.next(&mut search)?;
+            if matches!(&self.slots[slot], Some(entry) if entry.hash == hash && is_wanted(slot, &entry.key)) {
+                return Some((slot, search));
+            }
+        }
+    }
+
+    /// Lists a slot as free; the caller empties it.
+    #[inline(always)]
+    fn release(&mut self, slot: usize, search: &Search) -> &mut Option<Entry<K, V>> {
+        self.index.remove(search);
+        self.free.push(narrow(slot));
+        &mut self.slots[slot]
+    }
+}
+
+impl<K: Clone, V: Clone> Clone for Table<K, V> {
+    /// Retains the capacity, for which the index was made.
+    fn clone(&self) -> Self {
+        let mut slots = Slots::with_capacity_in(self.slots.capacity(), HugePages);
+        slots.extend_from_slice(&self.slots);
+        Self { index: self.index.clone(), slots, free: self.free.clone() }
     }
 }
 
@@ -300,10 +302,10 @@ mod tests {
     use tidemill_model::key::Key;
 
     fn add(table: &mut Table<u64, u64>, key: u64, hash: KeyHash) {
-        match table.probe(hash, |&other| other == key) {
-            Place::Taken(slot) => *table.entry(slot).1 += 1,
-            Place::Free(slot) => {
-                table.fill(slot, hash, key, 1);
+        match table.find(hash, |&other| other == key) {
+            Some(slot) => *table.entry(slot).1 += 1,
+            None => {
+                table.add(hash, key, 1);
             }
         }
     }
@@ -312,7 +314,7 @@ mod tests {
     fn it_agrees_with_an_ordered_map() {
         // Whole hashes, and such that collide all the time.
         for mask in [u64::MAX, 0x7f] {
-            let (mut table, mut oracle) = (Table::with_slots(2), BTreeMap::new());
+            let (mut table, mut oracle) = (Table::new(), BTreeMap::new());
             for step in 0..50_000u64 {
                 let key = step.wrapping_mul(0x9E37_79B9_7F4A_7C15) % 701;
                 let hash = KeyHash(key.key_hash().0 & mask);
@@ -336,7 +338,7 @@ mod tests {
 
     #[test]
     fn keys_with_one_hash_are_told_apart() {
-        let mut table = Table::with_slots(2);
+        let mut table = Table::new();
         for key in (0..100).chain(0..50) {
             add(&mut table, key, KeyHash(0));
         }
@@ -347,13 +349,13 @@ mod tests {
     #[test]
     fn every_key_that_is_not_kept_goes_whatever_the_budget() {
         for (mask, budget) in [(u64::MAX, 1), (u64::MAX, 7), (0x3f, 3), (0x3f, 1000)] {
-            let mut table = Table::with_slots(2);
+            let mut table = Table::new();
             for key in 0..500u64 {
                 add(&mut table, key, KeyHash(key.key_hash().0 & mask));
             }
             let mut cursor = Some(0);
             while let Some(start) = cursor {
-                cursor = table.retain_from(start, &mut { budget }, &mut |key, _| key % 3 == 0);
+                cursor = table.retain_from(start, &mut { budget }, &mut |_, key, _| key % 3 == 0);
             }
             assert_eq!(table.len(), 167);
             for key in 0..500u64 {

@@ -37,6 +37,12 @@ impl<A> OpenSessions<A> {
         self.0.len() == 0
     }
 
+    /// Returns the first and the last session, if they lie in an allocation.
+    #[inline(always)]
+    pub(crate) fn spilled(&self) -> Option<[&Session<A>; 2]> {
+        if let Few::Many(all) = &self.0 { Some([all.front()?, all.back()?]) } else { None }
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Session<A>> {
         self.0.iter_from(0)
     }

@@ -14,7 +14,7 @@ use crate::key_selector::KeySelector;
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Data, NO_TIME, Timestamp};
 use crate::runtime::task::TaskContext;
-use crate::state::{FrozenState, KeyedTable, PREFETCH_DISTANCE, Pane, PaneHost, PaneTables, Place, Table};
+use crate::state::{FrozenState, KeyedTable, PREFETCH_DISTANCE, PaneHost, PaneTables, Table, prefetch};
 
 /// The most keys that fire between two looks into the mailbox.
 const FIRED_PER_POLL: usize = 256;
@@ -81,19 +81,19 @@ impl<K: Key, A: Data> ByPane<K, A> {
         self.tables.freeze(self.passed)
     }
 
-    /// The pane that all these times are in, if its windows are still to fire.
+    /// The place of the pane that all these times are in, if its windows are still to fire.
     #[inline]
-    fn only_pane(&mut self, times: &[Timestamp]) -> Option<&mut Pane<K, A>> {
+    fn only_pane(&self, times: &[Timestamp]) -> Option<usize> {
         let first = *times.first()?;
         let place = self.tables.panes().partition_point(|pane| pane.start <= first).checked_sub(1)?;
-        let pane = self.tables.get_mut(place)?;
+        let pane = &self.tables.panes()[place];
         // A pane that begins before all times seems to have records without a time, too.
         let (start, last) = (pane.start.max(NO_TIME + 1), pane.last);
         let length = last.checked_sub(start).filter(|length| *length >= 0)?;
         // A time outside the pane makes one of the differences negative. This form compiles to vector instructions.
         let offsets = times.iter().map(|time| time.wrapping_sub(start));
         let signs = offsets.fold(0, |signs, offset| signs | offset | length.wrapping_sub(offset));
-        (signs >= 0 && !pane.fires_again).then_some(pane)
+        (signs >= 0 && !pane.fires_again).then_some(place)
     }
 
     /// Finds the pane of each record, so that slots can be fetched ahead whatever the order of times.
@@ -191,24 +191,20 @@ where
         if batch.times.len() < batch.records.len() {
             return Err(self.refuse_untimed());
         }
-        if let Some(pane) = panes.only_pane(&batch.times) {
+        if let Some(place) = panes.only_pane(&batch.times) {
             // Nearly all batches of a stream in order.
-            self.fill_pane(pane, batch, hashes);
+            self.fill_pane(&mut panes.tables, place, batch, hashes);
             panes.tables.split_large();
             return Ok(());
         }
         panes.find_places(&batch.times);
-        for (hash, place) in hashes.iter().zip(&panes.places).take(PREFETCH_DISTANCE) {
-            panes.tables.prefetch(*place, *hash);
-        }
         for (index, record) in batch.records.drain(..).enumerate() {
-            let ahead = index + PREFETCH_DISTANCE;
-            if let (Some(place), Some(hash)) = (panes.places.get(ahead), hashes.get(ahead)) {
-                panes.tables.prefetch(*place, *hash);
-            }
+            let guess = panes.tables.look_ahead(hashes, index, |index| panes.places[index]);
             let (time, hash) = (batch.times[index], hashes[index]);
             match panes.tables.get_mut(panes.places[index]) {
-                Some(pane) if !pane.fires_again => self.add_to_table(pane.table_mut(hash), hash, record, time),
+                Some(pane) if !pane.fires_again => {
+                    self.add_to_table(pane.table_mut(hash), hash, guess, record, time);
+                }
                 Some(_) => self.add_late(panes, panes.places[index], hash, record, time)?,
                 None if time == NO_TIME => return Err(self.refuse_untimed()),
                 None if panes.layout.of(time).is_some() => self.on_late(record, time)?,
@@ -221,45 +217,74 @@ where
 
     /// Adds a batch whose records are all in one pane.
     #[inline(never)]
-    fn fill_pane(&mut self, pane: &mut Pane<S::Key, F::Contents>, batch: &mut Batch<T>, hashes: &[KeyHash]) {
-        let records = batch.records.drain(..).zip(hashes.iter().zip(&batch.times));
-        if let Some(table) = pane.only_table() {
-            // It fits into the cache.
-            for (record, (&hash, &time)) in records {
-                self.add_to_table(table, hash, record, time);
-            }
-            return;
+    fn fill_pane(
+        &mut self,
+        tables: &mut PaneTables<S::Key, F::Contents>,
+        place: usize,
+        batch: &mut Batch<T>,
+        hashes: &[KeyHash],
+    ) {
+        if let Some((table, hints)) = tables.get_mut(place).and_then(|pane| pane.only_table()) {
+            return self.fill_small_pane(table, hints, batch, hashes);
         }
-        hashes.iter().take(PREFETCH_DISTANCE).for_each(|hash| pane.prefetch(*hash));
-        for (index, (record, (&hash, &time))) in records.enumerate() {
-            if let Some(hash) = hashes.get(index + PREFETCH_DISTANCE) {
-                pane.prefetch(*hash);
+        for (index, record) in batch.records.drain(..).enumerate() {
+            let guess = tables.look_ahead(hashes, index, |_| place);
+            if let Some(pane) = tables.get_mut(place) {
+                self.add_to_table(pane.table_mut(hashes[index]), hashes[index], guess, record, batch.times[index]);
             }
-            self.add_to_table(pane.table_mut(hash), hash, record, time);
         }
     }
 
+    /// In a table that fits into the cache, searching the index is most of the work. A hint mostly spares it.
+    #[inline(never)]
+    #[expect(clippy::cast_possible_truncation, reason = "only low bits matter, and a hint may be wrong")]
+    fn fill_small_pane(
+        &mut self,
+        table: &mut Table<S::Key, F::Contents>,
+        hints: &mut [u16],
+        batch: &mut Batch<T>,
+        hashes: &[KeyHash],
+    ) {
+        let Some(mask) = hints.len().checked_sub(1) else { unreachable!("a pane has a hint") };
+        let times = &batch.times[..hashes.len()];
+        for (index, record) in batch.records.drain(..).enumerate() {
+            if let Some([later, .., latest]) = hashes.get(index + PREFETCH_DISTANCE..index + 2 * PREFETCH_DISTANCE) {
+                prefetch(&hints[latest.0 as usize & mask]);
+                table.prefetch_slot(hints[later.0 as usize & mask].into());
+            }
+            let hash = hashes[index];
+            let hint = &mut hints[hash.0 as usize & mask];
+            *hint = self.add_to_table(table, hash, (*hint).into(), record, times[index]) as u16;
+        }
+    }
+
+    /// Returns a hint for the next record of the key.
     #[inline(always)]
-    fn add_to_table(&mut self, table: &mut Table<S::Key, F::Contents>, hash: KeyHash, record: T, time: Timestamp) {
+    fn add_to_table(
+        &mut self,
+        table: &mut Table<S::Key, F::Contents>,
+        hash: KeyHash,
+        guess: u32,
+        record: T,
+        time: Timestamp,
+    ) -> usize {
         let Self { selector, operator, works: Works { function, .. }, .. } = self;
         blame(
             operator,
             #[inline(always)]
             || {
                 let found = selector.select(&record);
-                match table.probe(hash, |key| key == Borrow::<S::Key>::borrow(&found)) {
-                    Place::Taken(slot) => {
-                        drop(found);
-                        function.add(table.entry(slot).1, record, time);
-                    }
-                    Place::Free(slot) => {
-                        let key = S::into_key(found);
-                        let first = function.first(record, time);
-                        table.fill(slot, hash, key, first);
-                    }
+                if let Some(slot) = table.find_guessed(hash, guess, |key| key == Borrow::<S::Key>::borrow(&found)) {
+                    drop(found);
+                    function.add(table.entry(slot).1, record, time);
+                    return slot;
                 }
+                let key = S::into_key(found);
+                table.add(hash, key, function.first(record, time));
+                // A pane loses no key, so it appends.
+                table.len() - 1
             },
-        );
+        )
     }
 
     /// Adds a record whose pane is part of windows that have fired: they fire again for its key.
@@ -279,11 +304,11 @@ where
         let table = pane.table_mut(hash);
         let key = blame(&self.operator, || {
             let key = S::into_key(selector.select(&record));
-            match table.probe(hash, |other| *other == key) {
-                Place::Taken(slot) => function.add(table.entry(slot).1, record, time),
-                Place::Free(slot) => {
+            match table.find(hash, |other| *other == key) {
+                Some(slot) => function.add(table.entry(slot).1, record, time),
+                None => {
                     let first = function.first(record, time);
-                    table.fill(slot, hash, key.clone(), first);
+                    table.add(hash, key.clone(), first);
                 }
             }
             key

@@ -12,7 +12,7 @@ use crate::key_selector::KeySelector;
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Data, NO_TIME, Timestamp};
 use crate::runtime::task::TaskContext;
-use crate::state::{FrozenState, KeyedTable, Place, SessionTables};
+use crate::state::{FrozenState, KeyedTable, SessionTables};
 
 /// The most keys whose sessions fire between two looks into the mailbox.
 const FIRED_PER_POLL: usize = 256;
@@ -79,7 +79,7 @@ where
     ) -> Added<T> {
         let Self { selector, gap, windowing, works, operator, .. } = self;
         let hash = hashes[index];
-        let table = tables.table_at(hashes, index);
+        let (table, guess) = tables.table_at(hashes, index);
         blame(
             operator,
             #[inline(always)]
@@ -95,8 +95,8 @@ where
                 let is_late = window.max_timestamp() <= works.runtime.watermark;
                 let function = &mut works.function;
                 let found = selector.select(&record);
-                match table.probe(hash, |key| key == Borrow::<S::Key>::borrow(&found)) {
-                    Place::Taken(slot) => {
+                match table.find_guessed(hash, guess, |key| key == Borrow::<S::Key>::borrow(&found)) {
+                    Some(slot) => {
                         drop(found);
                         let (_, sessions) = table.entry(slot);
                         if let Some(contents) = sessions.extend(window, |into, from| function.merge(into, from)) {
@@ -108,13 +108,13 @@ where
                         }
                         sessions.insert(Session { window, contents: function.first(record, time) });
                     }
-                    Place::Free(slot) => {
+                    None => {
                         let key = S::into_key(found);
                         if is_late {
                             return Added::Late(record);
                         }
                         let first = Session { window, contents: function.first(record, time) };
-                        table.fill(slot, hash, key, OpenSessions::new(first));
+                        table.add(hash, key, OpenSessions::new(first));
                     }
                 }
                 timers.set(window.max_timestamp(), hash);
@@ -136,7 +136,8 @@ where
             for hashes in due.chunks(FIRED_PER_POLL) {
                 self.works.runtime.task.poll()?;
                 for (index, &hash) in hashes.iter().enumerate() {
-                    tables.table_at(hashes, index).retain_hash(hash, |key, sessions| {
+                    let (table, _) = tables.table_at(hashes, index);
+                    table.retain_hash(hash, |key, sessions| {
                         match sessions.on_timer(time) {
                             SessionDue::Ended(Session { window, contents }) => {
                                 blame(&self.operator, || self.works.fire(key, window, Contents::Given(contents)));

@@ -20,7 +20,7 @@ use crate::record::{Batch, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::counter::Counter;
 use crate::runtime::sink::Subtask;
 use crate::runtime::task::TaskContext;
-use crate::state::{KeyedTable, PREFETCH_DISTANCE, Place};
+use crate::state::{KeyedTable, PREFETCH_DISTANCE};
 
 pub(super) struct WindowOperator<T, S: KeySelector<T>, G, F: WindowFunction<S::Key, T>, N> {
     /// Empty unless the path is general.
@@ -80,7 +80,7 @@ where
         let clock = self.works.runtime.task.processing_time();
         self.table.prepare(hashes);
         for (index, record) in batch.records.drain(..).enumerate() {
-            self.table.prefetch_ahead(hashes, index);
+            self.table.look_ahead(hashes, index);
             let time = batch.times.get(index).copied().unwrap_or(NO_TIME);
             self.push_hashed(hashes[index], record, time, clock)?;
         }
@@ -96,12 +96,12 @@ where
         let added = blame(&self.operator, || {
             let gap = gap.gap(&record);
             let found = selector.select(&record);
-            let (key, windows) = match group.probe(hash, |key| key == Borrow::<S::Key>::borrow(&found)) {
-                Place::Taken(slot) => {
+            let (key, windows) = match group.find(hash, |key| key == Borrow::<S::Key>::borrow(&found)) {
+                Some(slot) => {
                     drop(found);
                     group.entry(slot)
                 }
-                Place::Free(slot) => group.fill(slot, hash, S::into_key(found), KeyWindows::default()),
+                None => group.add(hash, S::into_key(found), KeyWindows::default()),
             };
             let added =
                 windowing.add_with_gap(windows, record, time, gap, now, &mut KeyHost { hash, key, time, works });

@@ -36,3 +36,11 @@ impl Share {
         bytes / caches.get()
     }
 }
+
+/// Returns the bytes of entries that nearly fill the largest tables for which a share has room.
+///
+/// A table doubles when it is full. Each key group stays three standard deviations below that.
+pub(super) fn filling_tables(share: usize, slot_bytes: usize, groups: usize) -> usize {
+    let slots: usize = 1 << (share / slot_bytes / groups.max(1)).max(1).ilog2();
+    (slots.saturating_sub(3 * slots.isqrt()) * groups * slot_bytes).max(share / 2)
+}

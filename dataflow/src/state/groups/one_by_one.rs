@@ -16,6 +16,13 @@ pub(in crate::state) enum Content<K, V> {
 }
 
 impl<K: Clone, V: Clone> Content<K, V> {
+    pub(in crate::state) fn into_table(self) -> Table<K, V> {
+        match self {
+            Self::Own(table) => table,
+            Self::Shared(table) => Arc::unwrap_or_clone(table),
+        }
+    }
+
     /// Shows each key with its value.
     ///
     /// # Errors

@@ -38,13 +38,13 @@ impl<K: Key, U: Ord + Data, V: Data, C: Data> FrozenState for FrozenPages<K, U, 
         if self.pages.encode(index, Form::Wire, &mut bytes)? == 0 {
             return self.whole.encode(index, form, section);
         }
-        let mut large: Table<K, BTreeMap<U, V>> = Table::with_slots(8);
+        let mut large: Table<K, BTreeMap<U, V>> = Table::new();
         decode_chunks(Form::Wire, &std::mem::take(&mut bytes), |chunk: Vec<(PageKey<K>, Page<U, V>)>| {
             for (PageKey { key, .. }, page) in chunk {
                 let Page::Entries(entries) = page else { continue };
                 match large.get_mut(key.key_hash(), |other| *other == key) {
                     Some(all) => all.extend(entries),
-                    None => large.add(key.key_hash(), key, entries),
+                    None => large.put(key.key_hash(), key, entries),
                 }
             }
             Ok(())

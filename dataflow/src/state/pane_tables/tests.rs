@@ -34,10 +34,10 @@ fn tables(size: i64, slide: i64, lateness: i64) -> PaneTables<u64, u64> {
 fn add(tables: &mut PaneTables<u64, u64>, time: i64, key: u64, value: u64) {
     let place = tables.place(i64::try_from(tables.layout.of(time).unwrap()).unwrap());
     let table = tables.get_mut(place).unwrap().table_mut(key.key_hash());
-    match table.probe(key.key_hash(), |other| *other == key) {
-        Place::Taken(slot) => *table.entry(slot).1 += value,
-        Place::Free(slot) => {
-            table.fill(slot, key.key_hash(), key, value);
+    match table.find(key.key_hash(), |other| *other == key) {
+        Some(slot) => *table.entry(slot).1 += value,
+        None => {
+            table.add(key.key_hash(), key, value);
         }
     }
 }

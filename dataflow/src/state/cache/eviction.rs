@@ -1,0 +1,100 @@
+//! When a cache is full, and which entries leave it: those that were not used for the longest time (second chance).
+
+use tidemill_model::key::{Key, KeyHash};
+
+use super::memory::filling_tables;
+use super::{Cache, Residency, SCANNED_AT_ONCE};
+use crate::record::Data;
+use crate::state::groups::Groups;
+
+/// By which part memory may overflow while the writer of a snapshot keeps the disk as it was.
+const OVERFLOW_PART: usize = 4;
+
+/// The entries of one hash are large when they take more than this part of the memory. In use, they stay: they would be
+/// written and read as a whole with every batch.
+const LARGE_PART: usize = 4;
+
+impl<K: Key, V: Data> Cache<K, V> {
+    /// Which part of the memory is made free when it is full: little, so that nobody waits for long, or more, where all
+    /// that was changed is written for it.
+    const EVICTED_PART: usize = if Self::ON_HEAP { 8 } else { 32 };
+
+    /// Lets go of what was not used for long, if memory is short.
+    #[inline]
+    pub(super) fn make_room(&mut self, groups: &mut Groups<K, V>) {
+        let share = self.memory.bytes();
+        let (usual, limit) = if Self::ON_HEAP {
+            (share, share + share / OVERFLOW_PART)
+        } else {
+            // Beyond this limit all tables would double, so the overflow lies below it.
+            let limit = filling_tables(share, Self::SLOT_BYTES, groups.count());
+            (limit - limit / (OVERFLOW_PART + 1), limit)
+        };
+        let bytes = self.bytes.saturating_sub(self.spared_bytes);
+        let may_fit = !Self::ON_HEAP && self.hand.is_none();
+        if bytes > limit || (bytes > usual && !may_fit && self.disk.is_settled()) {
+            self.evict(usual, groups);
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn evict(&mut self, share: usize, groups: &mut Groups<K, V>) {
+        // What is taken out of memory must be found on disk.
+        self.disk.settle();
+        if Self::ON_HEAP {
+            // How much they really take is known then.
+            self.write_back(groups);
+        }
+        let goal = share - share / Self::EVICTED_PART;
+        let bytes = &mut self.bytes;
+        let mut leaving = Vec::new();
+        let (spared_bytes, mut spared) = (&mut self.spared_bytes, Vec::new());
+        *spared_bytes = 0;
+        // Once around, everything is unused.
+        let mut ends_left = 3;
+        while bytes.saturating_sub(*spared_bytes) > goal && ends_left > 0 {
+            let mut budget = SCANNED_AT_ONCE;
+            let next = self.resident.retain_from(self.hand.unwrap_or(0), &mut budget, &mut |hash, (), residency| {
+                let used = residency.take_used();
+                if bytes.saturating_sub(*spared_bytes) <= goal || used || spared.contains(&hash) {
+                    let heap_bytes = residency.heap_bytes as usize;
+                    if used && heap_bytes > share / LARGE_PART {
+                        spared.push(hash);
+                        *spared_bytes += heap_bytes + heap_bytes / 2;
+                    }
+                    return true;
+                }
+                leaving.push((hash, residency.changed_in() == self.epoch));
+                *bytes = bytes.saturating_sub(Self::SLOT_BYTES + residency.heap_bytes as usize);
+                false
+            });
+            ends_left -= usize::from(next.is_none());
+            self.hand = next.or(Some(0));
+        }
+        self.remove(leaving, groups);
+    }
+
+    /// Removes hashes from memory, and writes those that are marked as changed.
+    fn remove(&mut self, mut leaving: Vec<(KeyHash, bool)>, groups: &mut Groups<K, V>) {
+        // RocksDB inserts faster in the order of its keys.
+        leaving.sort_unstable();
+        for (hash, is_changed) in leaving {
+            let table = groups.table_mut(hash);
+            if is_changed {
+                self.disk.write(hash, &table.of_hash(hash).collect::<Vec<_>>());
+                self.evicted.push(hash);
+            }
+            table.retain_hash(hash, |_, _| false);
+        }
+        self.disk.commit();
+        if self.evicted.len() > self.changed.len() / 2 {
+            let (resident, epoch) = (&self.resident, self.epoch);
+            let is_changed = |kept: &Residency| kept.changed_in() == epoch;
+            self.changed.retain(|hash| resident.get(*hash, |()| true).is_some_and(is_changed));
+            self.changed.sort_unstable();
+            self.changed.dedup();
+            self.evicted.clear();
+        }
+    }
+}
