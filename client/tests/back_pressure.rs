@@ -15,7 +15,7 @@ fn environment(parallelism: u32) -> Environment {
 /// Batches that can be under way to one consumer from one producer, generously: the queue, and those being filled,
 /// sent and taken.
 const BATCHES_UNDER_WAY: u64 = 16 + 4;
-const RECORDS_PER_BATCH: u64 = 1024;
+const RECORDS_PER_BATCH: u64 = 2048;
 
 #[test]
 fn a_slow_sink_makes_the_sources_wait() {

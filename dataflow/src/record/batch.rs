@@ -3,7 +3,7 @@
 use super::{NO_TIME, Timestamp};
 
 /// The most records of one batch.
-const BATCH_RECORDS_MAX: usize = 1024;
+const BATCH_RECORDS_MAX: usize = 2048;
 
 /// About how many bytes of records (without what they point to) make a batch: half of a first-level cache.
 const BATCH_BYTES: usize = 32 * 1024;
@@ -82,10 +82,10 @@ mod tests {
 
     #[test]
     fn batches_of_large_records_become_smaller_and_those_of_small_ones_do_not() {
-        assert_eq!(learned_capacity::<String>(1024, 1024 * 30), 1024);
+        assert_eq!(learned_capacity::<String>(1024, 1024 * 30), 1365);
         assert_eq!(learned_capacity::<String>(1024, 1024 * 10_000), 104);
         assert_eq!(learned_capacity::<String>(1, 50_000_000), 1);
-        assert_eq!(learned_capacity::<()>(1024, 0), 1024);
+        assert_eq!(learned_capacity::<()>(1024, 0), 2048);
     }
 
     #[test]
@@ -99,8 +99,8 @@ mod tests {
 
     #[test]
     fn a_batch_has_a_bound_in_records_and_in_bytes() {
-        assert_eq!(batch_capacity::<u8>(), 1024);
-        assert_eq!(batch_capacity::<()>(), 1024);
+        assert_eq!(batch_capacity::<u8>(), 2048);
+        assert_eq!(batch_capacity::<()>(), 2048);
         assert_eq!(batch_capacity::<[u64; 16]>(), 256);
         assert_eq!(batch_capacity::<[u64; 4096]>(), 16);
     }
