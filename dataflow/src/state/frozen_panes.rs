@@ -6,8 +6,9 @@ use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroup;
 
 use super::FrozenState;
-use super::frozen::{FrozenTable, encode_entries};
+use super::frozen::{FrozenTable, encode_converted};
 use super::table::Table;
+use crate::engine::few::Few;
 use crate::engine::snapshot::Form;
 use crate::engine::window::{KeyWindows, Panes};
 use crate::record::{self, Data};
@@ -69,14 +70,11 @@ impl<K: Key, A: Data> FrozenState for FrozenPanes<K, A> {
         let group = self.first + u32::try_from(index).unwrap_or(u32::MAX);
         let slots = self.panes.iter().filter(|(_, table)| !self.has_few(table));
         let slots = slots.map(|(_, table)| table.group(index).1.slot_count()).max().unwrap_or(1);
-        let mut by_key: Table<K, Vec<(i64, A)>> = Table::with_room(slots);
-        let mut add = |hash: KeyHash, key: &K, start: i64, held: &A| {
-            let held = (start, held.clone());
-            match by_key.find(hash, |other| other == key) {
-                Some(slot) => by_key.entry(slot).1.push(held),
-                None => {
-                    by_key.add(hash, key.clone(), vec![held]);
-                }
+        let mut by_key: Table<&K, Few<(i64, &A)>> = Table::with_room(slots);
+        let mut add = |hash: KeyHash, key, start: i64, held| match by_key.get_mut(hash, |other| *other == key) {
+            Some(panes) => panes.insert(panes.len(), (start, held)),
+            None => {
+                by_key.add(hash, key, Few::One((start, held)));
             }
         };
         let few = self.few_of(group);
@@ -89,8 +87,11 @@ impl<K: Key, A: Data> FrozenState for FrozenPanes<K, A> {
                 table.group(index).1.iter().for_each(|(hash, key, held)| add(hash, key, *start, held));
             }
         }
-        let windows = |panes| KeyWindows::of_panes(&self.layout, panes, self.passed);
-        let entries: Vec<_> = by_key.into_entries().map(|(_, key, panes)| (key, windows(panes))).collect();
-        encode_entries(entries.iter().map(|(key, windows)| (key, windows)), form, section)
+        let entries = by_key.into_entries().map(|(_, key, panes)| {
+            let mut copies = Vec::with_capacity(panes.len());
+            copies.extend(panes.iter_from(0).map(|&(start, held)| (start, held.clone())));
+            (key, KeyWindows::of_panes(&self.layout, copies, self.passed))
+        });
+        encode_converted(entries, form, section)
     }
 }
