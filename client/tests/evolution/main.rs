@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
 mod event_time;
+mod paths;
 mod states;
 mod windows;
 

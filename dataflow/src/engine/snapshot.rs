@@ -306,6 +306,15 @@ mod tests {
 
     /// Durable bytes: a change here is a new version of the format.
     #[test]
+    fn only_a_table_with_pages_has_the_newer_version() {
+        let mut paged = index();
+        paged.states[0].id = paged.states[0].id.pages();
+        let bytes = paged.encode().unwrap();
+        assert_eq!((index().encode().unwrap()[0], bytes[0]), (2, 3));
+        assert_eq!(SnapshotIndex::decode(&bytes).unwrap(), paged);
+    }
+
+    #[test]
     fn the_format_of_an_index_does_not_change() {
         let bytes = index().encode().unwrap();
         expect!["02000505636f756e740473756d73010375363400000107090102ac02effdb6f50d05636f756e74066f66667365740001010202ac02effdb6f50d05636f756e7406636f756e74730000020300062473746f726500000304010a3030303030382e7373740102ac02effdb6f50d05636f756e7404706172740001040102ac02effdb6f50d010102ac02effdb6f50d"].assert_eq(&hex(&bytes));

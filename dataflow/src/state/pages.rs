@@ -228,5 +228,6 @@ fn read<'a, K: Key, P: Data>(
     table.get(page_hash(hash, number), |other| other.is(key, number))
 }
 
-#[cfg(all(test, feature = "rocksdb"))]
+#[cfg(test)]
+#[cfg(feature = "rocksdb")]
 mod tests;

@@ -1,5 +1,7 @@
 //! Small flows driven through an executor, command by command.
 
+use std::sync::atomic::Ordering;
+
 use tidemill_model::checkpoint::{
     CheckpointAction, CheckpointCommand, CheckpointOutcome, CheckpointReport, RestoreFrom, SubtaskState,
 };

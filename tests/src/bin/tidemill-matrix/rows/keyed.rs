@@ -15,6 +15,9 @@ use crate::row::{ROW, Row};
 /// How long the intervals are of which a timer tells the end.
 const INTERVAL_MS: i64 = 500;
 
+/// How often a large collection has each value: it must have pages when the job is interrupted.
+const COPIES: usize = 3;
+
 /// Why the least and the greatest of a key's events are there.
 pub(super) const SOME: &str = "each key has events";
 
@@ -112,6 +115,18 @@ pub(super) const ROWS: &[Row] = &[
         run: |job| job.write(job.events("events").key_by(|event| event.key).process(States::default()).uid("states")),
         expected: |_| {
             lines(by_key().values().flat_map(|events| (1..=events.len()).map(|count| known(&events[..count]))))
+        },
+        ..ROW
+    },
+    Row {
+        name: "keyed process, large collections",
+        tries: &["KeyedStream::process"],
+        run: |job| job.write(job.events("events").key_by(|event| event.key).process(Hoard::default()).uid("hoard")),
+        expected: |_| {
+            lines(by_key().into_iter().map(|(key, events)| {
+                let values: Vec<u64> = events.iter().map(|event| event.value).collect();
+                (key, values.clone(), values)
+            }))
         },
         ..ROW
     },
@@ -266,6 +281,50 @@ impl KeyedProcessFunction<u64, Event> for Intervals {
             TimeDomain::Processing => (None, self.all.clear(context)),
         };
         out.emit((*context.key(), interval, sum.ok_or("nothing was kept for this timer")?));
+        Ok(())
+    }
+}
+
+/// Retains each value in a list and a map, with so much padding that RocksDB has them in pages. Emits both at the end.
+#[derive(Clone, Default)]
+struct Hoard {
+    list: ListState<(u64, String)>,
+    map: MapState<usize, (u64, String)>,
+}
+
+impl KeyedProcessFunction<u64, Event> for Hoard {
+    type Out = (u64, Vec<u64>, Vec<u64>);
+
+    fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
+        *self = Self { list: states.list("list")?, map: states.map("map")? };
+        Ok(())
+    }
+
+    fn process(
+        &mut self,
+        event: Event,
+        context: &mut KeyedContext<'_, u64>,
+        _out: &mut Collector<Self::Out>,
+    ) -> Result<(), UserError> {
+        for _ in 0..COPIES {
+            let padded = (event.value, " ".repeat(2500));
+            let position = self.map.iter(context).count();
+            self.map.put(context, position, padded.clone());
+            self.list.add(context, padded);
+        }
+        context.set_processing_timer(i64::MAX);
+        Ok(())
+    }
+
+    fn on_timer(
+        &mut self,
+        _timer: Timer,
+        context: &mut KeyedContext<'_, u64>,
+        out: &mut Collector<Self::Out>,
+    ) -> Result<(), UserError> {
+        let listed = self.list.get(context).iter().step_by(COPIES).map(|(value, _)| *value).collect();
+        let mapped = self.map.iter(context).step_by(COPIES).map(|(_, (value, _))| *value).collect();
+        out.emit((*context.key(), listed, mapped));
         Ok(())
     }
 }
