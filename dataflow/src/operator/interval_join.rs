@@ -172,7 +172,7 @@ where
 {
     /// Emits the pairs of a record that is not late, and retains it.
     #[inline(always)]
-    fn join(&mut self, hash: KeyHash, record: Either<L, R>, time: Timestamp) -> Result<(), Stopped> {
+    fn join(&mut self, hash: KeyHash, guess: u32, record: Either<L, R>, time: Timestamp) -> Result<(), Stopped> {
         let IntervalJoin { selector, bounds, function, .. } = &mut self.join;
         let JoinState { table, timers, runtime, operator } = &mut self.state;
         let reach = match record {
@@ -182,7 +182,7 @@ where
         let is_retained = reach.last > runtime.watermark;
         let key = blame_on(operator, &record, || S::into_key(selector.select(&record)));
         let group = table.group(hash);
-        let buffers = match group.find(hash, |other| *other == key) {
+        let buffers = match group.find_guessed(hash, guess, |other| *other == key) {
             Some(slot) => group.entry(slot).1,
             None if is_retained => group.add(hash, key, Buffers::new()).1,
             None => return Ok(()),
@@ -249,10 +249,10 @@ where
         }));
         self.state.table.prepare(&hashes);
         for (index, record) in batch.records.drain(..).enumerate() {
-            self.state.table.look_ahead(&hashes, index);
+            let guess = self.state.table.look_ahead(&hashes, index);
             let time = batch.times.get(index).copied().unwrap_or(NO_TIME);
             if time > self.state.runtime.watermark {
-                self.join(hashes[index], record, time)?;
+                self.join(hashes[index], guess, record, time)?;
             } else {
                 self.on_late(record, time)?;
             }

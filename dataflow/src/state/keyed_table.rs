@@ -104,7 +104,12 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
     /// Goes on with the batch, prefetching: returns a guess for the slot of the key at this index.
     #[inline(always)]
     pub(crate) fn look_ahead(&mut self, hashes: &[KeyHash], index: usize) -> u32 {
-        self.ahead.guess(hashes, index, |_, hash| Some(self.groups.table(hash)))
+        self.ahead.guess(
+            hashes,
+            index,
+            #[inline(always)]
+            |_, hash| Some(self.groups.table(hash)),
+        )
     }
 
     /// Prefetches the slot of a single key.

@@ -1,23 +1,26 @@
-//! Prepares the look-ups of a batch, so that their cache misses overlap.
+//! Prefetches for the look-ups of a batch, so that their cache misses pass while earlier keys are worked on.
+//!
+//! A key's bucket is prefetched two distances ahead of its use. One distance ahead, the bucket is read and the slot that
+//! it names is prefetched. That slot is retained as a guess, which spares the look-up a second search.
 
 use tidemill_model::key::KeyHash;
 
+use super::prefetch::PREFETCH_DISTANCE;
 use super::table::Table;
 
-/// The number of keys that are prepared together: their buckets and slots fit into the first-level cache.
-const KEYS: usize = 128;
+const GUESSES: usize = 2 * PREFETCH_DISTANCE;
 
-/// The guessed slots of the keys that come next.
+/// A ring with the guessed slots of the keys that come next.
 #[derive(Debug)]
-pub(super) struct LookAhead(Box<[u32; KEYS]>);
+pub(super) struct LookAhead(Box<[u32; GUESSES]>);
 
 impl LookAhead {
     pub(super) fn new() -> Self {
-        Self(Box::new([0; KEYS]))
+        Self(Box::new([0; GUESSES]))
     }
 
-    /// Returns a guess for the slot of `hashes[index]`, which has been prefetched. Indexes must count up from 0.
-    /// `table` finds the table of an index and its hash.
+    /// Returns a guess for the slot of `hashes[index]`. Indexes must count up from 0. `table` finds the table of an index
+    /// and its hash.
     #[inline(always)]
     pub(super) fn guess<'a, K: 'a, V: 'a>(
         &mut self,
@@ -25,36 +28,45 @@ impl LookAhead {
         index: usize,
         table: impl Fn(usize, KeyHash) -> Option<&'a Table<K, V>>,
     ) -> u32 {
-        if index.is_multiple_of(KEYS) {
-            self.prepare(hashes, index, table);
+        if index == 0 {
+            self.start(hashes, &table);
         }
-        self.0[index % KEYS]
+        if let Some(&hash) = hashes.get(index + GUESSES)
+            && let Some(table) = table(index + GUESSES, hash)
+        {
+            table.prefetch_index(hash);
+        }
+        let later = index + PREFETCH_DISTANCE;
+        if let Some(&hash) = hashes.get(later)
+            && let Some(table) = table(later, hash)
+        {
+            self.note(later, table, hash);
+        }
+        self.peek(index)
     }
 
-    /// Returns the guess for the key so far behind `index`; `None` if it has not been prepared.
+    /// Returns the guess for an index at most one distance ahead.
     #[inline(always)]
-    pub(super) fn peek(&self, index: usize, distance: usize) -> Option<u32> {
-        self.0.get(index % KEYS + distance).copied()
+    pub(super) fn peek(&self, index: usize) -> u32 {
+        self.0[index % GUESSES]
     }
 
-    /// Short loops have many misses under way at once, which one loop for all steps has not.
     #[inline(never)]
-    fn prepare<'a, K: 'a, V: 'a>(
+    fn start<'a, K: 'a, V: 'a>(
         &mut self,
         hashes: &[KeyHash],
-        first: usize,
-        table: impl Fn(usize, KeyHash) -> Option<&'a Table<K, V>>,
+        table: &impl Fn(usize, KeyHash) -> Option<&'a Table<K, V>>,
     ) {
-        let hashes = &hashes[first..hashes.len().min(first + KEYS)];
-        let mut tables = [None; KEYS];
-        for (offset, (&hash, found)) in hashes.iter().zip(&mut tables).enumerate() {
-            *found = table(first + offset, hash).inspect(|table| table.prefetch_index(hash));
-        }
-        for ((&hash, table), guess) in hashes.iter().zip(&tables).zip(self.0.iter_mut()) {
-            if let Some(table) = table {
-                *guess = table.guess(hash);
-                table.prefetch_slot(*guess);
-            }
-        }
+        let first =
+            |count: usize| (0..count).zip(hashes).filter_map(|(index, &hash)| Some((index, table(index, hash)?, hash)));
+        first(GUESSES).for_each(|(_, table, hash)| table.prefetch_index(hash));
+        first(PREFETCH_DISTANCE).for_each(|(index, table, hash)| self.note(index, table, hash));
+    }
+
+    #[inline(always)]
+    fn note<K, V>(&mut self, index: usize, table: &Table<K, V>, hash: KeyHash) {
+        let slot = table.guess(hash);
+        table.prefetch_slot(slot);
+        self.0[index % GUESSES] = slot;
     }
 }

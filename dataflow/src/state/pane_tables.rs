@@ -19,8 +19,8 @@ use crate::record::Data;
 /// The bytes of entries that fit into a second-level cache.
 const SMALL_BYTES: usize = 512 * 1024;
 
-/// With so many hints, about one look-up in twenty finds that of another key.
-const HINTS_PER_SLOT: usize = 8;
+/// With so many hints, about one look-up in ten finds that of another key.
+const HINTS_PER_SLOT: usize = 4;
 
 /// Up to how many panes of lists are split by key group for a snapshot.
 const SPLIT_FOR_SNAPSHOTS: usize = 32;
@@ -93,7 +93,12 @@ impl<K: Key, A: Data> PaneTables<K, A> {
     /// Prefetches for a batch, and returns a guess for the slot of its record at `index`. `place` finds a record's pane.
     #[inline(always)]
     pub(crate) fn look_ahead(&mut self, hashes: &[KeyHash], index: usize, place: impl Fn(usize) -> usize) -> u32 {
-        self.ahead.guess(hashes, index, |index, hash| Some(self.panes.get(place(index))?.groups.table(hash)))
+        self.ahead.guess(
+            hashes,
+            index,
+            #[inline(always)]
+            |index, hash| Some(self.panes.get(place(index))?.groups.table(hash)),
+        )
     }
 
     fn is_small(&self, pane: &Pane<K, A>) -> bool {

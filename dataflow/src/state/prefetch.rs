@@ -1,6 +1,6 @@
 //! Asks the processor for memory that will be read soon.
 
-/// How many keys ahead of its use memory is prefetched, where keys come one by one.
+/// How many keys ahead of its use memory is prefetched: 8 and 32 were slower with a million keys.
 pub(crate) const PREFETCH_DISTANCE: usize = 16;
 
 /// Prefetches the first and the last cache line of `place`, which need not be valid.

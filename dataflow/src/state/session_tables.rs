@@ -45,9 +45,14 @@ impl<K: Key, A: Data> SessionTables<K, A> {
     /// Returns the table of `hashes[index]` and a guess for its slot, and prefetches for the hashes that follow.
     #[inline(always)]
     pub(crate) fn table_at(&mut self, hashes: &[KeyHash], index: usize) -> (&mut Table<K, OpenSessions<A>>, u32) {
-        let guess = self.ahead.guess(hashes, index, |_, hash| Some(self.groups.table(hash)));
+        let guess = self.ahead.guess(
+            hashes,
+            index,
+            #[inline(always)]
+            |_, hash| Some(self.groups.table(hash)),
+        );
+        let slot = self.ahead.peek(index + SPILLED_DISTANCE);
         if let Some(&hash) = hashes.get(index + SPILLED_DISTANCE)
-            && let Some(slot) = self.ahead.peek(index, SPILLED_DISTANCE)
             && let Some([first, last]) = self.groups.table(hash).peek(slot).and_then(OpenSessions::spilled)
         {
             prefetch(first);

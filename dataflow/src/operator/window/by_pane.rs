@@ -254,7 +254,10 @@ where
             }
             let hash = hashes[index];
             let hint = &mut hints[hash.0 as usize & mask];
-            *hint = self.add_to_table(table, hash, (*hint).into(), record, times[index]) as u16;
+            let slot = self.add_to_table(table, hash, (*hint).into(), record, times[index]);
+            if slot != usize::from(*hint) {
+                *hint = slot as u16;
+            }
         }
     }
 
