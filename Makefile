@@ -138,7 +138,7 @@ fix: setup ## Formatting and what Clippy can repair by itself.
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
-bench: build-release ## The workloads W1 to W8 beside a hand-written loop; ten leader kills.
+bench: build-release ## The workloads beside a hand-written loop and timely dataflow; Nexmark; ten leader kills.
 	scripts/bench.sh
 
 bench-control: build-release ## Leader kills, submissions beside etcd, the takeover of 1,000 jobs; REPETITIONS=20.

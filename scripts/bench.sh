@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the workloads W1 to W8 in one process and on a local cluster, beside a hand-written loop, checks their
+# Runs the workloads in one process and on a local cluster, beside a hand-written loop and timely, and checks their
 # digests and prints what they took; then kills leaders and prints how long the next acknowledged write takes.
 #
 # usage: scripts/bench.sh [option of tidemill-bench...]    (`make bench` builds the release binaries first)

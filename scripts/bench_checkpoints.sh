@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# What checkpoints cost: W2 with exactly-once checkpoints each second and without, in turn, and in RocksDB with less memory
-# than the state has; the latencies of W6 with and without, at a million and at ten million keys (the longest one bounds
-# the pause that a snapshot makes); how much of its state W6 in RocksDB writes for a checkpoint; and on a cluster with 100 MB
-# of state, how soon output goes on after a task manager was killed, savepoints, and starts from them.
+# What checkpoints cost:
+# - W2 with exactly-once checkpoints each second and without, in turn, and in RocksDB;
+# - the latencies of W6 with and without, for running sums, windows and sessions: the longest bounds a snapshot's pause;
+# - how much of its state W6 in RocksDB writes for a checkpoint;
+# - on a cluster with 100 MB of state, how soon output goes on after a task manager was killed, and savepoints.
 #
 # usage: scripts/bench_checkpoints.sh    (`make bench-checkpoints` builds the release binaries first)
 #   REPETITIONS   how often W2 is run, default 5
@@ -18,7 +19,7 @@ results=$(mktemp)
 sizes=$(mktemp)
 trap 'rm -f "$results" "$sizes"' EXIT
 checkpoints=(-D execution.checkpointing.interval="1 s" -D execution.checkpointing.dir="$folder")
-# Half of the keys fit into what the slots have, together with the index of what is there.
+# A million keys just fit into the memory of two such slots. Of 1,600,000 keys, half stay there.
 rocksdb=("${checkpoints[@]}" -D state.backend.type=rocksdb -D state.backend.rocksdb.memory.fixed-per-slot="64 mb")
 
 run() { # name, arguments...
@@ -53,6 +54,11 @@ for _ in $(seq "$repetitions"); do
     run w2-checkpoints w2 "${checkpoints[@]}"
     run w2-rocksdb w2 --n 5000000 "${rocksdb[@]}"
 done
+run w2-rocksdb-half w2 --n 5000000 --keys 1600000 "${rocksdb[@]}"
+for state in windows sessions; do
+    run "w6-none-$state" "w6-$state" --seconds 15
+    run "w6-checkpoints-$state" "w6-$state" --seconds 15 "${checkpoints[@]}"
+done
 for keys in 1000000 10000000; do
     run "w6-none-$keys" w6 --seconds 15 --keys "$keys"
     run "w6-checkpoints-$keys" w6 --seconds 15 --keys "$keys" "${checkpoints[@]}"
@@ -72,6 +78,8 @@ median() { # name, figure
         awk '{v[NR] = $1} END {print v[int((NR + 1) / 2)]}'
 }
 
+latency() { echo "$(median "$1" p99_ms)/$(median "$1" max_ms)"; }
+
 none=$(median w2-none events_per_cpu_s)
 with=$(median w2-checkpoints events_per_cpu_s)
 loss=$(awk -v a="$none" -v b="$with" 'BEGIN {printf "%.1f", (1 - b / a) * 100}')
@@ -79,9 +87,12 @@ echo "summary: w2 events per CPU second (median of $repetitions) $none without, 
     "resident $(median w2-none rss_mb) and $(median w2-checkpoints rss_mb) MB;" \
     "in rocksdb $(median w2-rocksdb events_per_s) events per second, $(median w2-rocksdb events_per_cpu_s) per CPU second," \
     "resident $(median w2-rocksdb rss_mb) MB;" \
-    "w6 p99/max ms at 10^6 keys $(median w6-none-1000000 p99_ms)/$(median w6-none-1000000 max_ms) without," \
-    "$(median w6-checkpoints-1000000 p99_ms)/$(median w6-checkpoints-1000000 max_ms) with;" \
-    "at 10^7 keys $(median w6-none-10000000 p99_ms)/$(median w6-none-10000000 max_ms) without," \
-    "$(median w6-checkpoints-10000000 p99_ms)/$(median w6-checkpoints-10000000 max_ms) with;" \
-    "in rocksdb at 10^6 keys $(median w6-rocksdb p99_ms)/$(median w6-rocksdb max_ms), a checkpoint adds $(written) MB;" \
+    "with half of the keys on disk $(median w2-rocksdb-half events_per_cpu_s) per CPU second;" \
+    "w6 p99/max ms at 10^6 keys $(latency w6-none-1000000) without," \
+    "$(latency w6-checkpoints-1000000) with;" \
+    "at 10^7 keys $(latency w6-none-10000000) without," \
+    "$(latency w6-checkpoints-10000000) with;" \
+    "in windows $(latency w6-none-windows) without, $(latency w6-checkpoints-windows) with;" \
+    "in sessions $(latency w6-none-sessions) without, $(latency w6-checkpoints-sessions) with;" \
+    "in rocksdb at 10^6 keys $(latency w6-rocksdb), a checkpoint adds $(written) MB;" \
     "$recovery"

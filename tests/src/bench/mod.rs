@@ -2,6 +2,7 @@
 
 mod run;
 mod table;
+mod workload;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,6 +12,8 @@ use sha2::{Digest, Sha256};
 use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 
 use run::{ClusterCpu, Run};
+pub use workload::WORKLOADS;
+use workload::{Form, Workload};
 
 /// What is run, and where.
 #[derive(Debug, Clone)]
@@ -27,6 +30,8 @@ pub struct Bench {
     pub bytes: u64,
     /// The measured part of W6.
     pub seconds: u64,
+    /// How often the forms of a workload are run in turn; the table has the median.
+    pub repetitions: usize,
 }
 
 impl Bench {
@@ -38,33 +43,81 @@ impl Bench {
     pub async fn run(&self) -> Result<()> {
         std::fs::create_dir_all(&self.dir)?;
         let mut runs = Vec::new();
-        for workload in &self.workloads {
-            if !matches!(workload.as_str(), "w1" | "w6") {
-                let mut command = Command::new(self.bin_dir.join("examples/hand_written_loop"));
-                command.args([workload, &self.events(workload).to_string()]);
-                self.keep(&mut runs, Run::alone("loop", command)?)?;
+        let mut memory = Vec::new();
+        for name in &self.workloads {
+            let workload = Workload::named(name, self.small)?;
+            // These take long, or spend their time in making events.
+            let is_repeated = !matches!(workload.name, "w1" | "w6") && !name.starts_with('q');
+            let mut all = Vec::new();
+            for repetition in 0..if is_repeated { self.repetitions } else { 1 } {
+                for &form in workload.forms {
+                    let run = match form {
+                        Form::Cluster | Form::Single if repetition > 0 => continue,
+                        Form::Cluster => self.on_a_cluster(workload).await?,
+                        Form::Loop | Form::Timely | Form::Single | Form::Embedded | Form::FrequentWatermarks => {
+                            self.alone(workload, form)?
+                        }
+                    };
+                    self.keep(&mut all, Run { workload: name.clone(), ..run })?;
+                }
             }
-            // Latency is that of the default parallelism; throughput shows what a second core gives.
-            let parallelisms: &[u32] = if workload == "w6" { &[2] } else { &[1, 2] };
-            for parallelism in parallelisms {
-                let command = self.command(workload, *parallelism)?;
-                self.keep(&mut runs, Run::alone("embedded", command)?)?;
+            runs.extend(all.iter().take(workload.forms.len()).map(|first| first.median_among(&all)));
+            if let Some(events) = workload.events_held {
+                let held = Workload { events, ..workload };
+                memory.push((
+                    workload.name,
+                    self.bytes_per_result(held, Form::Loop)?,
+                    self.bytes_per_result(held, Form::Embedded)?,
+                ));
             }
-            self.keep(&mut runs, self.on_a_cluster(workload).await?)?;
         }
-        println!("\n{}", table::table(&runs));
+        println!("\n{}\n{}", table::table(&runs), table::memory(&memory));
         Ok(())
     }
 
+    /// Checks that Tidemill and its peers agree on so many events of each workload.
+    ///
+    /// # Errors
+    ///
+    /// A run failed, or has no results or other ones.
+    pub fn compare_results(&self, events: u64) -> Result<()> {
+        for name in &self.workloads {
+            let workload = Workload { events, ..Workload::named(name, self.small)? };
+            let mut runs = Vec::new();
+            for &form in workload.forms.iter().filter(|form| !matches!(form, Form::Single | Form::Cluster)) {
+                self.keep(&mut runs, self.alone(workload, form)?)?;
+            }
+            ensure!(runs.len() > 1 && runs[0].count > Some(0), "{name} has no results to compare");
+        }
+        Ok(())
+    }
+
+    fn alone(&self, workload: Workload<'_>, form: Form) -> Result<Run> {
+        Run::alone(form.engine(), self.command(workload, form)?)
+    }
+
+    /// Measures the peak memory beyond that of a short run, for each further result. All are held until the end.
+    fn bytes_per_result(&self, workload: Workload<'_>, form: Form) -> Result<f64> {
+        let measure = |events: u64| -> Result<(f64, f64)> {
+            let mut command = self.command(Workload { events, ..workload }, form)?;
+            command.args(["--within", "3600000"]);
+            let run = Run::alone(form.engine(), command)?;
+            Ok((run.memory_mb * 1_024_000.0, run.count.context("the count of results")? as f64))
+        };
+        let (short_bytes, short_count) = measure(1_000)?;
+        let (bytes, count) = measure(workload.events)?;
+        Ok((bytes - short_bytes) / (count - short_count))
+    }
+
+    /// Checks a run against the earlier ones of its workload, and adds it to them.
     fn keep(&self, runs: &mut Vec<Run>, mut run: Run) -> Result<()> {
         if run.workload == "w1" {
             run.digest = Some(self.counts_digest()?);
         }
         println!("{}", run.json());
-        if let Some(other) = runs.iter().find(|other| {
-            other.workload == run.workload && matches!(run.workload.as_str(), "w1" | "w3" | "w4" | "w7" | "w8")
-        }) {
-            ensure!(other.digest == run.digest, "{} and {} counted differently", other.form, run.form);
+        if let Some(other) = runs.first() {
+            let agree = other.digest == run.digest && other.count == run.count;
+            ensure!(agree, "{}: {} and {} have different results", run.workload, other.form, run.form);
         }
         if let Some((count, digest)) = table::expected(&run.workload, run.events) {
             ensure!(run.count == Some(count), "{} {}: count {:?}, not {count}", run.form, run.workload, run.count);
@@ -98,20 +151,12 @@ impl Bench {
         Ok(hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
-    fn events(&self, workload: &str) -> u64 {
-        match (workload, self.small) {
-            ("w2", true) => 20_000_000,
-            ("w5", true) => 12_000_000,
-            ("w7" | "w8", _) => 10_000_000,
-            _ => 50_000_000,
-        }
-    }
-
     /// The workload's program with its arguments.
-    fn command(&self, workload: &str, parallelism: u32) -> Result<Command> {
-        let mut command = Command::new(self.bin_dir.join("examples/workloads"));
-        command.arg(workload).args(["-p", &parallelism.to_string()]);
-        match workload {
+    fn command(&self, workload: Workload<'_>, form: Form) -> Result<Command> {
+        let (program, arguments) = workload.program(form);
+        let mut command = Command::new(self.bin_dir.join("examples").join(program));
+        command.args(arguments);
+        match workload.name {
             "w1" => {
                 let output = self.dir.join("counts");
                 remove(&output)?;
@@ -121,7 +166,7 @@ impl Bench {
                 command.args(["--seconds", &self.seconds.to_string()]);
             }
             _ => {
-                command.args(["--n", &self.events(workload).to_string()]);
+                command.args(["--n", &workload.events.to_string()]);
             }
         }
         Ok(command)
@@ -141,7 +186,7 @@ impl Bench {
     }
 
     /// The workload at parallelism 2 on three coordinators and two task managers with one slot each.
-    async fn on_a_cluster(&self, workload: &str) -> Result<Run> {
+    async fn on_a_cluster(&self, workload: Workload<'_>) -> Result<Run> {
         let dir = self.dir.join("cluster");
         remove(&dir)?;
         let mut cluster = LocalCluster::start(LocalClusterSpec {
@@ -154,14 +199,14 @@ impl Bench {
             kill_on_drop: true,
         })
         .await?;
-        if self.workloads.first().is_some_and(|first| first == workload) {
+        if self.workloads.first().is_some_and(|first| first == workload.name) {
             for name in cluster.layout().names() {
                 let memory = cluster.pid(name).map_or(0, run::resident_kilobytes);
                 println!("idle {name}: {:.1} MB resident", memory as f64 / 1000.0);
             }
         }
         let cpu = ClusterCpu::of(&cluster);
-        let mut command = self.command(workload, 2)?;
+        let mut command = self.command(workload, Form::Cluster)?;
         command.arg("--coordinators").arg(cluster.addresses().join(","));
         let run = Run::on_cluster(command, &cpu);
         cluster.stop().await?;

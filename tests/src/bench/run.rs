@@ -16,7 +16,7 @@ const MEMORY_POLL: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone)]
 pub(super) struct Run {
     pub(super) workload: String,
-    /// `loop`, `embedded` or `cluster`.
+    /// The engine, as a form names it.
     pub(super) form: &'static str,
     pub(super) events: u64,
     pub(super) parallelism: u64,
@@ -34,7 +34,7 @@ impl Run {
     /// A run in one process, whose CPU and memory it prints itself.
     pub(super) fn alone(form: &'static str, command: Command) -> Result<Self> {
         let run = Self::parse(form, &output(command)?)?;
-        ensure!(run.cpu_seconds > 0.0 && run.memory_mb > 0.0, "{form}: CPU time or memory is missing");
+        ensure!(run.memory_mb > 0.0, "{form}: the program did not measure itself");
         Ok(run)
     }
 
@@ -66,6 +66,14 @@ impl Run {
             digest: json["digest"].as_str().map(str::to_owned),
             latencies,
         })
+    }
+
+    /// Returns the run of the same form with the median CPU time.
+    pub(super) fn median_among(&self, runs: &[Self]) -> Self {
+        let mut same: Vec<&Self> =
+            runs.iter().filter(|run| run.form == self.form && run.parallelism == self.parallelism).collect();
+        same.sort_by(|one, other| one.cpu_seconds.total_cmp(&other.cpu_seconds));
+        same.get(same.len() / 2).copied().unwrap_or(self).clone()
     }
 
     /// Millions of events per second.

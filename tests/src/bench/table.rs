@@ -23,7 +23,6 @@ const PEERS: &[(&str, &str, &str, &str)] = &[
     ("w1", "hand-written loop", "7.0", "6.9"),
     ("w2", "Flink 2.2.1", "0.49 with checkpoints, 1.0 without", "0.84, 1.8"),
     ("w2", "Renoir 0.6", "3.4", "5.6, two processes 6.4"),
-    ("w2", "timely 0.32", "6.5", "10.6, two processes 9.5"),
     ("w5", "Flink 2.2.1", "13 to 21", "-"),
     ("w5", "Renoir 0.6", "294", "-"),
     ("w5", "timely 0.32", "72", "-"),
@@ -71,4 +70,11 @@ pub(super) fn table(runs: &[Run]) -> String {
         row(&[&format!("w6, {peer}, as listed"), p50, p99, "-", "-"]);
     }
     text
+}
+
+/// Markdown: for each workload, the bytes that the loop and Tidemill need for an open window or pair.
+pub(super) fn memory(rows: &[(&str, f64, f64)]) -> String {
+    let head = "| bytes per live key and window | loop | Tidemill |\n| --- | --- | --- |\n".to_owned();
+    let lines = rows.iter().map(|(workload, plain, ours)| format!("| {workload} | {plain:.0} | {ours:.0} |\n"));
+    (!rows.is_empty()).then_some(head).into_iter().chain(lines).collect()
 }

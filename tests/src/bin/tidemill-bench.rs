@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Parser;
-use tidemill_tests::bench::Bench;
+use tidemill_tests::bench::{Bench, WORKLOADS};
 
-/// Runs W1 to W8 in one process and on a local cluster of two task managers with one slot each, all but W1 and W6 as a
-/// hand-written loop, too; checks their digests and prints what each took, above what peers reached.
+/// Runs the workloads in one process and on a local cluster of two task managers, beside a hand-written loop and timely
+/// dataflow. Checks that all have the same results, and prints what each took.
 #[derive(Parser)]
 struct Arguments {
     /// The folder for text, output and the cluster; the text is kept and used again.
@@ -17,9 +17,9 @@ struct Arguments {
     #[arg(long)]
     bin_dir: PathBuf,
     /// Only these workloads.
-    #[arg(long, value_delimiter = ',', default_value = "w1,w2,w3,w4,w5,w6,w7,w8")]
+    #[arg(long, value_delimiter = ',', default_value = WORKLOADS)]
     workloads: Vec<String>,
-    /// How many events W2 to W5 have: 50,000,000 (W7 and W8: 10,000,000), or 20,000,000 for W2 and 12,000,000 for W5 with --small.
+    /// Runs W2 with 20,000,000 events and W5 with 12,000,000, instead of 50,000,000.
     #[arg(long)]
     small: bool,
     /// How many bytes of text W1 counts the words of.
@@ -28,10 +28,13 @@ struct Arguments {
     /// For how many seconds W6 is measured.
     #[arg(long, default_value_t = 30)]
     seconds: u64,
+    /// How often Tidemill and its peers are run in turn; the table has the median.
+    #[arg(long, default_value_t = 5)]
+    repetitions: usize,
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let Arguments { dir, bin_dir, workloads, small, bytes, seconds } = Arguments::parse();
-    Bench { dir, bin_dir, workloads, small, bytes, seconds }.run().await
+    let Arguments { dir, bin_dir, workloads, small, bytes, seconds, repetitions } = Arguments::parse();
+    Bench { dir, bin_dir, workloads, small, bytes, seconds, repetitions }.run().await
 }
