@@ -68,7 +68,10 @@ fn windows_have_what_all_their_panes_hold_with_few_keys_and_many_and_while_a_sna
                 let (time, key) = (i64::try_from(step % 40).unwrap(), step.wrapping_mul(0x9E37_79B9_7F4A_7C15) % keys);
                 add(&mut tables, time, key, step);
                 records.push((time, key, step));
-                tables.split_large();
+                if keys > 10 && step == 5_000 {
+                    // Windows and the snapshot meet panes of both kinds.
+                    (0..tables.panes.len()).step_by(2).for_each(|index| tables.split(index));
+                }
                 if step == 10_000 {
                     snapshot = Some((tables.freeze(-1), records.len()));
                 }
@@ -106,7 +109,7 @@ fn windows_have_what_all_their_panes_hold_with_few_keys_and_many_and_while_a_sna
 
 #[test]
 fn a_key_group_has_another_version_whenever_it_has_changed() {
-    for keys in [1, 5000] {
+    for keys in [1, 2 * PaneTables::<u64, u64>::SMALL_KEYS as u64] {
         let mut tables = tables(10, 2, 0);
         (0..keys).for_each(|key| add(&mut tables, 1, key, 1));
         tables.split_large();

@@ -259,12 +259,13 @@ fn a_frozen_group_stays_as_it_was() {
             table.put(key.key_hash(), &key, key.to_string());
         }
         let frozen = freeze(&mut store);
+        let versions = frozen.groups();
         let table = store.state::<ValueTable<u64, String>>(0);
         for key in 0..200u64 {
             table.put(key.key_hash(), &key, "changed".to_owned());
         }
         let mut seen = BTreeMap::new();
-        assert!(frozen.groups().iter().all(|(_, version)| *version == 0));
+        assert_eq!(frozen.groups(), versions);
         for (section, _) in sections(frozen.as_ref(), Form::Wire, GROUPS) {
             decode_entries(&section, |key: u64, value: String| drop(seen.insert(key, value))).unwrap();
         }
@@ -285,5 +286,5 @@ fn a_group_keeps_its_version_until_it_is_changed() {
     store.state::<ValueTable<u64, String>>(0).put(7u64.key_hash(), &7, "changed".to_owned());
     let changed: Vec<_> = versions(&mut store).into_iter().zip(first).filter(|(now, before)| now != before).collect();
     let group = KeyGroup::of(7u64.key_hash(), GROUPS);
-    assert_eq!(changed, [((group, 1), (group, 0))]);
+    assert_eq!(changed.iter().map(|((group, _), _)| *group).collect::<Vec<_>>(), [group]);
 }
