@@ -1,4 +1,4 @@
-//! Comments cite guarantees by names that `docs/guarantees.md` defines, and the page names files that exist.
+//! Comments cite guarantees by names that `docs/guarantees.md` defines, and pages name files that exist.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,6 +18,12 @@ fn guarantees_are_defined_where_they_are_cited() {
     let uncited = defined.iter().filter(|name| !all.contains(&format!("`{name}`")));
     report(&uncited.map(|name| format!("{name}: no comment cites it")).collect::<Vec<_>>());
     report(&missing_files(&page, |file| root().join(file).exists()));
+}
+
+#[test]
+fn the_map_names_files_that_exist() {
+    let map = fs::read_to_string(root().join("ARCHITECTURE.md")).expect("the map");
+    report(&missing_files(&map, |file| root().join(file).exists()));
 }
 
 /// The names in the first column.
@@ -51,13 +57,13 @@ fn undefined(path: &str, text: &str, defined: &BTreeSet<&str>, code: &str) -> Ve
 /// Files that the page names and that are not there.
 fn missing_files(page: &str, exists: impl Fn(&str) -> bool) -> Vec<String> {
     let files = page.split('`').skip(1).step_by(2).filter(|word| word.ends_with(".rs"));
-    files.filter(|file| !exists(file)).map(|file| format!("{PAGE}: {file} does not exist")).collect()
+    files.filter(|file| !exists(file)).map(|file| format!("{file} does not exist")).collect()
 }
 
 #[test]
 fn the_rule_finds_violations() {
     let page = "| name |\n| `no-zombie` | promise | `a/b.rs` |\n";
-    assert_eq!(missing_files(page, |_| false), ["docs/guarantees.md: a/b.rs does not exist"]);
+    assert_eq!(missing_files(page, |_| false), ["a/b.rs does not exist"]);
     let text = "/// Because of `no-zombie`, `no-ghost` and `the-metric`.\nconst M: &str = \"the-metric\"; // `x`\n";
     assert_eq!(
         undefined("x.rs", text, &names(page), text),
