@@ -164,8 +164,11 @@ golden: setup ## Rewrite generated code, golden files and expected texts; read t
 setup:
 	@scripts/setup.sh
 
+# What the benchmarks start. Optimising the matrix and the chaos harness as well would add minutes.
+BENCH_BINARIES := coordinator taskmanager test-job bench bench-control bench-recovery disk failover
+
 build-release: setup
 	$(ENVIRONMENT)
-	cargo build --release --workspace --bins --examples
+	cargo build --release --workspace --bin tidemill $(BENCH_BINARIES:%=--bin tidemill-%) --examples
 
 .ONESHELL:
