@@ -32,17 +32,18 @@ pub(crate) fn of_running_sums(env: &Environment, options: &Options) {
         .uid("sums")
         .map(move |(_, (_, _, stamp))| histogram.record(stamp))
         .uid("latencies")
-        .discard();
+        .discard()
+        .uid("end");
 }
 
 pub(crate) fn of_windows(env: &Environment, options: &Options) {
     let windows = timed(env, options).key_by(|event| event.0).window(Windows::tumbling(DAY));
-    windows.fold_merging((0, 0, 0), measuring(env), add).discard();
+    windows.fold_merging((0, 0, 0), measuring(env), add).uid("sums").discard().uid("end");
 }
 
 pub(crate) fn of_sessions(env: &Environment, options: &Options) {
     let sessions = timed(env, options).key_by(|event| event.0).window(Windows::session(DAY));
-    sessions.fold_merging((0, 0, 0), measuring(env), add).discard();
+    sessions.fold_merging((0, 0, 0), measuring(env), add).uid("sums").discard().uid("end");
 }
 
 /// Reports quantiles in milliseconds, each as the end of its bucket.
@@ -74,7 +75,7 @@ fn stamped(env: &Environment, options: &Options) -> DataStream<impl Pipe<Out = S
 fn timed(env: &Environment, options: &Options) -> DataStream<impl Pipe<Out = Stamped> + use<>> {
     let start = now_micros();
     let time = move |event: &Stamped| (event.2.saturating_sub(start) / 1000).cast_signed();
-    stamped(env, options).assign_timestamps_and_watermarks(WatermarkStrategy::monotonous(time))
+    stamped(env, options).assign_timestamps_and_watermarks(WatermarkStrategy::monotonous(time)).uid("times")
 }
 
 /// Returns a fold that measures, since an open window emits nothing.
