@@ -116,6 +116,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_state_of_a_released_checkpoint_is_read() {
+        // Checkpoints store fields by position: left, right, timer.
+        let released =
+            vec![(vec![(1i64, 'a'), (2, 'b')], vec![(3i64, 7u8)], Some(11i64)), (vec![], vec![(4, 8)], None)];
+        let read: Vec<Buffers<char, u8>> = bitcode::deserialize(&bitcode::serialize(&released).unwrap()).unwrap();
+        assert_eq!(read.len(), 2);
+        for (buffers, (left, right, _)) in read.iter().zip(&released) {
+            assert!(buffers.left.0.iter_from(0).eq(left) && buffers.right.0.iter_from(0).eq(right));
+        }
+    }
+
+    #[test]
     fn records_are_found_by_their_times_with_both_bounds() {
         let mut buffer = Buffer(Few::Empty);
         for (time, record) in [(5, 'a'), (1, 'b'), (9, 'c'), (5, 'd'), (i64::MAX, 'e')] {
