@@ -18,7 +18,7 @@ use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame, blame_on, showing};
 use crate::record::{Batch, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::task::{Task, TaskContext};
-use crate::state::KeyedTable;
+use crate::state::{KeyedTable, NO_GUESS};
 
 /// How many results are emitted between two looks into the mailbox.
 const RESULTS_PER_POLL: usize = 4096;
@@ -291,7 +291,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
 {
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
         let hash = self.hash(&record);
-        self.push_hashed(hash, 0, record, time)
+        self.push_hashed(hash, NO_GUESS, record, time)
     }
 
     fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), Stopped> {

@@ -12,7 +12,8 @@ use tidemill_model::key_group::KeyGroupRange;
 use super::frozen::entries_of;
 use super::groups::Groups;
 use super::look_ahead::LookAhead;
-use super::table::Table;
+use super::prefetch::CACHED_BYTES;
+use super::table::{NO_GUESS, Table};
 use super::table_cache::TableCache;
 use super::{FrozenState, Section};
 use crate::engine::snapshot::{StateId, StateType};
@@ -24,6 +25,8 @@ use crate::runtime::task::TaskContext;
 pub(crate) struct KeyedTable<K, V> {
     groups: Groups<K, V>,
     ahead: LookAhead,
+    /// Whether the tables were too large for the cache when the batch began.
+    prefetches: bool,
     /// The group and slot at which [`retain_some`](Self::retain_some) goes on.
     cursor: (usize, usize),
     /// None: memory holds all. Else the groups hold what is in use, and change only behind the cache's back where it
@@ -54,7 +57,13 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
 impl<K: Key, V: Data> KeyedTable<K, V> {
     /// An empty one in memory.
     pub(crate) fn of(range: &KeyGroupRange, max_parallelism: u32) -> Self {
-        Self { groups: Groups::of(range, max_parallelism), ahead: LookAhead::new(), cursor: (0, 0), cache: None }
+        Self {
+            groups: Groups::of(range, max_parallelism),
+            ahead: LookAhead::new(),
+            prefetches: false,
+            cursor: (0, 0),
+            cache: None,
+        }
     }
 
     /// Whether memory holds only what is in use.
@@ -99,11 +108,17 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         if let Some(cache) = &mut self.cache {
             cache.prepare(&mut hashes.iter().copied(), &mut self.groups);
         }
+        // Key groups are about equally large.
+        let keys = hashes.first().map_or(0, |&hash| self.groups.table(hash).len()) * self.groups.count();
+        self.prefetches = keys * Table::<K, V>::slot_bytes() > CACHED_BYTES;
     }
 
     /// Goes on with the batch, prefetching: returns a guess for the slot of the key at this index.
     #[inline(always)]
     pub(crate) fn look_ahead(&mut self, hashes: &[KeyHash], index: usize) -> u32 {
+        if !self.prefetches {
+            return NO_GUESS;
+        }
         self.ahead.guess(
             hashes,
             index,

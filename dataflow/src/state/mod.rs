@@ -40,7 +40,7 @@ pub(crate) use prefetch::{PREFETCH_DISTANCE, prefetch};
 #[cfg(feature = "rocksdb")]
 pub(crate) use rocks::{RocksStore, StoreFolder};
 pub(crate) use session_tables::SessionTables;
-pub(crate) use table::Table;
+pub(crate) use table::{NO_GUESS, Table};
 pub(crate) use table_cache::TableCache;
 
 pub use crate::engine::state_shape::StateKind;

@@ -12,12 +12,10 @@ use super::frozen::first_version;
 use super::frozen_panes::FrozenPanes;
 use super::groups::Groups;
 use super::look_ahead::LookAhead;
+use super::prefetch::CACHED_BYTES;
 use super::table::Table;
 use crate::engine::window::Panes;
 use crate::record::Data;
-
-/// The bytes of entries that fit into a second-level cache.
-const SMALL_BYTES: usize = 512 * 1024;
 
 /// With so many hints, about one look-up in ten finds that of another key.
 const HINTS_PER_SLOT: usize = 4;
@@ -73,7 +71,7 @@ pub(crate) struct PaneTables<K, A> {
 impl<K: Key, A: Data> PaneTables<K, A> {
     /// Up to how many keys a pane is one table for all key groups: a table for each would cost more than they do.
     /// A change during a snapshot may copy that table, so it is smaller where entries own memory.
-    const SMALL_KEYS: usize = if needs_drop::<(K, A)>() { 1024 } else { SMALL_BYTES / Table::<K, A>::slot_bytes() };
+    const SMALL_KEYS: usize = if needs_drop::<(K, A)>() { 1024 } else { CACHED_BYTES / Table::<K, A>::slot_bytes() };
 
     /// None yet, for the key groups of a sub-task.
     pub(crate) fn new(layout: Panes, range: KeyGroupRange, max_parallelism: u32) -> Self {

@@ -3,6 +3,9 @@
 /// How many keys ahead of its use memory is prefetched: 8 and 32 were slower with a million keys.
 pub(crate) const PREFETCH_DISTANCE: usize = 16;
 
+/// The bytes of entries that fit into a second-level cache. Looking ahead in them costs more than it saves.
+pub(super) const CACHED_BYTES: usize = 512 * 1024;
+
 /// Prefetches the first and the last cache line of `place`, which need not be valid.
 #[inline(always)]
 pub(crate) fn prefetch<T>(place: *const T) {

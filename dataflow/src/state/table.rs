@@ -13,6 +13,9 @@ use self::index::{Index, Search};
 use super::huge_pages::HugePages;
 use super::prefetch::prefetch;
 
+/// A guess that names no slot.
+pub(crate) const NO_GUESS: u32 = u32::MAX;
+
 const SLOTS_MIN: usize = 4;
 
 /// How far ahead appending prefetches: the processor does not follow as many sequences as there are key groups.
