@@ -207,7 +207,10 @@ impl<K: Key, U: Ord + Data, V: Data> Pages<K, U, V> {
     }
 
     fn change(&mut self, hash: KeyHash, key: &K, number: u64) -> Option<&mut Page<U, V>> {
-        self.table.get_mut(page_hash(hash, number), |other| other.is(key, number))
+        let hash = page_hash(hash, number);
+        // Pages also grow while no look-up misses, so each change makes room first.
+        self.table.prepare(&[hash]);
+        self.table.get_mut(hash, |other| other.is(key, number))
     }
 
     fn create(&mut self, hash: KeyHash, key: &K, number: u64, page: Page<U, V>) {

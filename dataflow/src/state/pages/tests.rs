@@ -145,3 +145,22 @@ fn a_map_that_outgrows_the_memory_stays_on_disk() {
     assert!(maps.iter(hash, &7).map(|(entry, _)| *entry).eq(0..10_000));
     maps.settle().unwrap();
 }
+
+#[test]
+fn values_that_grow_in_place_leave_the_memory() {
+    let disk = TestStore::of_groups(GROUPS);
+    let mut pages: Pages<u64, u32, Vec<u64>> = Tables::OnDisk(&disk, "growing".to_owned()).open_pages();
+    let hash = 7u64.key_hash();
+    (0..100).for_each(|entry| pages.put(hash, &7, entry, Vec::new()));
+    // The last page stays small, so the others must go for it.
+    for entry in 0..100 {
+        let length = if entry < 64 { 500 } else { 1 };
+        (0..length).for_each(|_| pages.get_mut(hash, &7, &entry).unwrap().push(u64::MAX));
+    }
+    pages.settle().unwrap();
+    let in_memory = pages
+        .table
+        .memory_bytes(|_, page| page.entries().into_iter().flatten().map(|(_, values)| 8 * values.len()).sum());
+    assert!(in_memory < 100_000, "{in_memory} of 256,000 bytes are in memory");
+    assert_eq!(pages.get(hash, &7, &0).map(Vec::len), Some(500));
+}
