@@ -68,20 +68,22 @@ impl<T: Data> List<T> {
 
 /// The lists of one state.
 ///
-/// On disk, a large list moves into pages when its length passes a power of two, and comes back whole when it is read.
-/// A list that only grows takes no memory then, and one that is read all the time moves rarely.
+/// On disk, a large list moves into pages when it grows, and comes back whole when it is read.
 pub(super) struct ListTable<K, T> {
     /// An empty list marks a key that has pages.
     lists: KeyedTable<K, List<T>>,
     /// `None` on the heap.
     pages: Option<ListPages<K, T>>,
+    /// The appends that must come before a list moves again: one for each element that `get` has fetched from pages.
+    /// So the cost of moving stays constant per append, however often lists are read.
+    appends_owed: usize,
     expiry: Option<Expiry>,
 }
 
 impl<K: Key, T: Data> ListTable<K, T> {
     pub(super) fn new(tables: &Tables<'_>, expiry: Option<Expiry>) -> Self {
         let lists = tables.open();
-        Self { pages: lists.is_on_disk().then(|| tables.open_pages()), lists, expiry }
+        Self { pages: lists.is_on_disk().then(|| tables.open_pages()), lists, appends_owed: 0, expiry }
     }
 
     /// Returns the pages if the key's list is in them.
@@ -95,6 +97,9 @@ impl<K: Key, T: Data> ListTable<K, T> {
         if let Some(pages) = self.pages_of(hash, key) {
             let mut list = List::new();
             pages.drain(hash, key, |page| list.append_page(page));
+            if used {
+                self.appends_owed += list.elements.len();
+            }
             self.lists.put(hash, key, list);
         }
         let Some(expiry) = &self.expiry else { return };
@@ -123,17 +128,20 @@ impl<K: Key, T: Data> ListTable<K, T> {
         let list = self.lists.get_or_insert_with(hash, key, List::new);
         let before = list.elements.len();
         list.elements.extend(elements);
+        let added = list.elements.len() - before;
         if let Some(expiry) = &self.expiry {
             let now = expiry.now();
             list.drop_ended(expiry, now);
             list.stamp(now);
         }
         let Some(pages) = &mut self.pages else { return };
-        list.elements.iter().skip(before).for_each(|element| pages.observe(&0, element));
-        let length = list.elements.len();
+        list.elements.iter().rev().take(added).for_each(|element| pages.observe(&0, element));
         // A list that is set as a whole is likely to be read as a whole.
-        let has_doubled = before > 0 && before.ilog2() < length.ilog2();
-        if is_paged || (has_doubled && pages.is_large(length)) {
+        let is_append = before > 0;
+        if is_append {
+            self.appends_owed = self.appends_owed.saturating_sub(added);
+        }
+        if is_paged || (is_append && self.appends_owed == 0 && pages.is_large(list.elements.len())) {
             list.move_to(pages, hash, key);
         }
     }
@@ -207,5 +215,32 @@ impl<K: Key, T: Data> AnyState<K> for ListTable<K, T> {
         }
         self.lists.take_in(lists);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+#[cfg(feature = "rocksdb")]
+mod tests {
+    use super::*;
+    use crate::state::rocks::tests::TestStore;
+
+    #[test]
+    fn a_ring_that_is_read_for_each_record_moves_once_a_round() {
+        for length in [1_000, 1_024] {
+            let disk = TestStore::of_groups(1);
+            let mut lists = ListTable::<u64, u32>::new(&Tables::OnDisk(&disk, "ring".to_owned()), None);
+            let hash = 7u64.key_hash();
+            lists.set(hash, &7, (1..length).collect());
+            let mut moves = 0;
+            for element in length..3 * length {
+                lists.extend(hash, &7, [element]);
+                moves += usize::from(lists.pages_of(hash, &7).is_some());
+                let newest = lists.get(hash, &7)[1..].to_vec();
+                lists.set(hash, &7, newest);
+            }
+            assert!(moves <= 2, "a ring of {length} moved {moves} times");
+            (0..length).for_each(|element| lists.extend(hash, &7, [element]));
+            assert!(lists.pages_of(hash, &7).is_some(), "a list that is no longer read returns to pages");
+        }
     }
 }
