@@ -60,15 +60,6 @@ impl<A> KeyWindows<A> {
         if let Form::Entries(state) = self.form { Some(state.into_sessions()) } else { None }
     }
 
-    /// Returns the event time that the key has reached. After rescaling, the sub-task's watermark may be lower.
-    pub(crate) fn passed(&self) -> i64 {
-        match &self.form {
-            Form::Panes(state) => state.passed(),
-            Form::Entries(state) => state.passed,
-            Form::Nothing | Form::PanesOfChangedWindows(_) => i64::MIN,
-        }
-    }
-
     /// Whether there is nothing to keep for the key.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -18,7 +18,7 @@ pub(super) struct KeyEntries<A> {
     event: Armed,
     processing: Armed,
     /// What event time has reached for this key: after a restart the watermark begins anew, these windows do not.
-    pub(super) passed: i64,
+    passed: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

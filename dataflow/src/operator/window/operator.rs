@@ -10,7 +10,6 @@ use super::host::{KeyHost, Works};
 use super::state::{Path, WindowState, arm, typed};
 use super::{LATE_RECORDS_DROPPED, SessionGap, Window, WindowFunction};
 use crate::engine::snapshot::StateId;
-use crate::engine::timers::TimerQueue;
 use crate::engine::window::{Added, KeyWindows, Now, TimeDomain, Windowing};
 use crate::function::{Collector, OutputTag};
 use crate::key_selector::KeySelector;
@@ -180,13 +179,7 @@ where
         match &mut path {
             Path::Panes(panes) => self.advance_panes(panes, watermark)?,
             Path::Sessions(sessions) => self.advance_sessions(sessions, watermark)?,
-            Path::General | Path::GeneralUntil(_) => self.fire_timers(TimeDomain::Event, watermark)?,
-        }
-        if matches!(path, Path::GeneralUntil(until) if until <= watermark) {
-            path = Path::choose(&self.windowing, F::BY_PANE, &mut self.table, &self.works.runtime);
-            if !path.is_general() {
-                self.works.runtime.event_timers = TimerQueue::default();
-            }
+            Path::General => self.fire_timers(TimeDomain::Event, watermark)?,
         }
         self.path = path;
         Ok(())
@@ -258,7 +251,7 @@ where
         match &mut path {
             Path::Panes(panes) => self.push_by_pane(panes, batch, &hashes)?,
             Path::Sessions(sessions) => self.push_by_session(sessions, batch, &hashes)?,
-            Path::General | Path::GeneralUntil(_) => self.push_general(batch, &hashes)?,
+            Path::General => self.push_general(batch, &hashes)?,
         }
         batch.clear();
         self.hashes = hashes;
@@ -267,7 +260,7 @@ where
                 panes.leave(&mut self.table);
                 arm(&self.windowing, &mut self.table, &mut self.works.runtime);
             }
-            Path::Panes(_) | Path::Sessions(_) | Path::General | Path::GeneralUntil(_) => self.path = path,
+            Path::Panes(_) | Path::Sessions(_) | Path::General => self.path = path,
         }
         Ok(())
     }
@@ -281,7 +274,7 @@ where
                 let frozen = match &mut self.path {
                     Path::Panes(panes) => panes.freeze(),
                     Path::Sessions(sessions) => sessions.freeze(self.works.runtime.watermark),
-                    Path::General | Path::GeneralUntil(_) => self.table.freeze(),
+                    Path::General => self.table.freeze(),
                 };
                 let runtime = &self.works.runtime;
                 typed::<S::Key, T, F, _>(&self.windowing, |of| {

@@ -13,7 +13,7 @@ use crate::engine::snapshot::{StateId, StateType};
 use crate::engine::state_shape::StateShape;
 use crate::engine::window::{KeyWindows, Now, TimeDomain, Windowing};
 use crate::function::KeyedRuntime;
-use crate::record::{Data, Timestamp};
+use crate::record::Data;
 use crate::runtime::checkpoint::{Error, StateName};
 use crate::runtime::task::TaskContext;
 use crate::state::KeyedTable;
@@ -45,8 +45,6 @@ pub(super) struct WindowState<K, A> {
 pub(super) enum Path<K, A> {
     /// In the general table, with timers in the queue.
     General,
-    /// The same until the watermark reaches this time, which some restored keys had reached in another sub-task.
-    GeneralUntil(Timestamp),
     Panes(Box<ByPane<K, A>>),
     Sessions(Box<BySession<K, A>>),
 }
@@ -54,33 +52,20 @@ pub(super) enum Path<K, A> {
 impl<K: Key, A: Data> Path<K, A> {
     /// Moves the windows of a table in memory to the fastest path that serves. `by_pane`: the function allows panes.
     #[cold]
-    pub(super) fn choose<T>(
+    fn choose<T>(
         windowing: &Windowing<T>,
         by_pane: bool,
         table: &mut KeyedTable<K, KeyWindows<A>>,
         KeyedRuntime { watermark, task, .. }: &KeyedRuntime<K>,
     ) -> Self {
-        let layout = windowing.panes().filter(|_| by_pane);
-        if layout.is_none() && !windowing.has_plain_sessions() {
-            return Self::General;
-        }
-        let mut passed = Timestamp::MIN;
-        let Ok(()) = table.revise(|_, _, windows| {
-            passed = passed.max(windows.passed());
-            Ok::<_, Infallible>(false)
-        });
-        if passed > *watermark {
-            return Self::GeneralUntil(passed);
-        }
-        let fast = match layout {
+        let fast = match windowing.panes().filter(|_| by_pane) {
             Some(layout) => ByPane::take_over(layout, table, *watermark, task).map(Box::new).map(Self::Panes),
-            None => BySession::take_over(table, *watermark, task).map(Box::new).map(Self::Sessions),
+            None if windowing.has_plain_sessions() => {
+                BySession::take_over(table, *watermark, task).map(Box::new).map(Self::Sessions)
+            }
+            None => None,
         };
         fast.unwrap_or(Self::General)
-    }
-
-    pub(super) fn is_general(&self) -> bool {
-        matches!(self, Self::General | Self::GeneralUntil(_))
     }
 }
 
