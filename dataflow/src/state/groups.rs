@@ -230,10 +230,8 @@ pub(crate) struct Groups<K, V> {
 
 impl<K, V> Groups<K, V> {
     /// The groups of a range, empty.
-    pub(super) fn of(KeyGroupRange(range): &KeyGroupRange, max_parallelism: u32) -> Self {
-        let version = first_version();
-        let group = |_| Group { version, table: Holding::Own(Table::new()) };
-        Self { groups: range.clone().map(group).collect(), first: range.start, max_parallelism, copyable: 0 }
+    pub(super) fn of(range: &KeyGroupRange, max_parallelism: u32) -> Self {
+        Self::with_room(range, max_parallelism, |_| 0)
     }
 
     /// The same, with room for so many keys in each group.

@@ -109,7 +109,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
             cache.prepare(&mut hashes.iter().copied(), &mut self.groups);
         }
         // Key groups are about equally large.
-        let keys = hashes.first().map_or(0, |&hash| self.groups.table(hash).len()) * self.groups.count();
+        let keys = self.groups.keys_in(0) * self.groups.count();
         self.prefetches = keys * Table::<K, V>::slot_bytes() > CACHED_BYTES;
     }
 

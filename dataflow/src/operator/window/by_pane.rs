@@ -8,16 +8,13 @@ use tidemill_model::key::{Key, KeyHash};
 
 use super::host::Works;
 use super::operator::WindowOperator;
-use super::{SessionGap, WindowFunction};
+use super::{FIRED_PER_POLL, SessionGap, WindowFunction};
 use crate::engine::window::{Contents, KeyWindows, Panes, TimeWindow};
 use crate::key_selector::KeySelector;
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Data, NO_TIME, Timestamp};
 use crate::runtime::task::TaskContext;
 use crate::state::{FrozenState, KeyedTable, PREFETCH_DISTANCE, PaneHost, PaneTables, Table, prefetch};
-
-/// The most keys that fire between two looks into the mailbox.
-const FIRED_PER_POLL: usize = 256;
 
 /// Up to how many panes are kept so. With more, such as those of short windows that all wait for the end of input, most have a
 /// key or two, and a table for each costs more than a list for each key.
@@ -303,19 +300,10 @@ where
     ) -> Result<(), Stopped> {
         let layout = panes.layout;
         let Some(pane) = panes.tables.get_mut(place) else { return Ok(()) };
-        let (selector, function, start) = (&mut self.selector, &mut self.works.function, layout.start(pane.start));
+        let start = layout.start(pane.start);
         let table = pane.table_mut(hash);
-        let key = blame(&self.operator, || {
-            let key = S::into_key(selector.select(&record));
-            match table.find(hash, |other| *other == key) {
-                Some(slot) => function.add(table.entry(slot).1, record, time),
-                None => {
-                    let first = function.first(record, time);
-                    table.add(hash, key.clone(), first);
-                }
-            }
-            key
-        });
+        let slot = self.add_to_table(table, hash, table.guess(hash), record, time);
+        let key = table.entry(slot).0.clone();
         let mut window = layout.first_window(start);
         while window <= layout.last_window(start) && layout.window_fires(window) <= panes.passed {
             if layout.window_forgotten(window) > panes.passed {

@@ -5,7 +5,7 @@ use std::borrow::Borrow;
 use tidemill_model::key::{Key, KeyHash};
 
 use super::operator::WindowOperator;
-use super::{SessionGap, WindowFunction};
+use super::{FIRED_PER_POLL, SessionGap, WindowFunction};
 use crate::engine::timer_wheel::TimerWheel;
 use crate::engine::window::{Added, Contents, KeyWindows, OpenSessions, Session, SessionDue, TimeWindow};
 use crate::key_selector::KeySelector;
@@ -13,9 +13,6 @@ use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Data, NO_TIME, Timestamp};
 use crate::runtime::task::TaskContext;
 use crate::state::{FrozenState, KeyedTable, SessionTables};
-
-/// The most keys whose sessions fire between two looks into the mailbox.
-const FIRED_PER_POLL: usize = 256;
 
 /// Invariant: each session has a timer within its window and after the watermark.
 pub(super) struct BySession<K, A> {

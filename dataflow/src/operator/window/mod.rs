@@ -34,6 +34,9 @@ pub use joined::{CoGroupWindow, Sides};
 /// The counter of records that came too late for all their windows and were dropped.
 pub const LATE_RECORDS_DROPPED: &str = "late-records-dropped";
 
+/// The most keys that fire between two looks into the mailbox.
+const FIRED_PER_POLL: usize = 256;
+
 /// What a window keeps of its records, and what is made of that when it fires.
 pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
     /// What is kept of at least one record.
