@@ -13,9 +13,9 @@ use super::{DataStream, types};
 /// How records get their event times, and watermarks come about.
 ///
 /// Times are milliseconds since the epoch. A watermark says that no record with a time up to it will come; what comes
-/// all the same is late. By default they are sent every 200 ms while records come (a generator of one's own may send one with any
-/// record). At the end of input come that of the latest record, and one for all times; in batch mode only these two, so
-/// that nothing is late.
+/// all the same is late. By default the stream sends a watermark every 200 ms while records come (a generator of one's
+/// own may send one with any record). At the end of input come that of the latest record, and one for all times; in
+/// batch mode only these two, so that nothing is late.
 ///
 /// Behind a source that reads one split after the other, such as files, each split has watermarks of its own, as long as
 /// nothing in between changes the parallelism or begins a new chain. Event time stands still while splits wait, since

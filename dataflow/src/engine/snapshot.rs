@@ -304,7 +304,6 @@ mod tests {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// Durable bytes: a change here is a new version of the format.
     #[test]
     fn only_a_table_with_pages_has_the_newer_version() {
         let mut paged = index();
@@ -314,6 +313,7 @@ mod tests {
         assert_eq!(SnapshotIndex::decode(&bytes).unwrap(), paged);
     }
 
+    /// Durable bytes: a change here is a new version of the format.
     #[test]
     fn the_format_of_an_index_does_not_change() {
         let bytes = index().encode().unwrap();

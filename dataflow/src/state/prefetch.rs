@@ -1,6 +1,6 @@
 //! Asks the processor for memory that will be read soon.
 
-/// How many keys ahead of its use memory is prefetched: 8 and 32 were slower with a million keys.
+/// How many keys ahead of its use memory is prefetched.
 pub(crate) const PREFETCH_DISTANCE: usize = 16;
 
 /// The bytes of entries that fit into a second-level cache. Looking ahead in them costs more than it saves.

@@ -149,7 +149,7 @@ pub type LaterFiles = Arc<PassedBarrier>;
 pub struct StoredState {
     /// Its number in the store.
     pub(crate) number: u32,
-    /// The number of its pages; `None` unless it is a map or list state.
+    /// The number in the store of the table with its pages; `None` unless it is a map or list state.
     pub(crate) pages: Option<u32>,
     /// The files, once the barrier has gone through the whole chain.
     pub(crate) files: LaterFiles,
