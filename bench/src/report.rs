@@ -59,7 +59,7 @@ impl Report {
     fn add_usage(&mut self, events: u64, is_local: bool) {
         let cpu = (read(ClockId::ProcessCPUTime) - self.cpu_before).as_secs_f64();
         let figures = [
-            ("cpu_s", format!("{cpu:.3}")),
+            ("cpu_s", format!("{cpu:.6}")),
             ("events_per_cpu_s", format!("{:.0}", events as f64 / cpu)),
             ("rss_mb", format!("{:.1}", peak_megabytes())),
         ];

@@ -34,7 +34,7 @@ impl Run {
     /// A run in one process, whose CPU and memory it prints itself.
     pub(super) fn alone(form: &'static str, command: Command) -> Result<Self> {
         let run = Self::parse(form, &output(command)?)?;
-        ensure!(run.memory_mb > 0.0, "{form}: the program did not measure itself");
+        ensure!(run.cpu_seconds > 0.0 && run.memory_mb > 0.0, "{form}: CPU time or memory is missing");
         Ok(run)
     }
 

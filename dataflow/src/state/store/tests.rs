@@ -286,5 +286,6 @@ fn a_group_keeps_its_version_until_it_is_changed() {
     store.state::<ValueTable<u64, String>>(0).put(7u64.key_hash(), &7, "changed".to_owned());
     let changed: Vec<_> = versions(&mut store).into_iter().zip(first).filter(|(now, before)| now != before).collect();
     let group = KeyGroup::of(7u64.key_hash(), GROUPS);
-    assert_eq!(changed.iter().map(|((group, _), _)| *group).collect::<Vec<_>>(), [group]);
+    let (_, (_, before)) = changed[0];
+    assert_eq!(changed, [((group, before + 1), (group, before))]);
 }
