@@ -42,11 +42,13 @@ pub(crate) async fn run(words: Vec<&str>, sample: bool) -> Result<ExitCode> {
         combinations.extend(chosen.into_iter().map(|setting| (row, setting)));
     }
     ensure!(!combinations.is_empty(), "no combination has all of the words {words:?}");
+    // Outlives the cluster, which may still touch a job's checkpoint folder after the job has ended.
+    let folders = tempfile::tempdir()?;
     let cluster = TestCluster::start(1, TASK_MANAGERS.0, TASK_MANAGERS.1, &[]).await?;
     let (client, coordinators) = (cluster.client(), cluster.processes.addresses().join(","));
     let mut report = Report::new(&combinations);
     let run = |(row, setting)| {
-        let combination = Combination { row, setting, client: &client, coordinators: &coordinators };
+        let combination = Combination { row, setting, client: &client, coordinators: &coordinators, folders: &folders };
         async move { (row, setting, combination.run().await) }
     };
     let mut ended = stream::iter(combinations.into_iter().map(run)).buffer_unordered(AT_A_TIME);
@@ -73,11 +75,12 @@ struct Combination<'a> {
     setting: Setting,
     client: &'a JobClient,
     coordinators: &'a str,
+    folders: &'a TempDir,
 }
 
 impl Combination<'_> {
     async fn run(&self) -> Result<()> {
-        let folder = tempfile::tempdir()?;
+        let folder = tempfile::tempdir_in(self.folders)?;
         (self.row.prepare)(folder.path(), self.setting)?;
         let savepoint = match self.setting.course {
             Course::Savepoint => Some(self.first_half(&folder).await.context("first half")?),
