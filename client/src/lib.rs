@@ -83,7 +83,7 @@ struct ReadMe;
 
 /// So do those in the guide to programs, and their assertions hold.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/PROGRAMS.md")]
+#[doc = include_str!("../../docs/programs.md")]
 struct Programs;
 
 /// So does that in the page about files.

@@ -1,4 +1,4 @@
-//! The table of all options for `docs/CONFIGURATION.md`.
+//! The table of all options for `docs/configuration.md`.
 
 use std::fmt::Write;
 

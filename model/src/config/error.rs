@@ -75,7 +75,7 @@ impl Error {
 
 fn suggest(nearest: &[&str]) -> String {
     if nearest.is_empty() {
-        return "docs/CONFIGURATION.md lists them all".to_owned();
+        return "docs/configuration.md lists them all".to_owned();
     }
     format!("did you mean {}?", nearest.join(" or "))
 }

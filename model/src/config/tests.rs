@@ -21,7 +21,7 @@ fn refusal(scope: Scope, overrides: &[&str]) -> String {
 
 #[test]
 fn the_documentation_is_current() {
-    expect_file!["../../../docs/CONFIGURATION.md"].assert_eq(&markdown());
+    expect_file!["../../../docs/configuration.md"].assert_eq(&markdown());
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn refusals_say_what_to_write_instead() {
     let refusals: Vec<String> = cases.iter().map(|(scope, overrides)| refusal(*scope, overrides)).collect();
     expect![[r#"
         read option "heartbeat.intervall": there is no such option; did you mean heartbeat.interval or heartbeat.grace?
-        read option "number-of-beans": there is no such option; docs/CONFIGURATION.md lists them all
+        read option "number-of-beans": there is no such option; docs/configuration.md lists them all
         read override "parallelism.default": write it as key=value
         read option parallelism.default: "0" is not allowed; write a whole number from 1 to 32768
         read option execution.runtime-mode: "sometimes" is not allowed; write automatic or batch or streaming

@@ -114,7 +114,7 @@ impl Syncing {
             Some(Pace::Slow) => tracing::warn!(
                 average = ?pace.average,
                 "syncs of the Raft log are slow: every decision of the cluster waits for them; see \"The disk of a coordinator\" in \
-                 docs/OPERATING.md"
+                 docs/operating.md"
             ),
             Some(Pace::Usual) => tracing::info!(average = ?pace.average, "syncs of the Raft log are not slow any more"),
             None => {}
