@@ -23,6 +23,8 @@
 //! Started plainly, the program runs in an embedded cluster in its own process; with `--coordinators host:port,...` it
 //! submits itself to a cluster. See [`Environment`].
 
+#![deny(missing_docs)]
+
 mod arguments;
 
 #[cfg(feature = "cli")]

@@ -3,6 +3,8 @@
 //! A chain of operators is one typed value ([`pipe::Pipe`]) that is fused, for each sub-task, into one push-based
 //! loop ([`push::Push`]); dynamic dispatch happens once per batch, at a chain's border.
 
+#![deny(missing_docs)]
+
 mod codec;
 mod ending;
 pub mod engine;

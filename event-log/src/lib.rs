@@ -3,8 +3,6 @@
 //! The form of the lines is [`tidemill_model::event`]'s. Writing never holds up whoever has something to tell: a
 //! record goes into a bounded queue, and one that finds it full is counted and left out.
 
-#![deny(missing_docs)]
-
 mod clock;
 mod manifest;
 

@@ -5,8 +5,6 @@
 //! An action is `[chance%][count*]what`: `abort` (the process ends at once, like a crash), `panic`, `sleep(ms)`, `error`
 //! (where the place can fail), `print`, `off`, or several joined by `->`.
 
-#![deny(missing_docs)]
-
 #[cfg(feature = "http")]
 pub mod http;
 

@@ -8,7 +8,6 @@ pub mod version;
 
 /// The messages and services of `proto/tidemill/*.proto`.
 #[allow(
-    missing_docs,
     unreachable_pub,
     clippy::all,
     clippy::pedantic,

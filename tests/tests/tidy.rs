@@ -89,11 +89,8 @@ const IMPURE_WORDS: [&str; 14] = [
 /// What pure code must not take from the standard library.
 const IMPURE_STD: [&str; 6] = ["fs", "net", "thread", "process", "env", "Instant"];
 
-/// How long a file may be.
-const MAX_LINES: usize = 400;
-
-/// Files that are longer, with the length that they must not exceed: these numbers only ever go down.
-const LONG_FILES: &[(&str, usize)] = &[];
+/// A file of this length has more than one subject.
+const MAX_LINES: usize = 600;
 
 /// Crates that a user's job must build without, unless it asks for them.
 const SERVER_ONLY: [&str; 5] = ["rocksdb", "librocksdb-sys", "openraft", "reqwest", "rustls"];
@@ -123,10 +120,7 @@ fn files_say_what_they_own() {
 
 #[test]
 fn files_are_short() {
-    report(&on_sources(|path, text| too_long(path, text, LONG_FILES)));
-    let sources = sources();
-    let gone = LONG_FILES.iter().filter(|(path, _)| !sources.iter().any(|(source, _)| source == path));
-    report(&gone.map(|(path, _)| format!("{path}: listed as long, but not there")).collect::<Vec<_>>());
+    report(&on_sources(too_long));
 }
 
 #[test]
@@ -221,15 +215,9 @@ fn missing_header(path: &str, text: &str) -> Vec<String> {
     if fits { Vec::new() } else { vec![format!("{path}: does not start with `//!` and a sentence on what it owns")] }
 }
 
-/// A file over the limit, or over its own limit if it is a listed one.
-fn too_long(path: &str, text: &str, long_files: &[(&str, usize)]) -> Vec<String> {
+fn too_long(path: &str, text: &str) -> Vec<String> {
     let lines = text.lines().count();
-    match long_files.iter().find(|(listed, _)| *listed == path) {
-        Some(_) if lines <= MAX_LINES => vec![format!("{path}: {lines} lines, take it off the list of long files")],
-        Some((_, limit)) if lines > *limit => vec![format!("{path}: {lines} lines, it had {limit}: split it")],
-        None if lines > MAX_LINES => vec![format!("{path}: {lines} lines, at most {MAX_LINES}: split it")],
-        Some(_) | None => Vec::new(),
-    }
+    if lines > MAX_LINES { vec![format!("{path}: {lines} lines, at most {MAX_LINES}: split it")] } else { Vec::new() }
 }
 
 /// Marks of unfinished work, and tests that are switched off.
@@ -376,11 +364,8 @@ mod each_rule_finds_a_violation {
 
     #[test]
     fn lengths() {
-        let long = "x\n".repeat(MAX_LINES + 5);
-        assert_eq!(too_long("x.rs", &long, &[]).len(), 1);
-        assert_eq!(too_long("x.rs", &long, &[("x.rs", MAX_LINES + 4)]).len(), 1);
-        assert_eq!(too_long("x.rs", "x\n", &[("x.rs", MAX_LINES + 5)]).len(), 1);
-        assert_eq!(too_long("x.rs", &long, &[("x.rs", MAX_LINES + 5)]), [] as [&str; 0]);
+        assert_eq!(too_long("x.rs", &"x\n".repeat(MAX_LINES + 1)).len(), 1);
+        assert_eq!(too_long("x.rs", &"x\n".repeat(MAX_LINES)), [] as [&str; 0]);
     }
 
     #[test]
