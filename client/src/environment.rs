@@ -135,7 +135,8 @@ impl Environment {
         } else if is_second_environment() {
             return Err(Error::SecondEnvironment);
         } else {
-            let (coordinators, detached) = (arguments.coordinators.clone(), arguments.detached);
+            let coordinators = arguments.coordinators.clone();
+            let detached = arguments.detached;
             Role::Client { coordinators, timeout: configuration.get(&CLIENT_TIMEOUT), detached }
         };
         let configured = configuration.get(&PARALLELISM_DEFAULT);
@@ -146,7 +147,8 @@ impl Environment {
         };
         let counters = Counters::default();
         let settings = configuration.job_settings();
-        let (builder, runtime_mode) = (FlowBuilder::new(counters.clone()), settings.runtime_mode);
+        let builder = FlowBuilder::new(counters.clone());
+        let runtime_mode = settings.runtime_mode;
         let ignores_watermarks = configuration.get(&EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS);
         let state = State { role, builder, runtime_mode, ignores_watermarks, results: Vec::new() };
         Ok(Self {

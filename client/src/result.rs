@@ -34,7 +34,8 @@ impl From<JobOutcome> for Outcome {
                 Self { result, collected: Some(records.collect()) }
             }
             JobOutcome::Detached { job } => {
-                let (accumulators, collected) = (BTreeMap::new(), Vec::new());
+                let accumulators = BTreeMap::new();
+                let collected = Vec::new();
                 let result = JobResult { job, net_runtime: Duration::ZERO, accumulators, collected };
                 Self { result, collected: None }
             }

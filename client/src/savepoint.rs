@@ -128,7 +128,9 @@ async fn check_operators(restore: &SavepointRestore, graph: &JobGraph) -> Result
         for new in graph.vertices.iter().filter(|_| has_keys) {
             let shared = new.operators.iter().find(|new| old.operators.iter().any(|old| old.uid == new.uid));
             if let Some(shared) = shared.filter(|_| new.max_parallelism != old.max_parallelism) {
-                let (operator, old, new) = (shared.uid.clone(), old.max_parallelism, new.max_parallelism);
+                let operator = shared.uid.clone();
+                let old = old.max_parallelism;
+                let new = new.max_parallelism;
                 return Err(Error::KeyGroups { path: path.clone(), operator, old, new });
             }
         }

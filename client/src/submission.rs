@@ -176,7 +176,8 @@ async fn interrupted() {
 }
 
 async fn outcome(client: &JobClient, end: JobDetails) -> Result<JobOutcome, Error> {
-    let (logs, way_on) = (way_on::logs(&end), way_on::on_cluster(&end));
+    let logs = way_on::logs(&end);
+    let way_on = way_on::on_cluster(&end);
     match end.status {
         JobStatus::Finished(result) => {
             let mut collected = Vec::with_capacity(result.collected.len());

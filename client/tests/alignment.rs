@@ -40,7 +40,9 @@ struct Race {
 
 impl Race {
     fn new(then: Then) -> Arc<Self> {
-        let (slow, fast, ahead) = (AtomicI64::new(0), AtomicI64::new(0), AtomicI64::new(0));
+        let slow = AtomicI64::new(0);
+        let fast = AtomicI64::new(0);
+        let ahead = AtomicI64::new(0);
         Arc::new(Self { then, slow, fast, ahead, slow_has_ended: AtomicBool::new(false) })
     }
 }

@@ -56,12 +56,15 @@ fn ordered_calls_keep_the_order_and_unordered_ones_all_records() {
 fn as_many_calls_run_as_there_is_room_for_and_no_more() {
     for options in [AsyncOptions::ordered(8), AsyncOptions::unordered(8)] {
         let env = environment(1, "streaming");
-        let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let running = Arc::new(AtomicUsize::new(0));
+        let most = Arc::new(AtomicUsize::new(0));
         // Nobody goes on before eight are there.
         let barrier = Arc::new(tokio::sync::Barrier::new(8));
         let seen = Arc::clone(&most);
         let numbers = env.generate_sequence(0..800, None).map_async(options, move |number| {
-            let (running, most, barrier) = (Arc::clone(&running), Arc::clone(&most), Arc::clone(&barrier));
+            let running = Arc::clone(&running);
+            let most = Arc::clone(&most);
+            let barrier = Arc::clone(&barrier);
             async move {
                 most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
                 barrier.wait().await;

@@ -22,7 +22,8 @@ fn a_slow_sink_makes_the_sources_wait() {
     for parallelism in 1..=3u32 {
         let env = environment(parallelism);
         let emitted = Arc::new(AtomicU64::new(0));
-        let (counted, total) = (Arc::clone(&emitted), 500_000);
+        let counted = Arc::clone(&emitted);
+        let total = 500_000;
         let numbers = env.generate(
             0..total,
             move |number| {
@@ -31,7 +32,8 @@ fn a_slow_sink_makes_the_sources_wait() {
             },
             None,
         );
-        let (mut taken, ahead) = (0, Arc::new(AtomicU64::new(0)));
+        let mut taken = 0;
+        let ahead = Arc::new(AtomicU64::new(0));
         let seen = Arc::clone(&ahead);
         let slow = move |_| {
             if taken == 0 {
@@ -47,8 +49,8 @@ fn a_slow_sink_makes_the_sources_wait() {
         };
         numbers.rebalance().set_parallelism(1).map(|number| number).for_each(slow).set_parallelism(1);
         env.execute("slow").unwrap();
-        let (ahead, bound) =
-            (ahead.load(Ordering::SeqCst), u64::from(parallelism) * BATCHES_UNDER_WAY * RECORDS_PER_BATCH);
+        let ahead = ahead.load(Ordering::SeqCst);
+        let bound = u64::from(parallelism) * BATCHES_UNDER_WAY * RECORDS_PER_BATCH;
         assert!(ahead <= bound, "{parallelism} sources ran {ahead} records ahead, more than {bound}");
         assert!(ahead >= RECORDS_PER_BATCH, "the sources never ran ahead: {ahead}");
     }
@@ -60,8 +62,10 @@ const SPINS: u32 = 40_000;
 #[test]
 fn little_waits_before_a_sink_that_has_not_shown_its_speed() {
     let env = environment(1);
-    let (emitted, ahead) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
-    let (counted, seen) = (Arc::clone(&emitted), Arc::clone(&ahead));
+    let emitted = Arc::new(AtomicU64::new(0));
+    let ahead = Arc::new(AtomicU64::new(0));
+    let counted = Arc::clone(&emitted);
+    let seen = Arc::clone(&ahead);
     let counting = move |number| {
         counted.fetch_add(1, Ordering::SeqCst);
         number
@@ -90,7 +94,8 @@ fn a_slow_sink_does_not_keep_a_job_from_its_checkpoints() {
         format!("execution.checkpointing.dir={}", folder.path().display()),
     ];
     let env = Environment::with_arguments(settings.iter().flat_map(|setting| ["-D", setting])).unwrap();
-    let (written, total) = (Arc::new(AtomicU64::new(0)), 3000);
+    let written = Arc::new(AtomicU64::new(0));
+    let total = 3000;
     let counted = Arc::clone(&written);
     let slow = move |_| {
         (0..SPINS).for_each(|_| std::hint::spin_loop());

@@ -22,7 +22,8 @@ fn run(folder: &Path, end: End, settings: &[&str]) -> Result<(), Error> {
     let usual = ["execution.runtime-mode=streaming", "execution.checkpointing.interval=5 ms"];
     let settings = settings.iter().copied().chain(usual).chain([directory.as_str()]);
     let env = Environment::with_arguments(settings.flat_map(|setting| ["-D", setting]))?;
-    let (folder, mut described) = (folder.to_owned(), BTreeSet::new());
+    let folder = folder.to_owned();
+    let mut described = BTreeSet::new();
     let numbers = match end {
         End::AfterAllNumbers => 40_000,
         // However late the checkpoints are.

@@ -69,7 +69,8 @@ fn csv_and_json_files_are_read_in_parallel_as_they_were_written() {
     let people = people(5000);
     for parallelism in 1..=3 {
         let folder = tempfile::tempdir().unwrap();
-        let (csv, json) = (folder.path().join("csv"), folder.path().join("json"));
+        let csv = folder.path().join("csv");
+        let json = folder.path().join("json");
         let env = environment(parallelism);
         env.from_collection(people.clone()).write_as_csv(&csv, "\r\n", ";");
         env.from_collection(people.clone()).write_as_json(&json);
@@ -194,7 +195,8 @@ fn a_truncated_json_line_names_its_place_and_a_wrong_value_its_field() {
 #[test]
 fn empty_files_have_no_records_and_missing_ones_are_named() {
     let folder = tempfile::tempdir().unwrap();
-    let (empty, missing) = (folder.path().join("empty"), folder.path().join("missing"));
+    let empty = folder.path().join("empty");
+    let missing = folder.path().join("missing");
     fs::write(&empty, "").unwrap();
     let env = environment(2);
     let csv = env.read_csv_with::<Person>(&empty, CsvOptions::default().header(true)).collect();

@@ -67,7 +67,8 @@ fn answer(environments: &str) -> (Event, Option<i32>) {
     let (mut control, executor_control) = UnixStream::pair().unwrap();
     let (_connections, executor_connections) = UnixStream::pair().unwrap();
     control.set_read_timeout(Some(LIMIT)).unwrap();
-    let (cluster_id, task_manager_id) = (vec![2; 16].into(), vec![3; 16].into());
+    let cluster_id = vec![2; 16].into();
+    let task_manager_id = vec![3; 16].into();
     let start = pb::ExecutorStart {
         spec: Some(spec()),
         cluster_id,

@@ -126,7 +126,8 @@ fn a_bad_first_line_takes_no_other_with_it() {
     fs::write(folder.path().join("a"), "Sales 2026\ntea,3\n\"open,4\n\"rice\",5\n").unwrap();
     let tag = OutputTag::<BadRecord>::new("bad");
     let read = env.read_csv_with::<(String, u32)>(folder.path(), CsvOptions::default().divert_bad_records(&tag));
-    let (bad, read) = (read.side_output(&tag).collect(), read.collect());
+    let bad = read.side_output(&tag).collect();
+    let read = read.collect();
     let result = env.execute("orders").unwrap();
     assert_eq!(result.collected(&read).unwrap(), [("tea".to_owned(), 3), ("rice".to_owned(), 5)]);
     let bad: Vec<_> = result.collected(&bad).unwrap().into_iter().map(|bad| (bad.line, bad.text)).collect();
@@ -142,7 +143,8 @@ fn every_format_can_be_watched() {
     let files = |pattern: &str| Files::new(folder.path().join(pattern)).watch(Duration::from_millis(5));
     let from_csv = env.read_csv_with::<Order>(files("*.csv"), CsvOptions::default().header(true));
     let from_json = env.read_json_lines_with::<Order>(files("*.json"), JsonOptions::default());
-    let (late, mut seen) = (folder.path().join("c.csv"), 0);
+    let late = folder.path().join("c.csv");
+    let mut seen = 0;
     from_csv.union(from_json).for_each(move |order| {
         seen += 1;
         if seen == 2 {
@@ -187,7 +189,11 @@ struct Habit {
 impl Habit {
     fn by_chance(chance: &mut Chance) -> Self {
         let mut yes = || chance.below(2) == 1;
-        let (quotes_all, decimal_comma, is_packed, has_title, shouts) = (yes(), yes(), yes(), yes(), yes());
+        let quotes_all = yes();
+        let decimal_comma = yes();
+        let is_packed = yes();
+        let has_title = yes();
+        let shouts = yes();
         Self {
             delimiter: chance.pick(if decimal_comma { &[';', '\t', '|'] } else { &[',', ';', '\t', '|'] }),
             line_end: chance.pick(&["\n", "\r\n", "\r"]),
@@ -268,7 +274,8 @@ fn a_table_is_the_same_however_it_was_written_down() {
     let mut chance = Chance(0x7469_6465_6d69_6c6c);
     let mut tried = BTreeMap::<&str, usize>::new();
     for _ in 0..60 {
-        let (habit, orders) = (Habit::by_chance(&mut chance), table(&mut chance));
+        let habit = Habit::by_chance(&mut chance);
+        let orders = table(&mut chance);
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("table");
         fs::write(&path, habit.write(&orders)).unwrap();

@@ -69,7 +69,8 @@ fn random_text(seed: u64) -> String {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (state >> 33) % below
     };
-    let (vocabulary, tokens) = (1 + random(5000), random(20_000));
+    let vocabulary = 1 + random(5000);
+    let tokens = random(20_000);
     let mut text = String::new();
     for _ in 0..tokens {
         text += &format!("{}w{}", if random(5) == 0 { "X" } else { "" }, random(vocabulary));
@@ -82,7 +83,8 @@ fn random_text(seed: u64) -> String {
 fn word_counts_agree_with_a_plain_program_at_every_parallelism() {
     for seed in 0..12 {
         let folder = tempfile::tempdir().unwrap();
-        let (input, output) = (folder.path().join("in"), folder.path().join("out"));
+        let input = folder.path().join("in");
+        let output = folder.path().join("out");
         let text = random_text(seed);
         fs::write(&input, &text).unwrap();
         let parallelism = u32::try_from(seed % 4).unwrap() + 1;
@@ -175,7 +177,8 @@ fn a_sink_of_parallelism_one_writes_a_single_file() {
 fn an_empty_input_makes_empty_output() {
     for parallelism in [1, 3] {
         let folder = tempfile::tempdir().unwrap();
-        let (input, output) = (folder.path().join("in"), folder.path().join("out"));
+        let input = folder.path().join("in");
+        let output = folder.path().join("out");
         fs::write(&input, "").unwrap();
         assert_eq!(count_words(&environment(parallelism, "automatic"), &input, &output).unwrap(), 0);
         assert_eq!(output_lines(&output), Vec::<String>::new());
@@ -190,7 +193,8 @@ fn failure(error: Error) -> tidemill_model::execution::Failure {
 #[test]
 fn a_missing_input_is_named_and_nothing_is_left_behind() {
     let folder = tempfile::tempdir().unwrap();
-    let (input, output) = (folder.path().join("absent"), folder.path().join("out"));
+    let input = folder.path().join("absent");
+    let output = folder.path().join("out");
     let failure = failure(count_words(&environment(2, "automatic"), &input, &output).unwrap_err());
     assert_eq!(failure.kind, FailureKind::InvalidInput);
     assert_eq!(failure.operator.as_deref(), Some("Source: text file"));
@@ -240,7 +244,8 @@ fn explode(operator: &str, number: u64) -> u64 {
 fn a_failure_ends_tasks_that_wait_for_room_and_tasks_that_wait_for_input() {
     let env = environment(1, "streaming");
     // The consumer takes one record and then waits until the producer's queue is full, as the producer tells.
-    let (sent, gate) = (Arc::new(Mutex::new(0u64)), Arc::new(AtomicBool::new(false)));
+    let sent = Arc::new(Mutex::new(0u64));
+    let gate = Arc::new(AtomicBool::new(false));
     let counted = Arc::clone(&sent);
     env.generate_sequence(0.., None)
         .map(move |number| {
@@ -327,9 +332,11 @@ fn too_much_to_collect_is_refused_with_advice() {
 #[test]
 fn counters_of_all_subtasks_add_up_exactly_in_each_job() {
     let env = environment(4, "automatic");
-    let (all, even) = (env.counter("all"), env.counter("even"));
+    let all = env.counter("all");
+    let even = env.counter("even");
     for _ in 0..2 {
-        let (all, even) = (all.clone(), even.clone());
+        let all = all.clone();
+        let even = even.clone();
         env.generate_sequence(0..10_001, None)
             .map(move |number| {
                 all.add(1);

@@ -34,8 +34,8 @@ impl Random {
 
     /// None, few or many records of few or many keys.
     fn pairs(&mut self) -> Vec<Pair> {
-        let (length, keys) =
-            ([0, 1, 50, 3_000, 20_000][usize::try_from(self.below(5)).unwrap()], 1 + self.below(2_000));
+        let length = [0, 1, 50, 3_000, 20_000][usize::try_from(self.below(5)).unwrap()];
+        let keys = 1 + self.below(2_000);
         let pair = |_| (u16::try_from(self.below(keys)).unwrap(), i64::try_from(self.below(2_001)).unwrap() - 1_000);
         (0..length).map(pair).collect()
     }
@@ -92,8 +92,10 @@ fn rolling_aggregates_agree_with_the_oracle() {
         let keyed = || env.from_collection(pairs.clone()).key_by(|pair| pair.0);
         let sum = keyed().sum(|pair| &mut pair.1).collect();
         let reduce = keyed().reduce(|value, pair| value.1 ^= pair.1).collect();
-        let (min, max) = (keyed().min(|pair| &mut pair.1).collect(), keyed().max(|pair| &mut pair.1).collect());
-        let (min_by, max_by) = (keyed().min_by(|pair| pair.1).collect(), keyed().max_by(|pair| pair.1).collect());
+        let min = keyed().min(|pair| &mut pair.1).collect();
+        let max = keyed().max(|pair| &mut pair.1).collect();
+        let min_by = keyed().min_by(|pair| pair.1).collect();
+        let max_by = keyed().max_by(|pair| pair.1).collect();
         let count = keyed().count().collect();
         let folded = keyed()
             .fold((0, 0), |(count, squares), pair| (*count, *squares) = (*count + 1, *squares + pair.1 * pair.1));
@@ -140,7 +142,9 @@ fn a_chain_of_stateless_operators_agrees_with_iterators() {
 #[test]
 fn unions_and_connected_streams_lose_and_repeat_nothing() {
     with_seeds("unions", |random, env, _| {
-        let (one, two, three) = (random.pairs(), random.pairs(), random.pairs());
+        let one = random.pairs();
+        let two = random.pairs();
+        let three = random.pairs();
         let stream = |pairs: &[Pair]| env.from_collection(pairs.to_vec());
         let union = stream(&one).union(stream(&two)).union(stream(&three).rebalance()).collect();
         let map = stream(&one).connect(stream(&two)).map(|pair| pair.1, |pair| pair.1 + 5_000).collect();
@@ -157,7 +161,8 @@ fn unions_and_connected_streams_lose_and_repeat_nothing() {
         let doubled = one.iter().copied().chain(one.iter().map(|pair| (pair.0, pair.1 + 5_000)));
         assert_eq!(sorted(result.collected(&twice).unwrap()), sorted(doubled.collect()));
         // A pair comes out for each left and right value of a key that meet, whichever comes first.
-        let (left, right) = (by_key(&one), by_key(&two));
+        let left = by_key(&one);
+        let right = by_key(&two);
         let pairs = left.iter().filter_map(|(key, left)| Some((key, left.len() * right.get(key)?.len())));
         let expected: BTreeMap<u16, usize> = pairs.map(|(key, count)| (*key, count)).collect();
         let mut found = BTreeMap::new();
@@ -233,14 +238,16 @@ impl ProcessFunction<Pair> for Located {
 #[test]
 fn partitioners_lead_each_record_where_they_say() {
     with_seeds("partitioners", |random, env, _| {
-        let (pairs, consumers) = (random.pairs(), u32::try_from(1 + random.below(4)).unwrap());
+        let pairs = random.pairs();
+        let consumers = u32::try_from(1 + random.below(4)).unwrap();
         fn end<P: Pipe<Out = Pair>>(stream: DataStream<P>, consumers: u32) -> tidemill::Collected<(u32, Pair)> {
             stream.process(Located::default()).set_parallelism(consumers).collect()
         }
         let stream = || env.from_collection(pairs.clone());
         let forward = end(stream().forward(), env.parallelism());
         let plain = [stream().rebalance(), stream().rescale(), stream().shuffle()].map(|stream| end(stream, consumers));
-        let (global, broadcast) = (end(stream().global(), consumers), end(stream().broadcast(), consumers));
+        let global = end(stream().global(), consumers);
+        let broadcast = end(stream().broadcast(), consumers);
         let by_value = |pair: &Pair, consumers: usize| usize::from(pair.0) % consumers;
         let custom = end(stream().partition_custom(by_value), consumers);
         let result = env.execute("partitioners").unwrap();

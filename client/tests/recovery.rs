@@ -74,7 +74,8 @@ fn run(job: impl Fn(&Environment, FailOnce)) {
         let fails_at = |rate: &str| {
             let folder = TempDir::new().unwrap();
             let directory = format!("execution.checkpointing.dir=file://{}", folder.path().display());
-            let (mode, interval) = ("execution.runtime-mode=streaming", "execution.checkpointing.interval=10 ms");
+            let mode = "execution.runtime-mode=streaming";
+            let interval = "execution.checkpointing.interval=10 ms";
             let arguments = ["-p", parallelism, "-D", mode, "-D", interval, "-D", &directory, rate];
             let fail_once = FailOnce { checkpoints: folder.path().to_owned(), has_failed: Arc::default() };
             job(&Environment::with_arguments(arguments).unwrap(), fail_once.clone());
@@ -116,8 +117,8 @@ fn connected_streams() {
 fn keyed_connected_streams() {
     check(
         |env, fail_once| {
-            let (left, right) =
-                (numbers(env, "left").key_by(|number| number % KEYS), numbers(env, "right").key_by(|number| *number));
+            let left = numbers(env, "left").key_by(|number| number % KEYS);
+            let right = numbers(env, "right").key_by(|number| *number);
             let both = left.connect(right).map(|number| (0, number), |number| (1, number));
             both.uid("both").process(fail_once).uid("fails").collect()
         },
@@ -129,10 +130,8 @@ fn keyed_connected_streams() {
 fn interval_joins() {
     check(
         |env, fail_once| {
-            let (left, right) = (
-                numbers(env, "left").key_by(|number| number % KEYS),
-                numbers(env, "right").key_by(|number| number % KEYS),
-            );
+            let left = numbers(env, "left").key_by(|number| number % KEYS);
+            let right = numbers(env, "right").key_by(|number| number % KEYS);
             let pairs = left.interval_join(right, 0, KEYS as i64).process(|left, right| (*left, *right));
             pairs.uid("pairs").process(fail_once).uid("fails").collect()
         },

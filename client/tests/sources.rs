@@ -78,7 +78,8 @@ impl Source for Script {
 
     fn enumerator(&self, readers: u32, _restored: Option<()>) -> Result<Rounds, UserError> {
         assert!(readers > 0);
-        let (mut rounds, fail) = (self.rounds.clone(), self.fail);
+        let mut rounds = self.rounds.clone();
+        let fail = self.fail;
         rounds.reverse();
         Ok(Rounds { rounds, fail, waited: true, wait_for: self.is_unbounded().then(|| Arc::clone(&self.over)) })
     }

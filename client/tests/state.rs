@@ -114,7 +114,8 @@ impl KeyedProcessFunction<u64, u64> for KnowAll {
         let mut last_three = self.last_three.get(context).to_vec();
         last_three.sort_unstable();
         let digits = self.digits.iter(context).map(|(digit, count)| (*digit, *count)).collect();
-        let (largest, sum) = (self.largest.get(context).copied().unwrap(), self.sum.get(context).unwrap());
+        let largest = self.largest.get(context).copied().unwrap();
+        let sum = self.sum.get(context).unwrap();
         let count = self.count.clear(context).unwrap();
         out.emit((*context.key(), count, last_three, digits, largest, sum));
         assert_eq!(self.last_three.clear(context).len(), 3);
@@ -266,7 +267,8 @@ fn every_subtask_sees_all_broadcast_records_and_its_share_of_the_others() {
         let seen = echo.side_output(&seen).collect();
         let states = echo.collect();
         let result = env.execute("echo").unwrap();
-        let (states, mut seen) = (result.collected(&states).unwrap(), result.collected(&seen).unwrap());
+        let states = result.collected(&states).unwrap();
+        let mut seen = result.collected(&seen).unwrap();
         assert_eq!(states, vec![(0..2_000).collect::<Vec<u64>>(); parallelism as usize]);
         seen.sort_unstable();
         let told = vec![1_000_000; 2_000 * parallelism as usize];

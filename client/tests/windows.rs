@@ -91,7 +91,8 @@ impl ProcessWindowFunction<u64, Event> for Values {
         context: &mut WindowContext<'_, u64>,
         out: &mut Collector<Fired>,
     ) -> Result<(), UserError> {
-        let (window, key) = (context.window(), *context.key());
+        let window = context.window();
+        let key = *context.key();
         if key != u64::MAX {
             out.emit((key, window.start, window.end, records.iter().map(|record| record.value).collect()));
         }
@@ -111,11 +112,13 @@ impl Aggregate<Event> for Mean {
     }
 
     fn add(&mut self, (count, sum): &mut (u64, u64), record: Event) {
-        (*count, *sum) = (*count + 1, *sum + record.value);
+        *count = *count + 1;
+        *sum = *sum + record.value;
     }
 
     fn merge(&mut self, (count, sum): &mut (u64, u64), from: (u64, u64)) {
-        (*count, *sum) = (*count + from.0, *sum + from.1);
+        *count = *count + from.0;
+        *sum = *sum + from.1;
     }
 
     fn result(&mut self, (count, sum): (u64, u64)) -> u64 {
@@ -206,7 +209,8 @@ fn count_windows_need_no_time_and_forget_what_is_left() {
     let sliding = stream.stream().key_by(|event| event.key).count_window_sliding(3, 2).process(Values);
     let sliding = sliding.map(|fired| fired.3).collect();
     let result = env.execute("counts").unwrap();
-    let (mut pairs, mut sliding) = (result.collected(&pairs).unwrap(), result.collected(&sliding).unwrap());
+    let mut pairs = result.collected(&pairs).unwrap();
+    let mut sliding = result.collected(&sliding).unwrap();
     pairs.sort();
     sliding.sort();
     assert_eq!(pairs, [2, 4, 10]);

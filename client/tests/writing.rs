@@ -62,10 +62,12 @@ fn records_come_back_from_csv_files_whatever_text_they_have() {
     for seed in 0..24 {
         let mut random = fastrand::Rng::with_seed(seed);
         let folder = TempDir::new().unwrap();
-        let (orders_at, texts_at) = (folder.path().join("orders"), folder.path().join("texts"));
+        let orders_at = folder.path().join("orders");
+        let texts_at = folder.path().join("texts");
         let mut orders: Vec<Order> = (0..random.usize(..300)).map(|_| order(&mut random)).collect();
         let mut texts: Vec<String> = (0..100).map(|_| text(&mut random)).collect();
-        let (header, delimiter) = (random.bool(), [',', ';', '\t', '|', '§'][random.usize(..5)]);
+        let header = random.bool();
+        let delimiter = [',', ';', '\t', '|', '§'][random.usize(..5)];
         let env = environment(1 + seed % 3, &[]);
         let options = CsvWriteOptions::default().header(header).delimiter(delimiter);
         env.from_collection(orders.clone()).write_as_csv_with(&orders_at, options);
@@ -153,7 +155,8 @@ fn files_that_are_put_together_after_a_savepoint_have_one_header() {
 fn overwriting_keeps_permissions_and_links_and_a_slash_at_the_end_says_nothing() {
     for parallelism in [1, 2] {
         let folder = TempDir::new().unwrap();
-        let (link, place) = (folder.path().join("latest"), folder.path().join("2026-12"));
+        let link = folder.path().join("latest");
+        let place = folder.path().join("2026-12");
         symlink("2026-12", &link).unwrap();
         let write = |numbers: Range<u64>, path: &str| {
             let env = environment(parallelism, &[]);

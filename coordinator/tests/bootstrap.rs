@@ -63,7 +63,9 @@ async fn an_interrupted_making_is_finished_by_the_next_one() {
 async fn a_second_process_on_the_directory_is_refused() {
     let (cluster, _) = Cluster::start(1).await;
     let mut settings = cluster.places[0].settings(cluster.join(), 1000);
-    (settings.client_port, settings.raft_port, settings.http_port) = (0, 0, 0);
+    settings.client_port = 0;
+    settings.raft_port = 0;
+    settings.http_port = 0;
     let refused = Coordinator::start(settings).await.err().expect("the directory is in use");
     assert!(matches!(refused, Error::Directory(DataDirectoryError::InUse { .. })), "{refused}");
     cluster.submit().await;

@@ -27,7 +27,8 @@ impl Gate {
         let port = address.rsplit(':').next().expect("a port").to_owned();
         let listener = TcpListener::bind(format!("{GATES}:{port}")).await.expect("the port is reserved");
         let gate = Self { open: Arc::new(watch::Sender::new(true)), dead: Arc::default() };
-        let (open, dead) = (gate.open.clone(), gate.dead.clone());
+        let open = gate.open.clone();
+        let dead = gate.dead.clone();
         spawn("gate", async move {
             while let Ok((near, _)) = listener.accept().await {
                 spawn("carry", carry(near, format!("127.0.0.1:{port}"), open.subscribe(), dead.clone()));

@@ -26,7 +26,8 @@ async fn a_coordinator_with_an_older_copy_of_its_folder_stops_and_is_replaced() 
     cluster.places[returning].dir = older;
     cluster.run(returning).await;
 
-    let (name, address) = (cluster.places[returning].name.clone(), cluster.places[returning].raft_address());
+    let name = cluster.places[returning].name.clone();
+    let address = cluster.places[returning].raft_address();
     let command = format!("tidemill cluster replace {name} {address}");
     let said = cluster.alarms(returning).await;
     assert!(said.contains("older than what it has acknowledged") && said.contains(&command), "{said}");
@@ -47,7 +48,9 @@ async fn a_coordinator_that_has_applied_what_the_others_lost_says_so_and_they_go
     let (mut cluster, _) = Cluster::start(3).await;
     cluster.submit().await;
     cluster.assert_reached_by_all().await;
-    let (knows, forgets, absent) = (0, 1, 2);
+    let knows = 0;
+    let forgets = 1;
+    let absent = 2;
     cluster.stop(forgets).await;
     let older = cluster.places[forgets].copy();
     cluster.run(forgets).await;

@@ -132,7 +132,8 @@ async fn a_node_id_is_never_given_twice() {
 async fn a_wiped_voter_is_refused_its_old_place_and_gets_a_new_number() {
     let (mut cluster, _) = Cluster::start(3).await;
     let wiped = cluster.follower().await;
-    let (name, old) = (cluster.places[wiped].name.clone(), cluster.log(wiped).node());
+    let name = cluster.places[wiped].name.clone();
+    let old = cluster.log(wiped).node();
     cluster.stop(wiped).await;
     cluster.places[wiped] = cluster.places[wiped].with_other_dir();
     cluster.run(wiped).await;

@@ -23,7 +23,8 @@ const RECORD_HEADER_BYTES: usize = 7;
 
 /// Where the records' contents lie in a WAL.
 fn records(wal: &[u8]) -> Vec<std::ops::Range<usize>> {
-    let (mut found, mut at) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut at = 0;
     while at + RECORD_HEADER_BYTES <= wal.len() {
         let length = usize::from(u16::from_le_bytes([wal[at + 4], wal[at + 5]]));
         let start = at + RECORD_HEADER_BYTES;

@@ -11,7 +11,8 @@ async fn a_coordinator_that_moved_says_both_addresses_and_is_added_with_the_new_
     let (mut cluster, _) = Cluster::start(3).await;
     let moving = cluster.follower().await;
     cluster.stop(moving).await;
-    let (name, old) = (cluster.places[moving].name.clone(), cluster.places[moving].raft_address());
+    let name = cluster.places[moving].name.clone();
+    let old = cluster.places[moving].raft_address();
     let dir = cluster.places[moving].copy();
     cluster.places[moving] = cluster.places[moving].moved(dir);
     let new = cluster.places[moving].raft_address();
@@ -41,7 +42,8 @@ async fn a_copy_of_a_machine_neither_votes_nor_leads() {
     let copy = cluster.places[original].moved(cluster.places[original].copy());
     cluster.run(original).await;
     cluster.leader().await;
-    let (here, there) = (copy.raft_address(), cluster.places[original].raft_address());
+    let here = copy.raft_address();
+    let there = cluster.places[original].raft_address();
     cluster.places.push(copy);
     let copy = cluster.places.len() - 1;
     cluster.run(copy).await;
@@ -65,7 +67,8 @@ async fn the_only_coordinator_writes_down_its_new_address_and_the_cluster_grows_
     cluster.stop(0).await;
     cluster.places[0] = cluster.places[0].moved(cluster.places[0].copy());
     cluster.run(0).await;
-    let (name, new) = (cluster.places[0].name.clone(), cluster.places[0].raft_address());
+    let name = cluster.places[0].name.clone();
+    let new = cluster.places[0].raft_address();
     eventually("the new address", async || (cluster.members().await[&name].raft_address == new).then_some(())).await;
     let second = cluster.run_another().await;
     let address = cluster.places[second].raft_address();

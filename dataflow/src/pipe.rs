@@ -180,7 +180,8 @@ impl<S: PlainSource> Pipe for FromSource<S> {
             None => context.restored_values(&state)?.pop().map(Begin::Resumed),
             Some(_) => Some(context.everybodys_values(&state)?).filter(|all| !all.is_empty()).map(Begin::Rescaled),
         };
-        let (reader, context) = (self.source.open(context, begin.unwrap_or(Begin::New))?, context.clone());
+        let reader = self.source.open(context, begin.unwrap_or(Begin::New))?;
+        let context = context.clone();
         Ok(Box::new(SourceTask { reader, next, context, records: PhantomData }))
     }
 

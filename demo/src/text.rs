@@ -38,7 +38,8 @@ fn copy_real(folder: &Path) -> Result<usize> {
     let mut files = Vec::new();
     REAL_FOLDERS.iter().for_each(|real| list(Path::new(real), &mut files));
     files.sort();
-    let (mut bytes, mut count) = (0, 0);
+    let mut bytes = 0;
+    let mut count = 0;
     for file in files {
         let Ok(mut text) = fs::read(&file) else { continue };
         // Or `cat` would join the last word of one file with the first of the next.
@@ -50,7 +51,8 @@ fn copy_real(folder: &Path) -> Result<usize> {
             break;
         }
         fs::write(folder.join(format!("real-{count:05}.txt")), text)?;
-        (bytes, count) = (bytes + length, count + 1);
+        bytes = bytes + length;
+        count = count + 1;
     }
     ensure!(count > 0, "no text was found in {REAL_FOLDERS:?}");
     Ok(count)

@@ -7,7 +7,8 @@ use nix::time::ClockId;
 /// The machine's monotonic clock, the same for all of its processes.
 pub(crate) fn monotonic_ns() -> u64 {
     let now = ClockId::CLOCK_MONOTONIC.now().expect("Linux has this clock");
-    let (seconds, nanos) = (u64::try_from(now.tv_sec()), u64::try_from(now.tv_nsec()));
+    let seconds = u64::try_from(now.tv_sec());
+    let nanos = u64::try_from(now.tv_nsec());
     seconds.unwrap_or_default() * 1_000_000_000 + nanos.unwrap_or_default()
 }
 

@@ -94,7 +94,9 @@ fn text(from: usize, buffer: &mut [u8; BYTES]) -> &[u8] {
 
 /// Whether the control file is about this open file.
 fn concerns(file: c_int) -> bool {
-    let (mut link, mut path, mut wanted) = ([0_u8; 40], [0_u8; BYTES], [0_u8; BYTES]);
+    let mut link = [0_u8; 40];
+    let mut path = [0_u8; BYTES];
+    let mut wanted = [0_u8; BYTES];
     // The array is longer than any number makes this, and ends with a zero.
     if write!(&mut link[..39], "/proc/self/fd/{file}").is_err() {
         return false;
@@ -123,7 +125,8 @@ fn fails_with(error: c_int) -> isize {
 fn sync(file: c_int) -> Option<c_int> {
     count(Slot::Syncs);
     let delay = value(Slot::DelaySync);
-    let (skip, fail) = (value(Slot::SkipSync) != 0, value(Slot::FailSync) != 0);
+    let skip = value(Slot::SkipSync) != 0;
+    let fail = value(Slot::FailSync) != 0;
     if (delay == 0 && !skip && !fail) || !concerns(file) {
         return None;
     }
@@ -233,8 +236,9 @@ mod tests {
         assert_eq!(value(Slot::Loaded), 1);
 
         let create = |name: &str| File::create(data.join(name)).expect("writable");
-        let (log, other, outside) =
-            (create("7.log"), create("other"), File::create(folder.path().join("outside")).expect("writable"));
+        let log = create("7.log");
+        let other = create("other");
+        let outside = File::create(folder.path().join("outside")).expect("writable");
         set(&control, Slot::SkipSync, 1);
         for (file, skipped) in [(&log, 1), (&other, 2), (&outside, 2)] {
             assert_eq!((fsync(file.as_raw_fd()), value(Slot::Skipped)), (0, skipped));

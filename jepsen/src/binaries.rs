@@ -40,7 +40,8 @@ impl Binaries {
             let found = path.canonicalize();
             found.with_context(|| format!("find {}: build it, or name its folder by TIDEMILL_BIN_DIR", path.display()))
         };
-        let (coordinator, task_manager) = (find("tidemill-coordinator")?, find("tidemill-taskmanager")?);
+        let coordinator = find("tidemill-coordinator")?;
+        let task_manager = find("tidemill-taskmanager")?;
         Ok(Self {
             coordinator,
             task_manager,

@@ -104,7 +104,9 @@ impl Client {
         };
         let answered = matches!(outcome, Outcome::Ok { .. });
         let unknown = matches!(outcome, Outcome::Info { .. });
-        let (phase, key, client) = (phase.to_owned(), key.to_owned(), self.number);
+        let phase = phase.to_owned();
+        let key = key.to_owned();
+        let client = self.number;
         self.recorder.push(Op { client, phase, call_kind, key, call, returned, outcome, raft_index, node });
         if unknown {
             // The old call may still take effect: its process never ends.

@@ -102,8 +102,10 @@ impl Cluster {
         }
         let (disks, store) = disks::make(run, hosts, &folders.data)?;
         let controls = disks::controls(hosts, &folders.data)?;
-        let (processes, incarnations) = (BTreeMap::new(), BTreeMap::new());
-        let (run, hosts) = (run.to_owned(), hosts.to_vec());
+        let processes = BTreeMap::new();
+        let incarnations = BTreeMap::new();
+        let run = run.to_owned();
+        let hosts = hosts.to_vec();
         Ok(Self {
             net,
             clients,

@@ -53,7 +53,9 @@ pub(crate) fn hunt(only: &[String], seed: u64, placement: &Placement) -> anyhow:
         bail!("find mutant {unknown}: there are {}", names.join(", "));
     }
     let mut lines = Vec::new();
-    let (mut passed, mut failed, mut skipped) = (0, 0, 0);
+    let mut passed = 0;
+    let mut failed = 0;
+    let mut skipped = 0;
     for row in MATRIX.iter().filter(|row| only.is_empty() || only.contains(&row.bug.to_string())) {
         if let Some(missing) = row.bug.missing() {
             skipped += 1;

@@ -56,7 +56,8 @@ impl Seen {
 /// Begins to look at coordinators and the job, until the stage is over.
 pub fn watch_cluster(cluster: &Cluster, job: JobId, stage: &Stage, seen: &Seen) {
     for (host, address) in cluster.addresses() {
-        let (stage, seen) = (stage.clone(), seen.clone());
+        let stage = stage.clone();
+        let seen = seen.clone();
         cluster.clients.spawn(async move {
             let client = JobClient::new(vec![address]);
             while !stage.is_over() {
@@ -70,7 +71,9 @@ pub fn watch_cluster(cluster: &Cluster, job: JobId, stage: &Stage, seen: &Seen) 
             }
         });
     }
-    let (client, stage, seen) = (cluster.client(Duration::from_secs(1)), stage.clone(), seen.clone());
+    let client = cluster.client(Duration::from_secs(1));
+    let stage = stage.clone();
+    let seen = seen.clone();
     cluster.clients.spawn(async move {
         while !stage.is_over() {
             if let Ok(details) = client.get_job(job).await {
@@ -123,7 +126,8 @@ impl ProcessWatch {
         let process = |host: Host| cluster.process(host).map(|process| (host, process.id));
         let agents: Vec<(Host, u32)> = cluster.hosts(Role::TaskManager).into_iter().filter_map(process).collect();
         let over = Arc::new(AtomicBool::new(false));
-        let (ended, seen) = (over.clone(), seen.clone());
+        let ended = over.clone();
+        let seen = seen.clone();
         let thread = std::thread::spawn(move || {
             let mut last: BTreeMap<Host, ExecutorsLook> = BTreeMap::new();
             let processors =

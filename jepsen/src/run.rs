@@ -114,25 +114,31 @@ struct Stepper {
 
 impl Stepper {
     fn new(cluster: &Cluster, job: JobId, bug: Option<DiskBug>, (folder, seed): (PathBuf, u64)) -> Self {
-        let (stage, recorder, seen) = (Stage::new(), Recorder::default(), Seen::default());
+        let stage = Stage::new();
+        let recorder = Recorder::default();
+        let seen = Seen::default();
         observe::watch_cluster(cluster, job, &stage, &seen);
         let watch = ProcessWatch::start(cluster, &seen);
         let addresses = cluster.addresses();
         let client = |preference| Client::new(recorder.clone(), &addresses, preference);
         let chance = |worker: &str, number: u64| Stream::new(seed.wrapping_add(number), worker);
-        let (keys, jobs) = (registers::Keys::default(), metadata::Jobs::default());
+        let keys = registers::Keys::default();
+        let jobs = metadata::Jobs::default();
         let mut workers = Vec::new();
         for number in 0..REGISTER_WORKERS {
-            let (client, chance) = (client(Preference::Roaming), chance("registers", number));
+            let client = client(Preference::Roaming);
+            let chance = chance("registers", number);
             workers.push(cluster.clients.spawn(registers::run(client, stage.clone(), keys.clone(), chance, PACE)));
         }
         for number in 0..JOB_WORKERS {
-            let (client, chance) = (client(Preference::Roaming), chance("jobs", number));
+            let client = client(Preference::Roaming);
+            let chance = chance("jobs", number);
             workers.push(cluster.clients.spawn(metadata::run(client, stage.clone(), jobs.clone(), chance, PACE)));
         }
         // Somebody is beside each coordinator, also beside one that is cut off.
         for host in cluster.hosts(Role::Coordinator) {
-            let (client, chance) = (client(Preference::Pinned(host)), chance("pinned", u64::from(host.number)));
+            let client = client(Preference::Pinned(host));
+            let chance = chance("pinned", u64::from(host.number));
             let worker = registers::run(client, stage.clone(), keys.clone(), chance, PINNED_PACE);
             workers.push(cluster.clients.spawn(worker));
         }
@@ -179,7 +185,8 @@ impl Stepper {
             Work::Stream => self.break_things(cluster, phase, run)?,
             Work::Sequence(form) => self.sequence(cluster, phase, form, run)?,
         }
-        let (name, to) = (phase.name.clone(), clock::now());
+        let name = phase.name.clone();
+        let to = clock::now();
         run.phases.push(PhaseTimes { name, from, to, minimum: phase.minimum, work: phase.work });
         Ok(())
     }

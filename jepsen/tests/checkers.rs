@@ -78,8 +78,11 @@ impl Object {
 
     fn push(&mut self, moment: u64, kind: CallKind, key: &str, raft_index: Option<u64>, outcome: Outcome) {
         let client = moment;
-        let (call, returned) = (moment - self.chance.below(1500), moment + 1 + self.chance.below(1500));
-        let (phase, node, key) = (PHASE.to_owned(), "c1".to_owned(), key.to_owned());
+        let call = moment - self.chance.below(1500);
+        let returned = moment + 1 + self.chance.below(1500);
+        let phase = PHASE.to_owned();
+        let node = "c1".to_owned();
+        let key = key.to_owned();
         self.ops.push(Op {
             client,
             phase,

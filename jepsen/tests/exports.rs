@@ -5,7 +5,8 @@ use tidemill_jepsen::export::{edn, jsonl};
 use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
 
 fn op(client: u64, call: u64, returned: Option<u64>, key: &str, call_kind: CallKind, outcome: Outcome) -> Op {
-    let (phase, node) = ("kill-leader".to_owned(), "c2".to_owned());
+    let phase = "kill-leader".to_owned();
+    let node = "c2".to_owned();
     let raft_index = matches!(outcome, Outcome::Ok { .. }).then_some(call + 1);
     Op { client, phase, call_kind, key: key.to_owned(), call, returned, outcome, raft_index, node }
 }

@@ -25,7 +25,8 @@ fn event(at: u64, role: &str, name: &str, rest: &str) -> EventRecord {
 }
 
 fn run() -> Run {
-    let (phase, node) = ("kill-leader".to_owned(), "c1".to_owned());
+    let phase = "kill-leader".to_owned();
+    let node = "c1".to_owned();
     let op = |client: u64, call: u64, outcome: Outcome| Op {
         client,
         phase: phase.clone(),

@@ -177,7 +177,8 @@ const CASES: [Case; 20] = [
     }),
     ("an executor that was replaced", "D1", "isolate", "invalid", |run| {
         let mut other = run.executors[0].clone();
-        (other.at, other.executors) = (13 * SECOND, vec![ProcessKey { id: 50, started: 10 }]);
+        other.at = 13 * SECOND;
+        other.executors = vec![ProcessKey { id: 50, started: 10 }];
         run.executors.push(other);
     }),
     ("a takeover that restarted a task", "D1", "isolate", "invalid", |run| {
@@ -200,7 +201,9 @@ const CASES: [Case; 20] = [
     ("a write that waits for six seconds", "R1", "isolate", "invalid", |run| {
         run.history.retain(|op| op.phase == "baseline" || op.node == "c1");
         let mut late = run.history[0].clone();
-        (late.call, late.returned, late.node) = (16 * SECOND, Some(16 * SECOND + 1), "c2".to_owned());
+        late.call = 16 * SECOND;
+        late.returned = Some(16 * SECOND + 1);
+        late.node = "c2".to_owned();
         run.history.push(late);
     }),
     ("replicas that applied different things", "K2", "run", "invalid", |run| {

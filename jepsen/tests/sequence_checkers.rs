@@ -231,12 +231,14 @@ fn a_job_with_a_damaged_checkpoint_fails_by_it_and_by_nothing_else() {
     let mut run = good();
     let record = &mut run.sequences[0];
     record.form = Form::Damaged;
-    (record.jobs[0].wanted, record.jobs[0].ended) = ("FAILED".to_owned(), Some("FAILED".to_owned()));
+    record.jobs[0].wanted = "FAILED".to_owned();
+    record.jobs[0].ended = Some("FAILED".to_owned());
     record.jobs[0].words = "restore failed: read file:///run/checkpoints/66/a: it is damaged".to_owned();
     assert_eq!(verdict(&run, "C5"), "valid");
     for (words, ended) in [("read 65/a: it is damaged", "FAILED"), ("66/a", "FINISHED"), ("lost", "FAILED")] {
         let job = &mut run.sequences[0].jobs[0];
-        (job.words, job.ended) = (words.to_owned(), Some(ended.to_owned()));
+        job.words = words.to_owned();
+        job.ended = Some(ended.to_owned());
         assert_eq!(verdict(&run, "C5"), "invalid", "{words} {ended}");
     }
 }
@@ -245,12 +247,13 @@ fn a_job_with_a_damaged_checkpoint_fails_by_it_and_by_nothing_else() {
 fn a_worker_without_its_mount_is_named_and_completes_no_checkpoint() {
     let mut run = good();
     let told = |words: &str| Proof::Fired(vec![format!("read file:///run/a: {words}: is it mounted there?")]);
-    (run.faults[0].fault, run.faults[0].proof) =
-        (Fault::WithoutMount, told("t1 has another folder at file:///run/checkpoints"));
+    run.faults[0].fault = Fault::WithoutMount;
+    run.faults[0].proof = told("t1 has another folder at file:///run/checkpoints");
     assert_eq!(verdict(&run, "W1"), "valid");
     run.faults[0].to = 8 * SECOND;
     assert_eq!(verdict(&run, "W1"), "invalid", "a checkpoint is completed meanwhile");
-    (run.faults[0].to, run.faults[0].proof) = (6 * SECOND, told("t2 has another folder at file:///run/checkpoints"));
+    run.faults[0].to = 6 * SECOND;
+    run.faults[0].proof = told("t2 has another folder at file:///run/checkpoints");
     assert_eq!(verdict(&run, "W1"), "invalid", "another one is named");
 }
 

@@ -339,7 +339,8 @@ mod tests {
         let file = StateHandle::File { path: "7/a".into(), offset: 4, length: 96, checksum: 1 };
         let states = [(vertex(0), SubtaskState(vec![StateHandle::Inline(vec![1; 4]), file]))];
         let states = states.into_iter().chain([(vertex(1), SubtaskState::default())]).collect();
-        let (triggered, completed) = (Timestamp(1), Timestamp(2));
+        let triggered = Timestamp(1);
+        let completed = Timestamp(2);
         let kind = CheckpointKind::Periodic;
         let checkpoint = CompletedCheckpoint { id: CheckpointId(7), kind, triggered, completed, states };
         assert_eq!(checkpoint.size_bytes(), 100);

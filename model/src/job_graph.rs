@@ -143,9 +143,11 @@ impl JobGraph {
         let mut edge_ends = 0;
         for edge in &self.edges {
             let find = |id| by_id.get(&id).ok_or(Error::UnknownVertex { vertex: id });
-            let (upstream, downstream) = (find(edge.source)?.parallelism, find(edge.target)?.parallelism);
+            let upstream = find(edge.source)?.parallelism;
+            let downstream = find(edge.target)?.parallelism;
             if edge.partitioning == Partitioning::Forward && upstream != downstream {
-                let (source_vertex, target) = (edge.source, edge.target);
+                let source_vertex = edge.source;
+                let target = edge.target;
                 return Err(Error::ForwardMismatch { source_vertex, target, upstream, downstream });
             }
             edge_ends += upstream as usize + downstream as usize;

@@ -103,6 +103,7 @@ impl Savepoint {
 }
 
 fn subtasks(vertex: &JobVertex) -> impl Iterator<Item = ExecutionVertexId> + use<> {
-    let (vertex, parallelism) = (vertex.id, vertex.parallelism);
+    let parallelism = vertex.parallelism;
+    let vertex = vertex.id;
     (0..parallelism).map(move |index| ExecutionVertexId { vertex, subtask: SubtaskIndex(index) })
 }

@@ -57,7 +57,8 @@ impl Bucket {
     }
 
     pub(super) fn create(&self, path: &str) -> BucketUpload {
-        let (store, place) = (Arc::clone(&self.store), self.place(path));
+        let store = Arc::clone(&self.store);
+        let place = self.place(path);
         BucketUpload { store, place, upload: None, held: Vec::new(), held_bytes: 0 }
     }
 
@@ -106,7 +107,9 @@ impl Bucket {
 
     pub(super) async fn delete(&self, paths: &[String]) -> Result<(), (String, Refusal)> {
         let delete = |path: &String| {
-            let (store, place, path) = (Arc::clone(&self.store), self.place(path), path.clone());
+            let store = Arc::clone(&self.store);
+            let place = self.place(path);
+            let path = path.clone();
             async move {
                 match store.delete(&place).await {
                     Ok(()) | Err(Error::NotFound { .. }) => Ok(()),

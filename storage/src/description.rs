@@ -94,7 +94,8 @@ mod tests {
         writer.write(Bytes::from(text.clone())).await.unwrap();
         writer.finish().await.unwrap();
         let file = |id: u64| {
-            let (path, checksum) = (format!("{id}/a"), crc32fast::hash(format!("state {id}").as_bytes()));
+            let path = format!("{id}/a");
+            let checksum = crc32fast::hash(format!("state {id}").as_bytes());
             StateHandle::File { path, offset: 0, length: text.len() as u64, checksum }
         };
         let state = SubtaskState([file(id)].into_iter().chain((id > 1).then(|| file(id - 1))).collect());

@@ -57,7 +57,8 @@ impl Folder {
 
     pub(super) async fn delete(&self, paths: &[String]) -> Result<(), (String, Refusal)> {
         for path in paths {
-            let (root, file) = (self.0.clone(), within(&self.0, path));
+            let root = self.0.clone();
+            let file = within(&self.0, path);
             blocking(move || delete(&root, &file)).await.map_err(|refusal| (path.clone(), refusal))?;
         }
         Ok(())
@@ -103,7 +104,8 @@ fn read(path: &Path, range: &Range<u64>) -> io::Result<Vec<u8>> {
 
 /// All files below a folder with their sizes, sorted by their paths from it; none of a folder that is not there.
 fn files(folder: &Path) -> io::Result<Vec<(String, u64)>> {
-    let (mut files, mut folders) = (Vec::new(), vec![(folder.to_owned(), String::new())]);
+    let mut files = Vec::new();
+    let mut folders = vec![(folder.to_owned(), String::new())];
     while let Some((folder, prefix)) = folders.pop() {
         for entry in present(fs::read_dir(&folder))?.into_iter().flatten() {
             let entry = entry?;

@@ -29,7 +29,8 @@ mod tests {
     #[test]
     fn every_folder_that_gets_a_new_name_is_synced() {
         let root = tempfile::tempdir().unwrap();
-        let (root, folder) = (root.path(), root.path().join("a/b"));
+        let root = root.path();
+        let folder = root.join("a/b");
         assert_eq!(around_missing(&folder), [root.join("a").as_path(), root]);
         create_folder(&folder).unwrap();
         assert!(folder.is_dir());

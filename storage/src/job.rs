@@ -160,7 +160,8 @@ impl JobStorage {
     /// Reads a range; that its bytes are the right ones is still to be verified.
     async fn read_range(&self, path: &str, range: Range<u64>) -> Result<Bytes, Error> {
         let (store, inside) = self.place(path)?;
-        let (file, end) = (self.name(path), range.end);
+        let file = self.name(path);
+        let end = range.end;
         match store.read_range(inside, range.clone()).await {
             Ok(bytes) if u64::try_from(bytes.len()).is_ok_and(|read| read < end - range.start) => {
                 Err(Error::Truncated { file, end })

@@ -176,7 +176,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let storage = storage(folder.path());
         let handle = write(&storage, "7/p", b"content").await;
-        let (local, remote) = (folder.path().join("local/7/p"), folder.path().join("remote/7/p"));
+        let local = folder.path().join("local/7/p");
+        let remote = folder.path().join("remote/7/p");
         fs::write(&remote, "another").unwrap();
         assert_eq!(storage.read(&handle).await.unwrap(), b"content".as_slice(), "the copy is read");
         for damage in ["Content", "cont"] {

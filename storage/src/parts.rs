@@ -63,7 +63,8 @@ impl Parts {
         self.wait_for_fewer_than(parts_max).await?;
         let payload: PutPayload = std::mem::take(&mut self.held).into_iter().collect();
         self.under_way.spawn(self.upload.put_part(payload));
-        (self.number, self.held_bytes) = (self.number + 1, 0);
+        self.number = self.number + 1;
+        self.held_bytes = 0;
         Ok(())
     }
 
@@ -105,13 +106,15 @@ mod tests {
     fn five_terabytes_fit_into_the_parts_that_an_object_may_have() {
         let all: usize = (0..10_000).map(part_bytes).sum();
         assert!(all >= 5_000_000_000_000, "only {all} bytes");
-        let (first, last) = (part_bytes(0), part_bytes(9_999));
+        let first = part_bytes(0);
+        let last = part_bytes(9_999);
         assert!(first >= 5 << 20 && last <= 5 << 30, "{first} to {last} bytes");
     }
 
     #[tokio::test]
     async fn an_object_of_growing_parts_is_whole() {
-        let (store, path) = (InMemory::new(), Path::from("a"));
+        let store = InMemory::new();
+        let path = Path::from("a");
         let all: Vec<u8> = (0..=250).cycle().take(10_000).collect();
         for piece in [1, 7, 1000, 10_000] {
             let mut parts = Parts::sized(store.put_multipart(&path).await.unwrap(), |number| 3 + number);

@@ -136,7 +136,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let job: JobId = "0190f3a1b2c37d4e8f00112233445566".parse().unwrap();
         let open = |name: &str| CheckpointStorage::open(folder.path().join(name).to_str().unwrap()).unwrap();
-        let (checkpoints, target) = (open("checkpoints").job(job), open("savepoint").folder());
+        let checkpoints = open("checkpoints").job(job);
+        let target = open("savepoint").folder();
         let mut writer = checkpoints.create("7/p").await.unwrap();
         writer.write(Bytes::from_static(b"one two")).await.unwrap();
         writer.finish().await.unwrap();
@@ -149,7 +150,8 @@ mod tests {
         let state = SubtaskState(vec![StateHandle::Inline(vec![1]), file(4, b"two"), file(0, b"one")]);
         let operators = vec![OperatorDescriptor { name: "Count".into(), uid: "count".into() }];
         let vertices = vec![SavepointVertex { operators, max_parallelism: 128, subtasks: vec![state] }];
-        let (name, completed) = ("job".to_owned(), Timestamp(1));
+        let name = "job".to_owned();
+        let completed = Timestamp(1);
         let savepoint = Savepoint { job, name, checkpoint: CheckpointId(7), completed, vertices };
         target.write_savepoint(&savepoint, &checkpoints).await.unwrap();
         let error = target.write_savepoint(&savepoint, &checkpoints).await.unwrap_err();

@@ -51,7 +51,8 @@ impl StagedUpload {
         if self.held_bytes < PIECE_BYTES {
             return Ok(());
         }
-        let (mut staged, pieces) = (self.idle().await?, mem::take(&mut self.held));
+        let mut staged = self.idle().await?;
+        let pieces = mem::take(&mut self.held);
         self.held_bytes = 0;
         let write = move || staged.write(&pieces).map(|()| staged);
         self.writing = match tokio::runtime::Handle::try_current() {
@@ -62,7 +63,8 @@ impl StagedUpload {
     }
 
     pub(super) async fn finish(mut self) -> Result<(), Refusal> {
-        let (mut staged, pieces) = (self.idle().await?, mem::take(&mut self.held));
+        let mut staged = self.idle().await?;
+        let pieces = mem::take(&mut self.held);
         blocking(move || {
             staged.write(&pieces)?;
             staged.publish()
@@ -91,7 +93,8 @@ struct Staged {
 
 impl Staged {
     fn create(root: PathBuf, place: PathBuf) -> io::Result<Self> {
-        let (mut number, mut lost) = (1, 0);
+        let mut number = 1;
+        let mut lost = 0;
         loop {
             let path = numbered(&place, number);
             match OpenOptions::new().write(true).create_new(true).open(&path) {

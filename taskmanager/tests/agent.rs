@@ -61,7 +61,8 @@ fn deploy(session: &Session, spec: &pb::JobSpec, number: u32) -> FromLeader {
     let task_manager = session.hello.task_manager_id.clone();
     let slot = Some(pb::SlotId { task_manager: task_manager.clone(), index: 0 });
     let vertex = attempt(number).vertex;
-    let (name, data_address) = (session.hello.name.clone(), session.hello.data_address.clone());
+    let name = session.hello.name.clone();
+    let data_address = session.hello.data_address.clone();
     let schedule = pb::Schedule {
         attempts: vec![pb::ScheduledAttempt { vertex, attempt: number, slot }],
         task_managers: vec![pb::TaskManagerLocation { id: task_manager, name, data_address }],
@@ -113,7 +114,8 @@ async fn running(mode: &str) -> (Coordinator, Agent, Session, pb::JobSpec, u32) 
 }
 
 fn finalize(spec: pb::JobSpec, action: pb::Finalization) -> FromLeader {
-    let (action, attempts) = (action.into(), Vec::new());
+    let action = action.into();
+    let attempts = Vec::new();
     FromLeader::Finalize(pb::FinalizeJob { spec: Some(spec), action, attempts, checkpoint: None, keeps_staged: false })
 }
 
@@ -247,7 +249,8 @@ async fn a_release_ends_the_whole_process_group_and_removes_the_jobs_files() {
 async fn an_artifact_that_no_job_here_needs_makes_room_for_the_next() {
     let mut leader = Coordinator::leader().await;
     let rebuilt = Bytes::from([&fake_executor()[..], b"rebuilt"].concat());
-    let (old, new) = (leader.put(fake_executor()), leader.put(rebuilt));
+    let old = leader.put(fake_executor());
+    let new = leader.put(rebuilt);
     let agent = Agent::start(&[&leader.address], &["taskmanager.artifacts.max-size=1 b"]);
     let cached = || fs::read_dir(agent.directory.join("artifacts")).expect("readable").count();
     let mut session = leader.session().await;

@@ -137,7 +137,8 @@ impl TestCluster {
     ///
     /// When the program ends before its job is accepted; the error has what it printed.
     pub async fn submit_held(&self, program: &Path, output: &str, numbers: Numbers) -> Result<HeldJob> {
-        let (output, gate) = (self.path(output), self.path(&format!("{output}.gate")));
+        let gate = self.path(&format!("{output}.gate"));
+        let output = self.path(output);
         let Numbers { count, rate, parallelism } = numbers;
         let [count, rate, parallelism] = [count, rate, u64::from(parallelism)].map(|number| number.to_string());
         let texts = (output.to_str().context("a UTF-8 path")?, gate.to_str().context("a UTF-8 path")?);

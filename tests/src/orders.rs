@@ -50,7 +50,8 @@ pub fn write_input(folder: &Path, count: u64, files: u64) -> Result<()> {
 /// What the job writes for `count` lines, sorted.
 #[must_use]
 pub fn expected(count: u64) -> Vec<String> {
-    let (mut counts, mut sums) = (BTreeMap::new(), BTreeMap::new());
+    let mut counts = BTreeMap::new();
+    let mut sums = BTreeMap::new();
     let mut lines = Vec::new();
     for (time, key, value) in (0..count).map(order) {
         let seen: &mut u64 = counts.entry(key).or_default();
@@ -265,7 +266,9 @@ fn run_counting<C: Count>(
     let is_wide = matches!(version, Version::Wide);
     let time_to_live = is_wide.then(|| TimeToLive::new(Duration::from_secs(24 * 60 * 60)));
     let window = Duration::from_secs(if is_wide { 2 } else { 1 });
-    let (mut lines_released, mut results_released, results_release) = (false, pace.results.is_zero(), release.clone());
+    let mut lines_released = false;
+    let mut results_released = pace.results.is_zero();
+    let results_release = release.clone();
     let slow = move |line: String| {
         if !results_released {
             std::thread::sleep(pace.results);

@@ -149,7 +149,9 @@ impl OrdersCluster {
         flags: &[&str],
     ) -> Result<Submitted> {
         let directory = format!("execution.checkpointing.dir={}", self.checkpoints);
-        let (input, output, release) = (self.text("in")?, self.text(output)?, self.text("release")?);
+        let input = self.text("in")?;
+        let output = self.text(output)?;
+        let release = self.text("release")?;
         let parallelism = parallelism.to_string();
         let mut arguments = vec!["orders", &input, self.pace, &output, &release, self.version, self.disorder];
         arguments.extend(["-p", &parallelism]);

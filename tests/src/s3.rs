@@ -72,11 +72,14 @@ impl S3Server {
             mood: Arc::new(AtomicU8::new(Mood::Well as u8)),
             requests: Arc::default(),
         };
-        let (upstream, mood, requests) =
-            (server.address.clone(), Arc::clone(&server.mood), Arc::clone(&server.requests));
+        let upstream = server.address.clone();
+        let mood = Arc::clone(&server.mood);
+        let requests = Arc::clone(&server.requests);
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                let (upstream, mood, requests) = (upstream.clone(), Arc::clone(&mood), Arc::clone(&requests));
+                let upstream = upstream.clone();
+                let mood = Arc::clone(&mood);
+                let requests = Arc::clone(&requests);
                 // A connection that ends is the client's to notice.
                 std::thread::spawn(move || drop(serve(client, &upstream, &mood, &requests)));
             }
@@ -137,9 +140,11 @@ impl S3Server {
 
 /// Answers the requests of one connection, until it ends.
 fn serve(client: TcpStream, upstream: &str, mood: &AtomicU8, requests: &AtomicU64) -> Result<()> {
-    let (mut reader, mut client) = (BufReader::new(client.try_clone()?), client);
+    let mut reader = BufReader::new(client.try_clone()?);
+    let mut client = client;
     loop {
-        let (mut head, mut length) = (String::new(), 0);
+        let mut head = String::new();
+        let mut length = 0;
         loop {
             let mut line = String::new();
             ensure!(reader.read_line(&mut line)? > 0, "the connection has ended");

@@ -91,7 +91,8 @@ async fn a_backup_is_restored_into_a_cluster_that_the_old_one_cannot_disturb() -
     .await?;
     old.processes.kill(task_manager).await?;
     old.processes.start_process(task_manager).await?;
-    let (job, output) = (held.job, held.output.clone());
+    let job = held.job;
+    let output = held.output.clone();
     held.go_on()?;
     drop(held.release().await);
     old.until_job(job, "the job has finished", |job| matches!(job.status, JobStatus::Finished(_))).await?;
@@ -111,13 +112,15 @@ async fn a_job_goes_on_from_its_newest_checkpoint_when_the_cluster_is_restored_f
         newest.is_some_and(|newest| newest.size_bytes > 16 << 10)
     };
     let early = orders.cluster.until_job(job, "the state is in files", in_files).await?.latest_checkpoint;
-    let (file, address) = (orders.text("backup")?, orders.cluster.processes.addresses()[0].clone());
+    let file = orders.text("backup")?;
+    let address = orders.cluster.processes.addresses()[0].clone();
     let backed_up = tidemill(&["admin", "backup", &file, "--coordinators", &address])?;
     ensure!(backed_up.status.success(), "{}", text(&backed_up.stderr));
     let later = early.map(|early| CheckpointId(early.0 + 5));
     let before = orders.until_checkpoint(job, later).await?.latest_checkpoint;
 
-    let (coordinator, task_manager) = (ProcessName::Coordinator(1), ProcessName::TaskManager(1));
+    let coordinator = ProcessName::Coordinator(1);
+    let task_manager = ProcessName::TaskManager(1);
     let processes = &mut orders.cluster.processes;
     let raft = processes.raft_address(coordinator)?;
     processes.kill(coordinator).await?;

@@ -90,7 +90,8 @@ impl Killer {
 
     /// Kills something so many times, and waits each time for a new checkpoint; answers those that were restored.
     async fn kill_again_and_again(&mut self, job: JobId, kills: usize) -> Result<BTreeSet<CheckpointId>> {
-        let (mut restored, mut latest) = (BTreeSet::new(), None);
+        let mut restored = BTreeSet::new();
+        let mut latest = None;
         for kill in 0..=kills {
             let details = self.orders.until_checkpoint(job, latest).await?;
             restored.extend(details.restored_checkpoint);
@@ -150,7 +151,8 @@ async fn a_savepoint_is_gone_on_from_with_another_parallelism_on_another_back_en
         let from = savepoint.iter().map(|path| format!("execution.state-recovery.path={path}")).collect::<Vec<_>>();
         let from: Vec<&str> = from.iter().map(String::as_str).chain(backend.iter().copied()).collect();
         let submitted = orders.submit(&output, parallelism, &from).await?;
-        let (job, path) = (submitted.job, orders.text(&format!("savepoint-{number}"))?);
+        let job = submitted.job;
+        let path = orders.text(&format!("savepoint-{number}"))?;
         if parallelism == 1 {
             orders.release()?;
             let ended = submitted.wait().await?;
@@ -226,9 +228,12 @@ async fn killed_and_rescaled_in_between_a_job_commits_each_result_once() -> Resu
     let mut killer = Killer::start(lines).await?;
     killer.orders = killer.orders.rescaled()?;
     let client = killer.orders.cluster.client();
-    let (mut restored, mut from, mut written) = (0, Vec::new(), Vec::new());
+    let mut restored = 0;
+    let mut from = Vec::new();
+    let mut written = Vec::new();
     for (number, parallelism) in RESCALED.into_iter().enumerate() {
-        let (output, settings) = (format!("out-{number}"), from.iter().map(String::as_str).collect::<Vec<_>>());
+        let output = format!("out-{number}");
+        let settings = from.iter().map(String::as_str).collect::<Vec<_>>();
         let submitted = killer.orders.submit(&output, parallelism, &settings).await?;
         restored += killer.kill_again_and_again(submitted.job, KILLS_RESCALED).await?.len();
         if number + 1 == RESCALED.len() {
@@ -293,7 +298,8 @@ async fn without_alignment_nothing_is_lost() -> Result<()> {
     killer.orders.release()?;
     let ended = submitted.wait().await?;
     ensure!(ended.code == Some(0), "{}", ended.stderr);
-    let (output, expected) = (sorted_lines(Path::new(&killer.orders.text("out")?))?, orders::expected(lines));
+    let output = sorted_lines(Path::new(&killer.orders.text("out")?))?;
+    let expected = orders::expected(lines);
     let numbers_once = numbers(&expected)?;
     let numbers = numbers(&output)?;
     for (of, once) in numbers_once {

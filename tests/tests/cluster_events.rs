@@ -110,7 +110,10 @@ async fn a_restore_shows_which_acknowledged_state_it_uses_and_a_commit_which_che
     orders.release()?;
     orders.check_result(submitted, "out").await?;
 
-    let (mut acknowledged, mut completed, mut restored, mut committed) = (BTreeMap::new(), Vec::new(), 0, 0);
+    let mut acknowledged = BTreeMap::new();
+    let mut completed = Vec::new();
+    let mut restored = 0;
+    let mut committed = 0;
     for record in records(&dir)? {
         if let Event::CkptAck { attempt, id, state_sha } = record.event {
             acknowledged.insert((id, attempt.vertex, attempt.subtask), state_sha.context("a hash")?);

@@ -71,7 +71,8 @@ async fn windows_and_times_to_live_may_change_between_a_savepoint_and_the_progra
     let from = format!("execution.state-recovery.path={savepoint}");
     let ended = orders.submit("out", 1, &[&from]).await?.wait().await?;
     ensure!(ended.code == Some(0), "{}", ended.stderr);
-    let (found, expected) = (sorted_lines(Path::new(&orders.text("out")?))?, expected(LINES));
+    let found = sorted_lines(Path::new(&orders.text("out")?))?;
+    let expected = expected(LINES);
     ensure!(sums_of_windows(&found) == sums_of_windows(&expected), "each order is in one window");
     let counts = |lines: &[String]| lines.iter().filter(|line| line.starts_with("count")).cloned().collect::<Vec<_>>();
     ensure!(counts(&found) == counts(&expected), "each order is counted once");

@@ -54,7 +54,8 @@ async fn a_killed_executor_restarts_its_job_and_the_result_is_right() -> Result<
 #[tokio::test]
 async fn a_job_that_aborts_its_process_is_restarted_and_its_neighbour_is_not_disturbed() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 4, &[]).await?;
-    let (right, once) = (cluster.path("right"), cluster.path("once"));
+    let right = cluster.path("right");
+    let once = cluster.path("once");
     let numbers = Numbers { count: 60_000, rate: 10_000, parallelism: 2 };
     let neighbour = cluster.submit_held(Path::new(JOB), "left", numbers).await?;
     cluster.until_flowing(neighbour.job, 100).await?;

@@ -26,7 +26,8 @@ const CHECKPOINTS: u64 = 20;
 
 /// All files below a folder, by their paths in it.
 fn files(folder: &Path) -> BTreeSet<PathBuf> {
-    let (mut files, mut folders) = (BTreeSet::new(), vec![folder.to_owned()]);
+    let mut files = BTreeSet::new();
+    let mut folders = vec![folder.to_owned()];
     while let Some(next) = folders.pop() {
         for entry in std::fs::read_dir(next).into_iter().flatten().flatten() {
             let path = entry.path();
@@ -69,7 +70,8 @@ async fn what_no_retained_checkpoint_refers_to_is_deleted_and_what_one_does_stay
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
     let orders = OrdersCluster::new(cluster, JOB, 1, 100_000)?.at("1000");
     let submitted = orders.submit("out", 2, SETTINGS).await?;
-    let (job, client) = (submitted.job, orders.cluster.client());
+    let job = submitted.job;
+    let client = orders.cluster.client();
     let folder = PathBuf::from(orders.text("checkpoints")?).join(job.to_string());
 
     until_later(&orders, job, 2).await?;

@@ -58,7 +58,8 @@ async fn jobs_give_their_results_on_three_coordinators_and_two_task_managers() -
 #[tokio::test]
 async fn two_jobs_share_a_cluster() -> Result<()> {
     let cluster = TestCluster::start(1, 2, 2, &[]).await?;
-    let (left, right) = (cluster.path("left"), cluster.path("right"));
+    let left = cluster.path("left");
+    let right = cluster.path("right");
     let one = cluster.submit(Path::new(JOB), &["sequence", "20000", "10000", text(&left)?, "-p", "2"]).await?;
     let two = cluster.submit(Path::new(JOB), &["sequence", "20000", "10000", text(&right)?, "-p", "2"]).await?;
     for submitted in [one, two] {
@@ -73,7 +74,8 @@ async fn two_jobs_share_a_cluster() -> Result<()> {
 async fn a_missing_input_fails_the_job_and_names_the_file() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 1, &[]).await?;
     let program = word_count()?;
-    let (input, output) = (cluster.path("nowhere.txt"), cluster.path("counts"));
+    let input = cluster.path("nowhere.txt");
+    let output = cluster.path("counts");
     let submitted = cluster.submit(&program, &[text(&input)?, text(&output)?]).await;
     let printed = match submitted {
         Ok(submitted) => submitted.wait().await?.stderr,
@@ -86,7 +88,8 @@ async fn a_missing_input_fails_the_job_and_names_the_file() -> Result<()> {
 #[tokio::test]
 async fn word_count_counts_real_text_on_a_cluster() -> Result<()> {
     let cluster = TestCluster::start(3, 2, 2, &[]).await?;
-    let (input, output) = (cluster.path("text"), cluster.path("counts"));
+    let input = cluster.path("text");
+    let output = cluster.path("counts");
     std::fs::create_dir(&input)?;
     std::fs::write(input.join("one.txt"), "The tide, the mill.\nThe end\n")?;
     std::fs::write(input.join("two.txt"), "Mill-wheel")?;

@@ -13,7 +13,8 @@ const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 
 /// All files below a folder that is there.
 fn files(folder: &Path) -> Vec<PathBuf> {
-    let (mut files, mut folders) = (Vec::new(), vec![folder.to_owned()]);
+    let mut files = Vec::new();
+    let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
             let path = entry.path();

@@ -38,7 +38,8 @@ async fn killed_with_its_state_in_a_bucket_that_throttles_and_goes_away_a_job_co
     let submitted = orders.submit("out", 4, &[]).await?;
     let job = submitted.job;
     server.set(Mood::Throttling);
-    let (mut restored, mut latest) = (BTreeSet::new(), None);
+    let mut restored = BTreeSet::new();
+    let mut latest = None;
     for kill in 0..=KILLS {
         let details = orders.until_checkpoint(job, latest).await?;
         restored.extend(details.restored_checkpoint);

@@ -18,7 +18,8 @@ async fn a_job_is_suspended_into_an_empty_folder_and_asked_again_it_is_the_same_
     let client = orders.cluster.client();
     let job = orders.submit("out", 2, &[]).await?.job;
     orders.until_checkpoint(job, None).await?;
-    let (first, second) = (orders.text("first")?, orders.text("second")?);
+    let first = orders.text("first")?;
+    let second = orders.text("second")?;
     client.take_savepoint(job, &first).await?;
     let refused = client.take_savepoint(job, &first).await.err().context("there is a savepoint in the folder")?;
     ensure!(refused.to_string().contains(&first) && refused.to_string().contains("holds one already"), "{refused}");
@@ -46,9 +47,11 @@ async fn more_or_fewer_sub_tasks_go_on_with_staged_files_and_publish_each_number
 async fn go_on_with_numbers(manner: &[&str]) -> Result<()> {
     let count = 300_000;
     let cluster = TestCluster::start(1, 1, 4, &[]).await?;
-    let (client, text) = (cluster.client(), |name: &str| cluster.path(name).display().to_string());
+    let client = cluster.client();
+    let text = |name: &str| cluster.path(name).display().to_string();
     let directory = format!("execution.checkpointing.dir={}", text("checkpoints"));
-    let (mut from, mut written) = (None, Vec::new());
+    let mut from = None;
+    let mut written = Vec::new();
     for (parallelism, rate) in [("2", "20000"), ("4", "20000"), ("1", "20000"), ("3", "100000000")] {
         let output = text(&format!("out-{parallelism}"));
         let mut arguments = vec!["numbers", "300000", rate, &output];
@@ -103,7 +106,8 @@ async fn a_job_that_drains_finishes_with_what_it_has_read_and_nothing_of_it_is_l
     };
     let mut counted = 0;
     for key in 0..orders::KEYS {
-        let (counts, windows) = (of_key("count", key), of_key("window", key));
+        let counts = of_key("count", key);
+        let windows = of_key("window", key);
         ensure!(counts.iter().copied().eq(1..=counts.len() as u64), "the counts of key {key} have no gap");
         ensure!(
             counts.is_empty() == windows.is_empty(),

@@ -139,7 +139,8 @@ async fn a_leader_with_little_room_hands_over_to_one_that_has_enough_and_says_so
     let mut cluster = TestCluster::start(3, 0, 1, &[]).await?;
     let low = cluster.leader().await?;
     cluster.processes.stop_process(low).await?;
-    let (dir, copy) = (cluster.processes.process_dir(low), cluster.path("copy"));
+    let dir = cluster.processes.process_dir(low);
+    let copy = cluster.path("copy");
     fs::rename(&dir, &copy)?;
     fs::create_dir(&dir)?;
     let Some(_disk) = SmallDisk::mount(&dir)? else { return Ok(()) };

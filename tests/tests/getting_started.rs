@@ -243,7 +243,8 @@ fn root() -> &'static Path {
 /// Whether this workspace has the package, a program in it, and the features: `PACKAGE [--features FEATURE]`.
 fn check_package(wanted: &str) -> Result<()> {
     let mut words = wanted.split_whitespace();
-    let (name, features) = (words.next().context("a package")?, words.nth(1));
+    let name = words.next().context("a package")?;
+    let features = words.nth(1);
     let metadata = Command::new(env!("CARGO"))
         .args(["metadata", "--format-version", "1", "--no-deps", "--offline"])
         .current_dir(root())
@@ -261,13 +262,15 @@ fn check_package(wanted: &str) -> Result<()> {
 /// Compares all that the job wrote with what the orders that it got make.
 fn check_sales(folder: &Path) -> Result<()> {
     let mut written = BTreeMap::new();
-    let (mut orders, mut versions) = (0, [0, 0]);
+    let mut orders = 0;
+    let mut versions = [0, 0];
     for line in sorted_lines(folder)? {
         let value: Value = serde_json::from_str(&line)?;
         // The second version writes the average before the rest.
         let (average, sales) = if value.is_array() { (Some(&value[0]), &value[1]) } else { (None, &value) };
         let number = |name: &str| sales[name].as_u64().with_context(|| format!("{name} in {line}"));
-        let (count, cents) = (number("orders")?, number("cents")?);
+        let count = number("orders")?;
+        let cents = number("cents")?;
         ensure!(average.is_none_or(|average| *average == cents / count), "{line}");
         let shop = sales["shop"].as_str().context("a shop")?.to_owned();
         let before = written.insert((number("minute")?, shop), (count, cents));
@@ -280,7 +283,8 @@ fn check_sales(folder: &Path) -> Result<()> {
     for number in 0..orders {
         let shop = ["harbour", "market", "station"][usize::try_from(number % 3)?].to_owned();
         let (count, cents) = expected.entry((number / 60, shop)).or_insert((0, 0));
-        (*count, *cents) = (*count + 1, *cents + 100 + number * 37 % 900);
+        *count = *count + 1;
+        *cents = *cents + 100 + number * 37 % 900;
     }
     ensure!(written == expected, "written: {written:?}\nexpected: {expected:?}");
     Ok(())

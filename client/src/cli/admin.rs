@@ -111,7 +111,10 @@ pub(super) async fn backup(before_command: Option<Vec<String>>, command: BackupC
         });
         format!("{summary:#}\n")
     } else {
-        let (cluster, index, jobs, blobs) = (summary.cluster, summary.log_index, summary.jobs, summary.blobs);
+        let cluster = summary.cluster;
+        let index = summary.log_index;
+        let jobs = summary.jobs;
+        let blobs = summary.blobs;
         format!(
             "wrote {file}: cluster {cluster} up to log index {index}, {jobs} jobs, {blobs} blobs, {} bytes\n",
             summary.bytes

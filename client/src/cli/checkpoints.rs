@@ -118,7 +118,8 @@ fn activity_text(job: &JobDetails, activity: &CheckpointActivity) -> String {
         );
     }
     for pending in &activity.pending {
-        let (id, age) = (pending.id, duration(pending.age));
+        let id = pending.id;
+        let age = duration(pending.age);
         text += &format!("\nIn progress: checkpoint {id} for {age}{}\n", held_up(job, &pending.missing));
     }
     if let Some(newest) = activity.newest {

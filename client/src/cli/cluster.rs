@@ -45,7 +45,8 @@ async fn start(command: StartCommand) -> Result<ExitCode, Error> {
         kill_on_drop: false,
     };
     let mut cluster = LocalCluster::start(spec).await?;
-    let (layout, dir) = (cluster.layout(), cluster.dir());
+    let layout = cluster.layout();
+    let dir = cluster.dir();
     print(&if command.json { json::started(layout, dir) } else { text::started(layout, dir) })?;
     if command.wait {
         eprintln!("press Ctrl-C to stop the cluster");

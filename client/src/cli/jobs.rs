@@ -95,7 +95,8 @@ pub(super) async fn list(given: Option<Vec<String>>, command: ListCommand) -> Re
 /// Shows one job.
 pub(super) async fn status(given: Option<Vec<String>>, command: StatusCommand) -> Result<ExitCode, Error> {
     let StatusCommand { cluster, read, job, json } = command;
-    let (client, consistency) = (client(cluster.resolve(given)?), read.consistency());
+    let client = client(cluster.resolve(given)?);
+    let consistency = read.consistency();
     let job = client.read_job(job.find_as(&client, consistency).await?, consistency).await?;
     let text = || text::job(&job.value, clock::wall()) + &text::freshness(&job.freshness);
     print(&if json { json::job(&job) } else { text() })

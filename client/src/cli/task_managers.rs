@@ -53,7 +53,9 @@ fn still_used(managers: &[TaskManagerStatus], set: &DrainingSet) -> Option<Strin
     let manager = managers.iter().find(|manager| manager.id == set.id && !manager.jobs.is_empty())?;
     let jobs: Vec<String> = manager.jobs.iter().map(ToString::to_string).collect();
     let free: u32 = managers.iter().filter(|other| !other.draining).map(|other| other.free_slots).sum();
-    let (name, used, jobs) = (&set.name, manager.slots.saturating_sub(manager.free_slots), jobs.join(", "));
+    let name = &set.name;
+    let used = manager.slots.saturating_sub(manager.free_slots);
+    let jobs = jobs.join(", ");
     Some(format!(
         "task manager {name} waits for its jobs to move: {used} slots are used there, by {jobs}; {free} are free elsewhere"
     ))

@@ -33,7 +33,8 @@ pub(super) fn jobs(jobs: &[JobSummary]) -> String {
 
 /// What a stale or a lease read rests on; nothing for a linearizable one.
 pub(super) fn freshness(freshness: &Freshness) -> String {
-    let (node, index) = (freshness.node, freshness.applied_index);
+    let node = freshness.node;
+    let index = freshness.applied_index;
     match (freshness.consistency, freshness.age) {
         (Consistency::Linearizable, _) => String::new(),
         (Consistency::Lease, _) => format!("\nBy the leader's lease, from node {node} at log index {index}\n"),
@@ -254,7 +255,8 @@ fn leader_knowledge(status: &ClusterStatus) -> String {
     let mut text = format!("\n{}", table(&header, managers));
     if !status.takeovers.is_empty() {
         let takeovers = status.takeovers.iter().map(|takeover| {
-            let (adopted, restarted) = (takeover.tasks_adopted.to_string(), takeover.tasks_restarted.to_string());
+            let adopted = takeover.tasks_adopted.to_string();
+            let restarted = takeover.tasks_restarted.to_string();
             vec![takeover.epoch.to_string(), takeover.job.to_string(), adopted, restarted]
         });
         text += "\n";
@@ -306,17 +308,22 @@ pub(super) fn table<const N: usize>(header: &[&str; N], rows: impl Iterator<Item
 
 /// A point in time in UTC, to the millisecond.
 pub(super) fn moment(time: Timestamp) -> String {
-    let (seconds, millis) = (time.0 / 1000, time.0 % 1000);
-    let (days, second) = (seconds / SECONDS_PER_DAY, seconds % SECONDS_PER_DAY);
+    let seconds = time.0 / 1000;
+    let millis = time.0 % 1000;
+    let days = seconds / SECONDS_PER_DAY;
+    let second = seconds % SECONDS_PER_DAY;
     let (year, month, day) = civil(days);
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+    let hour = second / 3600;
+    let minute = second / 60 % 60;
+    let second = second % 60;
     format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{millis:03}")
 }
 
 /// Year, month and day of a day since 1970-01-01, counted in years that begin in March.
 fn civil(days: u64) -> (u64, u64, u64) {
     let days = days + 719_468;
-    let (era, day_of_era) = (days / 146_097, days % 146_097);
+    let era = days / 146_097;
+    let day_of_era = days % 146_097;
     let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let march_month = (5 * day_of_year + 2) / 153;
@@ -327,7 +334,8 @@ fn civil(days: u64) -> (u64, u64, u64) {
 
 /// A duration in the two units that matter.
 pub(super) fn duration(duration: Duration) -> String {
-    let (seconds, millis) = (duration.as_secs(), duration.subsec_millis());
+    let seconds = duration.as_secs();
+    let millis = duration.subsec_millis();
     match seconds {
         0 => format!("{millis} ms"),
         1..60 => format!("{seconds}.{:01} s", millis / 100),

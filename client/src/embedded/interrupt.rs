@@ -23,7 +23,8 @@ struct Watch {
 impl Watch {
     fn start() -> Arc<Self> {
         let watch = Arc::new(Self { signal: watch::Sender::new(None), running: Mutex::new(0) });
-        let (kinds, watching) = (unhandled(), watch.clone());
+        let kinds = unhandled();
+        let watching = watch.clone();
         if !kinds.is_empty() {
             let named = thread::Builder::new().name("tidemill-signals".to_owned());
             if let Err(error) = named.spawn(move || watching.listen(&kinds)) {

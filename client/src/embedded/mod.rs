@@ -65,7 +65,8 @@ async fn run_cluster(spec: JobSpec, flow: Arc<Flow>) -> Result<JobOutcome, Error
     let claims = if spec.settings.checkpointing.is_none() { flow.claim_outputs(job) } else { Vec::new() };
     let log = Arc::new(MemoryLog::default());
     // Nothing can be lost but the whole process: a slow disk must not look like a lost task manager.
-    let (heartbeat_timeout, late_writes) = (Duration::MAX, Duration::ZERO);
+    let heartbeat_timeout = Duration::MAX;
+    let late_writes = Duration::ZERO;
     let settings = LeaderSettings { heartbeat_timeout, late_writes, ..LeaderSettings::default() };
     let mut leadership = run_leaderships(log.clone(), settings, Clock::default(), EventLog::off());
     let leader: LeaderHandle = leadership

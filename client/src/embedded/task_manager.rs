@@ -108,7 +108,8 @@ impl EmbeddedTaskManager {
                 }
             }
         })?;
-        let (job, runtime) = (spec.id, Handle::current());
+        let job = spec.id;
+        let runtime = Handle::current();
         let settings = spec.settings.clone();
         let generations = BTreeMap::new();
         let tasks = WaitGroup::new();
@@ -164,7 +165,8 @@ struct Generation {
 impl Agent {
     fn run(mut self, inputs: &Receiver<Input>) {
         // However much there is to do meanwhile: the leader takes a job for stuck of which it hears no progress.
-        let (beats, mut sequence) = (tick(HEARTBEAT_INTERVAL), 0);
+        let beats = tick(HEARTBEAT_INTERVAL);
+        let mut sequence = 0;
         loop {
             let message = select! {
                 recv(inputs) -> input => match input {
@@ -234,8 +236,12 @@ impl Agent {
 
     /// The generation of this attempt number; others go on beside it.
     fn generation(&mut self, attempt: AttemptNumber) -> &mut Generation {
-        let (job, id) = (self.job, self.id);
-        let (flow, events, settings, threads) = (&self.flow, &self.events, &self.settings, &self.threads);
+        let job = self.job;
+        let id = self.id;
+        let flow = &self.flow;
+        let events = &self.events;
+        let settings = &self.settings;
+        let threads = &self.threads;
         self.generations.entry(attempt).or_insert_with(|| {
             let executor = Executor::new(job, flow.clone(), id, Arc::new(NoNetwork), events.clone())
                 .with_checkpoints(settings.checkpointing.as_ref())

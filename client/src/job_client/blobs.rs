@@ -42,7 +42,8 @@ impl JobClient {
     /// [`Error::File`] when it cannot be read.
     pub async fn put_blob_file(&self, path: &Path) -> Result<BlobId, Error> {
         let failed = |error| unreadable(path, &error);
-        let (known, file) = (KnownHashes::of_user(), FileIdentity::of(path).map_err(failed)?);
+        let known = KnownHashes::of_user();
+        let file = FileIdentity::of(path).map_err(failed)?;
         // What is remembered only saves the work when the cluster has the file: what is uploaded is hashed.
         if let Some(id) = known.find(&file)
             && self.has_blob(id).await?

@@ -115,11 +115,13 @@ impl TryFrom<pb::CheckpointActivity> for CheckpointActivity {
             Ok(CheckpointFailure { id: CheckpointId(failure.id), reason: failure.reason, held_up_by })
         };
         let pending = |pending: pb::PendingCheckpoint| {
-            let (id, age) = (CheckpointId(pending.id), Duration::from_millis(pending.age_ms));
+            let id = CheckpointId(pending.id);
+            let age = Duration::from_millis(pending.age_ms);
             Ok(PendingCheckpoint { id, age, missing: vertices(pending.missing)? })
         };
         let snapshot = |snapshot: pb::SubtaskSnapshot| {
-            let (vertex, duration) = (snapshot.vertex.unwrap_or_default(), Duration::from_millis(snapshot.duration_ms));
+            let vertex = snapshot.vertex.unwrap_or_default();
+            let duration = Duration::from_millis(snapshot.duration_ms);
             Ok(SubtaskSnapshot { vertex: vertex.try_into()?, duration, size_bytes: snapshot.size_bytes })
         };
         Ok(Self {

@@ -109,7 +109,8 @@ impl JobClient {
         if typed.trim() != plan.phrase() {
             return Err(FallBackError::NotConfirmed { phrase: plan.phrase() });
         }
-        let (job, checkpoint) = (plan.job, plan.checkpoint);
+        let job = plan.job;
+        let checkpoint = plan.checkpoint;
         let target =
             CheckpointStorage::open(folder).map_err(|source| SavepointError::Storage { job, source: Box::new(source) });
         let copied = match target {

@@ -119,7 +119,8 @@ mod tests {
         let known = KnownHashes { path: Some(folder.path().join("caches/program-hashes")) };
         let program = folder.path().join("program");
         fs::write(&program, "one").unwrap();
-        let (file, hash) = (FileIdentity::of(&program).unwrap(), BlobId([7; 32]));
+        let file = FileIdentity::of(&program).unwrap();
+        let hash = BlobId([7; 32]);
         assert_eq!(known.find(&file), None);
         known.remember(&file, &program, hash);
         assert_eq!(known.find(&file), None, "it was written a moment ago, and may be written again in the same one");

@@ -109,7 +109,10 @@ impl LeaderSearch {
 
     /// The error that sums up what the coordinators said.
     pub(crate) fn give_up(&self) -> Error {
-        let (mut no_leader, mut unreachable, mut not_found, mut not_initialized) = (None, None, None, false);
+        let mut no_leader = None;
+        let mut unreachable = None;
+        let mut not_found = None;
+        let mut not_initialized = false;
         for (address, refusal) in &self.refusals {
             match refusal {
                 Refusal::NotLeader { leader: None } => no_leader = Some(format!("{address} follows nobody")),

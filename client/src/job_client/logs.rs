@@ -107,7 +107,9 @@ impl JobClient {
     /// What is in a log from a place on; it may be written meanwhile, but that has an end here.
     async fn read_from(&self, job: JobId, kept: &KeptLog, from: u64) -> Result<LogText, Error> {
         let JobLog { attempt, stream, end, .. } = kept.log;
-        let (mut offset, mut missing_bytes, mut text) = (from, from, Vec::new());
+        let mut offset = from;
+        let mut missing_bytes = from;
+        let mut text = Vec::new();
         while offset < end {
             let call = |mut stub: Stub| {
                 let request = pb::ReadLogRequest {
@@ -164,7 +166,8 @@ mod tests {
     #[tokio::test]
     async fn a_log_is_read_piece_by_piece_and_says_what_has_made_room() {
         let standins = Standins::start(2, Leadership::Leader(1)).await;
-        let (client, job) = (JobClient::new(standins.addresses()), JobId(Uuid::nil()));
+        let client = JobClient::new(standins.addresses());
+        let job = JobId(Uuid::nil());
         let found = client.list_logs(job).await.unwrap();
         assert_eq!(found.unavailable, [(TaskManagerName("w2".to_owned()), "it is gone".to_owned())]);
         let [kept] = &found.logs[..] else { panic!("{found:?}") };

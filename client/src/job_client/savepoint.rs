@@ -278,7 +278,8 @@ impl JobSavepoint {
     ///
     /// The folder cannot be written.
     pub(crate) async fn stay(&self) -> Result<TakenSavepoint, SavepointError> {
-        let (job, savepoint) = (self.job, self.savepoint());
+        let job = self.job;
+        let savepoint = self.savepoint();
         let described = self.storage()?.describe_savepoint(&savepoint).await;
         described.map_err(|source| SavepointError::Storage { job, source: Box::new(source) })?;
         let directory = self.directory.as_deref().unwrap_or_default();
@@ -292,7 +293,8 @@ impl JobSavepoint {
         folder: &str,
     ) -> Result<TakenSavepoint, SavepointError> {
         let job = self.job;
-        let (source, savepoint) = (self.storage()?, self.savepoint());
+        let source = self.storage()?;
+        let savepoint = self.savepoint();
         let written = target.folder().write_savepoint(&savepoint, &source).await;
         written.map_err(|source| SavepointError::Storage { job, source: Box::new(source) })?;
         Ok(TakenSavepoint { savepoint, path: folder.to_owned() })

@@ -23,7 +23,8 @@ impl JobClient {
         target: &CheckpointStorage,
         folder: &str,
     ) -> Result<TakenSavepoint, SavepointError> {
-        let (job, copy) = (taken.job, Uuid::new_v4());
+        let job = taken.job;
+        let copy = Uuid::new_v4();
         let checkpoint = loop {
             let checkpoint = taken.checkpoint.as_ref().map(|from| from.checkpoint).unwrap_or_default();
             // A coordinator of an earlier release keeps nothing, and copying is worth trying all the same.

@@ -181,7 +181,8 @@ impl<P: Pipe, Q: Pipe> BroadcastConnectedStreams<P, Q> {
     {
         let stream = self.stream.map(Either::<P::Out, Q::Out>::Left).inserted("Left");
         let broadcast = self.broadcast.map(Either::<P::Out, Q::Out>::Right).inserted("Broadcast");
-        let (environment, operator) = (stream.environment, stream.operator);
+        let environment = stream.environment;
+        let operator = stream.operator;
         let target = environment.build(|builder| {
             let target = builder.add_vertex(builder.parallelism(stream.vertex));
             builder.exchange(stream.vertex, stream.pipe, target, UnkeyedPartitioning::Forward);

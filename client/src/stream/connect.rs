@@ -302,7 +302,8 @@ where
         let KeyedStream { stream: left, selector: left_selector } = self.left;
         let KeyedStream { stream: right, selector: right_selector } = self.right;
         let selector = EitherKey::new(left_selector, right_selector);
-        let (left, right) = (left.map(Either::Left).inserted("Left"), right.map(Either::Right).inserted("Right"));
+        let left = left.map(Either::Left).inserted("Left");
+        let right = right.map(Either::Right).inserted("Right");
         let types = keyed_types::<S::Key, Either<P::Out, Q::Out>, F::Out>();
         let environment = left.environment;
         let parallelism = environment.parallelism();

@@ -91,7 +91,8 @@ impl<P: Pipe> DataStream<P> {
     where
         P::Out: Serialize,
     {
-        let (row_delimiter, field_delimiter) = (row_delimiter.to_owned(), field_delimiter.to_owned());
+        let row_delimiter = row_delimiter.to_owned();
+        let field_delimiter = field_delimiter.to_owned();
         let parameters = vec![format!("delimiters {row_delimiter:?} {field_delimiter:?}")];
         let format = CsvFormat { row_delimiter, field_delimiter };
         self.end_in_files("Sink: CSV file", path.as_ref().to_owned(), parameters, format)

@@ -170,7 +170,8 @@ where
         let right = right.stream.map(Either::Right).inserted("Right");
         let mut details = keyed_types::<S::Key, Either<P::Out, Q::Out>, O>();
         details.push(format!("from {lower} to {upper} ms"));
-        let (name, environment) = ("Interval Join", left.environment);
+        let name = "Interval Join";
+        let environment = left.environment;
         let parallelism = environment.parallelism();
         let (vertex, operator) = environment.build(|builder| {
             let target = builder.add_vertex(parallelism);

@@ -27,7 +27,8 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
         self.reduce_as("Min", move |least, mut record| {
-            let (least, value) = (field(least), field(&mut record));
+            let least = field(least);
+            let value = field(&mut record);
             if *value < *least {
                 least.clone_from(value);
             }
@@ -55,7 +56,8 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
         self.reduce_as("Max", move |greatest, mut record| {
-            let (greatest, value) = (field(greatest), field(&mut record));
+            let greatest = field(greatest);
+            let value = field(&mut record);
             if *value > *greatest {
                 greatest.clone_from(value);
             }

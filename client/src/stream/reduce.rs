@@ -38,7 +38,8 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
     {
         let DataStream { environment, pipe, vertex, .. } = self.stream;
         let parallelism = environment.parallelism();
-        let (selector, combiner) = (self.selector.clone(), function.clone());
+        let selector = self.selector.clone();
+        let combiner = function.clone();
         let (vertex, operator) = environment.build(|builder| {
             let vertex = builder.exchange_by_key(vertex, pipe, selector, combiner, parallelism);
             (vertex, builder.add_operator(vertex, name, keyed_types::<S::Key, P::Out, P::Out>()))

@@ -214,7 +214,8 @@ impl TestJob {
             let builder = self.environment.build(|described| std::mem::replace(described, builder));
             let flow = self.environment.with_key_groups(builder.build(self.mode)?)?;
             let flow = flow.ignoring_watermarks(self.environment.ignores_watermarks());
-            let (flow, settings) = (Arc::new(flow), self.environment.settings());
+            let flow = Arc::new(flow);
+            let settings = self.environment.settings();
             savepoint::check_apart(settings, &flow).map_err(submission::Error::Savepoint)?;
             self.stage = Stage::Running(Box::new(Harness::start(flow, std::mem::take(bench), settings)));
         }

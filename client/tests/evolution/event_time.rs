@@ -68,7 +68,8 @@ fn joins_go_on_from_the_watermark_of_both_inputs() {
     for places in places() {
         let join = |sales: TestStream<Sale>| {
             let sales = sales.share();
-            let (left, right) = (sales.stream().key_by(|sale| sale.0), sales.stream().key_by(|sale| sale.0));
+            let left = sales.stream().key_by(|sale| sale.0);
+            let right = sales.stream().key_by(|sale| sale.0);
             left.interval_join(right, 0, 10).process(|left, right| (left.0, left.1 * 10 + right.1)).uid("pairs")
         };
         let mut job = places.before(join);

@@ -36,7 +36,8 @@ impl KeyedProcessFunction<i64, i64> for Later {
 #[test]
 fn records_of_an_idle_input_are_not_late_because_another_has_ended() -> Result<(), Error> {
     let mut job = TestJob::new()?;
-    let ((short, short_stream), (long, long_stream)) = (job.input::<i64>(), job.input::<i64>());
+    let (short, short_stream) = job.input::<i64>();
+    let (long, long_stream) = job.input::<i64>();
     let output = job.output(short_stream.union(long_stream).key_by(|_| 0).process(Later));
     job.idle(&long)?;
     job.push(&short, 1, 1)?;

@@ -96,7 +96,8 @@ fn a_failure_is_the_error_of_the_call_that_caused_it_and_of_all_later_ones() {
 
 #[test]
 fn an_input_of_another_job_is_refused() {
-    let (mut one, mut other) = (TestJob::new().unwrap(), TestJob::new().unwrap());
+    let mut one = TestJob::new().unwrap();
+    let mut other = TestJob::new().unwrap();
     let (_, stream) = one.input::<u64>();
     let _output = one.output(stream);
     let (foreign, _stream) = other.input::<u64>();
@@ -130,7 +131,9 @@ impl ProcessFunction<u64> for Aside {
             return Err("thirteen brings bad luck".into());
         }
         if number % 2 == 1 {
-            let (time, watermark, clock) = (context.timestamp(), context.watermark(), context.processing_time());
+            let time = context.timestamp();
+            let watermark = context.watermark();
+            let clock = context.processing_time();
             context.output(&self.tag, format!("{number} at {time:?}, watermark {watermark}, clock {clock}"));
         } else {
             out.emit(number);

@@ -45,7 +45,8 @@ impl KeyedProcessFunction<char, (char, Act)> for Timers {
         context: &mut KeyedContext<'_, char>,
         out: &mut Collector<String>,
     ) -> Result<(), UserError> {
-        let (key, time) = (*context.key(), timer.time);
+        let key = *context.key();
+        let time = timer.time;
         match timer.domain {
             TimeDomain::Event => {
                 assert_eq!(context.timestamp(), Some(time));

@@ -15,17 +15,20 @@ type Job = (&'static str, TestJob, TestInput<u64>, TestInput<u64>, TestOutput<u6
 /// A job of two inputs and one output, in each of the ways to bring them together.
 fn jobs() -> [Job; 3] {
     let mut union = TestJob::new().unwrap();
-    let ((left, left_stream), (right, right_stream)) = (union.input(), union.input());
+    let (left, left_stream) = union.input();
+    let (right, right_stream) = union.input();
     let output = union.output(left_stream.union(right_stream));
     let union = ("union", union, left, right, output);
 
     let mut connect = TestJob::new().unwrap();
-    let ((left, left_stream), (right, right_stream)) = (connect.input(), connect.input());
+    let (left, left_stream) = connect.input();
+    let (right, right_stream) = connect.input();
     let output = connect.output(left_stream.connect(right_stream).map(|left| left, |right| right));
     let connect = ("connect", connect, left, right, output);
 
     let mut keyed = TestJob::new().unwrap();
-    let ((left, left_stream), (right, right_stream)) = (keyed.input::<u64>(), keyed.input::<u64>());
+    let (left, left_stream) = keyed.input::<u64>();
+    let (right, right_stream) = keyed.input::<u64>();
     let connected = left_stream.connect(right_stream).key_by(|left| left % 10, |right| right % 10);
     let output = keyed.output(connected.map(|left| left, |right| right));
     [union, connect, ("keyed connect", keyed, left, right, output)]
@@ -103,7 +106,8 @@ fn a_union_of_three_has_the_records_of_all_and_one_input_may_come_twice() {
     let mut job = TestJob::new().unwrap();
     let (numbers, stream) = job.input::<u64>();
     let shared = stream.share();
-    let (one, two) = (shared.stream(), shared.stream());
+    let one = shared.stream();
+    let two = shared.stream();
     let both = job.output(one.union(two.map(|number| number + 100)));
     job.push(&numbers, 1, None).unwrap();
     let mut records = both.records();
@@ -154,7 +158,8 @@ impl CoProcessFunction<u64, u64> for Switch {
 #[test]
 fn a_co_process_function_shares_its_fields_between_both_sides_and_finishes_after_both() {
     let mut job = TestJob::new().unwrap();
-    let ((left, left_stream), (right, right_stream)) = (job.input::<u64>(), job.input::<u64>());
+    let (left, left_stream) = job.input::<u64>();
+    let (right, right_stream) = job.input::<u64>();
     let ignored = OutputTag::new("ignored");
     let switch = Switch { stopped_by: None, ignored: ignored.clone() };
     let emitted = left_stream.connect(right_stream).process(switch);
@@ -226,7 +231,8 @@ impl KeyedCoProcessFunction<u8, (u8, u64), (u8, String)> for Join {
         context: &mut KeyedContext<'_, u8>,
         out: &mut Collector<String>,
     ) -> Result<(), UserError> {
-        let (number, text) = (self.number.clear(context), self.text.clear(context));
+        let number = self.number.clear(context);
+        let text = self.text.clear(context);
         if number.is_some() || text.is_some() {
             out.emit(format!("{number:?} {text:?} alone at {}", timer.time));
         }
@@ -237,7 +243,8 @@ impl KeyedCoProcessFunction<u8, (u8, u64), (u8, String)> for Join {
 #[test]
 fn a_keyed_co_process_function_shares_state_and_timers_between_both_sides() {
     let mut job = TestJob::new().unwrap();
-    let ((left, left_stream), (right, right_stream)) = (job.input::<(u8, u64)>(), job.input::<(u8, String)>());
+    let (left, left_stream) = job.input::<(u8, u64)>();
+    let (right, right_stream) = job.input::<(u8, String)>();
     let joined = left_stream.key_by(|record| record.0).connect(right_stream.key_by(|record| record.0));
     let joined = job.output(joined.process(Join::default()));
     job.push(&left, (1, 10), 0).unwrap();

@@ -39,7 +39,8 @@ fn events() -> Vec<Event> {
 fn check(shape: Shape, lateness: i64) {
     let events = events();
     for parallelism in [1, 3] {
-        let (heap, disk) = (environment(parallelism), on_disk(parallelism));
+        let heap = environment(parallelism);
+        let disk = on_disk(parallelism);
         for env in [&heap, &disk] {
             env.set_runtime_mode(RuntimeMode::Streaming);
         }
@@ -71,7 +72,8 @@ fn joins_and_sums(env: &Environment) -> [Vec<(u64, u64)>; 2] {
     let joined = keyed().interval_join(keyed(), -200, 200).process(|left, right| (left.value, right.value)).collect();
     let sums = keyed().sum(|event| &mut event.value).map(|event| (event.key, event.value)).collect();
     let result = env.execute("joins and sums").unwrap();
-    let (mut joined, mut sums) = (result.collected(&joined).unwrap(), result.collected(&sums).unwrap());
+    let mut joined = result.collected(&joined).unwrap();
+    let mut sums = result.collected(&sums).unwrap();
     joined.sort_unstable();
     sums.sort_unstable();
     [joined, sums]

@@ -99,10 +99,12 @@ struct Kept {
 /// What windows emit, and what is late.
 fn oracle(events: &[Event], shape: Shape, lateness: i64) -> (Vec<Fired>, Vec<u64>) {
     let (mut keys, mut watermark) = (BTreeMap::<u64, Kept>::new(), i64::MIN);
-    let (mut fired, mut late) = (Vec::new(), Vec::new());
+    let mut fired = Vec::new();
+    let mut late = Vec::new();
     for event in events {
         let kept = keys.entry(event.key).or_default();
-        let (mut taken, windows) = (false, shape.windows(event.time));
+        let mut taken = false;
+        let windows = shape.windows(event.time);
         for &(mut window) in &windows {
             let mut values = Vec::new();
             if matches!(shape, Shape::Session { .. }) {
@@ -204,11 +206,14 @@ fn varied(seed: u64) -> Environment {
 
 #[test]
 fn windows_agree_with_a_plain_program_at_every_parallelism() {
-    let (mut all, mut all_late) = (0, 0);
+    let mut all = 0;
+    let mut all_late = 0;
     for seed in 0..120 {
         let mut numbers = Numbers(seed);
-        let (keys, shape) = (1 + numbers.below(6), Shape::random(&mut numbers));
-        let (events, lateness) = (numbers.stream(keys), [0, numbers.time(30)][usize::from(seed % 2 == 0)]);
+        let keys = 1 + numbers.below(6);
+        let shape = Shape::random(&mut numbers);
+        let events = numbers.stream(keys);
+        let lateness = [0, numbers.time(30)][usize::from(seed % 2 == 0)];
         let found = run(&events, shape, lateness, &varied(seed));
         let unmarked = || events.iter().map(|event| Event { watermark: None, ..*event }).collect();
         let events: Vec<Event> = if mode(seed) == RuntimeMode::Batch { unmarked() } else { events };
@@ -221,7 +226,8 @@ fn windows_agree_with_a_plain_program_at_every_parallelism() {
             fired.iter().map(|(key, start, end, values)| (*key, *start, *end, vec![mean(values)])).collect();
         means.sort();
         found.means.iter().for_each(|found| assert_eq!(*found, means, "{context}"));
-        (all, all_late) = (all + fired.len(), all_late + late.len());
+        all = all + fired.len();
+        all_late = all_late + late.len();
     }
     assert!(all > 1000 && all_late > 100, "{all} windows and {all_late} late records are a test");
 }
@@ -260,10 +266,13 @@ fn window_joins_and_groups_agree_with_a_plain_program_at_every_parallelism() {
     let mut all = 0;
     for seed in 0..60 {
         let mut numbers = Numbers(seed);
-        let (keys, shape) = (1 + numbers.below(6), Shape::random(&mut numbers));
-        let (left, right) = (numbers.punctual_stream(keys), numbers.punctual_stream(keys));
+        let keys = 1 + numbers.below(6);
+        let shape = Shape::random(&mut numbers);
+        let left = numbers.punctual_stream(keys);
+        let right = numbers.punctual_stream(keys);
         let env = varied(seed);
-        let (lefts, rights) = (timed(&env, &left).share(), timed(&env, &right).share());
+        let lefts = timed(&env, &left).share();
+        let rights = timed(&env, &right).share();
         let joined = || keyed(lefts.stream()).join(keyed(rights.stream()));
         let grouped = || keyed(lefts.stream()).co_group(keyed(rights.stream()));
         let pair = |left: &Event, right: &Event| (left.value, right.value);
@@ -280,7 +289,8 @@ fn window_joins_and_groups_agree_with_a_plain_program_at_every_parallelism() {
             }
         };
         let result = env.execute("joins").unwrap();
-        let (mut pairs, mut groups) = (result.collected(&pairs).unwrap(), result.collected(&groups).unwrap());
+        let mut pairs = result.collected(&pairs).unwrap();
+        let mut groups = result.collected(&groups).unwrap();
         pairs.sort_unstable();
         groups.sort();
         let expected = group(&left, &right, shape);
@@ -318,12 +328,15 @@ fn interval_joins_agree_with_a_plain_program_at_every_parallelism() {
         let keys = 1 + numbers.below(6);
         let punctual = seed % 3 != 0;
         let mut stream = || if punctual { numbers.punctual_stream(keys) } else { numbers.stream(keys) };
-        let (left, right) = (stream(), stream());
+        let left = stream();
+        let right = stream();
         let lower = numbers.time(40) - 20;
         let upper = lower + 2 + numbers.time(20);
-        let (exclude_lower, exclude_upper) = (numbers.below(2), numbers.below(2));
+        let exclude_lower = numbers.below(2);
+        let exclude_upper = numbers.below(2);
         let env = varied(seed);
-        let (left_tag, right_tag) = (OutputTag::new("left"), OutputTag::new("right"));
+        let left_tag = OutputTag::new("left");
+        let right_tag = OutputTag::new("right");
         let mut joined = keyed(timed(&env, &left)).interval_join(keyed(timed(&env, &right)), lower, upper);
         if exclude_lower == 1 {
             joined = joined.lower_bound_exclusive();

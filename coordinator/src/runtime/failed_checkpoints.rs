@@ -51,7 +51,8 @@ mod tests {
     #[test]
     fn the_next_leader_counts_on_from_what_the_last_one_told_and_forgets_jobs_that_have_gone() {
         let [first, second] = [1, 2].map(|number| JobId(Uuid::from_u128(number)));
-        let (leader, follower) = (FailedCheckpoints::default(), FailedCheckpoints::default());
+        let leader = FailedCheckpoints::default();
+        let follower = FailedCheckpoints::default();
         leader.count(first, |_| true);
         leader.count(second, |_| true);
         follower.replace(leader.all());

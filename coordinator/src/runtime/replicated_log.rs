@@ -100,7 +100,9 @@ pub struct SharedState {
 impl Default for SharedState {
     fn default() -> Self {
         let applied = watch::Sender::new(0);
-        let (checksum, follower, ahead) = (Arc::default(), Arc::default(), Ahead::default());
+        let checksum = Arc::default();
+        let follower = Arc::default();
+        let ahead = Ahead::default();
         let failed_checkpoints = FailedCheckpoints::default();
         Self { state: Arc::default(), applied, checksum, follower, ahead, failed_checkpoints }
     }
@@ -165,7 +167,9 @@ impl SharedState {
             let response = state.apply(index, term, command);
             let mut follower = self.follower.lock().unwrap_or_else(PoisonError::into_inner);
             if let Some(sender) = follower.as_ref().filter(|_| command.body.is_followed()) {
-                let (epoch, body, now) = (command.epoch, command.body.clone(), state.now);
+                let epoch = command.epoch;
+                let body = command.body.clone();
+                let now = state.now;
                 let applied = AppliedCommand { index, epoch, body, now, response: response.clone() };
                 // Under the lock, so that the order is the log's. Whoever cannot keep up must not miss one.
                 if sender.try_send(applied).is_err() {

@@ -41,7 +41,9 @@ impl Job {
         let graph = flow.graph().clone();
         let mut ports = ports.into_iter();
         Self::deploy(flow, blocks, &addresses, |task_manager, schedule| {
-            let (cluster, job, attempt) = (id(1), id(2), AttemptNumber(0));
+            let cluster = id(1);
+            let job = id(2);
+            let attempt = AttemptNumber(0);
             let network = TcpNetwork::new(Identity { cluster, job, attempt, task_manager }, &graph, schedule);
             let network = Arc::new(network);
             let port = ports.next().expect("one for each executor");
@@ -130,7 +132,8 @@ fn schedule(flow: &Flow, addresses: &[String]) -> Schedule {
         (vertex, ScheduledAttempt { attempt: AttemptNumber(0), slot })
     };
     let locations = (0..).zip(addresses).map(|(index, data_address)| {
-        let (id, name) = (task_manager(index), TaskManagerName(format!("tm-{index}")));
+        let id = task_manager(index);
+        let name = TaskManagerName(format!("tm-{index}"));
         (id, TaskManagerLocation { id, name, data_address: data_address.clone() })
     });
     let task_managers = locations.collect::<BTreeMap<_, _>>();

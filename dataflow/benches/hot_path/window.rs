@@ -98,7 +98,8 @@ impl Stream {
         let random = mix(self.number);
         self.number += 1;
         let key = random % KEYS;
-        let (hash, now) = (key.key_hash(), self.now());
+        let hash = key.key_hash();
+        let now = self.now();
         let key = usize::try_from(key).expect("small");
         let mut host = HostOfKey { timers: &mut self.timers, key, hash };
         let added = self.windowing.add(&mut self.keys[key], random >> 32, time, now, &mut host);
@@ -113,7 +114,8 @@ impl Stream {
         while let Some((time, hash, key)) = self.timers.pop_due(watermark) {
             let now = self.now();
             let mut host = HostOfKey { timers: &mut self.timers, key, hash };
-            let (windowing, keys) = (&self.windowing, &mut self.keys[key]);
+            let windowing = &self.windowing;
+            let keys = &mut self.keys[key];
             windowing.on_timer(keys, TimeDomain::Event, time, now, &mut host);
         }
     }

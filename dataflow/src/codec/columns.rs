@@ -82,7 +82,8 @@ impl Columns {
     /// Its next part begins.
     pub(super) fn next(&mut self) {
         let Some((place, parts, count)) = self.open.last_mut() else { return };
-        let (of, number) = (*place, *count);
+        let of = *place;
+        let number = *count;
         *count += 1;
         self.at = match parts {
             Parts::Fixed(1) => of,

@@ -164,7 +164,8 @@ pub(super) fn explore(
     texts: &Texts,
     attempt: &mut dyn FnMut(&mut dyn Format<'static>) -> Result<Trip, Error>,
 ) -> Found {
-    let (mut trips, mut is_whole) = (Trips::default(), false);
+    let mut trips = Trips::default();
+    let mut is_whole = false;
     for (number, style) in STYLES.into_iter().enumerate() {
         let mut inventor = Inventor::new(style, texts);
         for count in 1..=VALUES_MAX {

@@ -80,7 +80,8 @@ mod tests {
     fn what_is_shared_stays_and_is_copied_only_while_it_is() {
         let mut value = CopyOnWrite::Own(vec![1]);
         let place = value.get().as_ptr();
-        let (one, other) = (value.share(), value.share());
+        let one = value.share();
+        let other = value.share();
         value.get_mut().push(2);
         assert_eq!((value.get(), &*one, &*other), (&vec![1, 2], &vec![1], &vec![1]));
         assert_ne!(value.get().as_ptr(), place);

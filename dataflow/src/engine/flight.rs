@@ -135,7 +135,8 @@ mod tests {
     #[test]
     fn what_waits_before_a_slow_consumer_is_worth_a_second() {
         for micros in [200, 2_000, 20_000] {
-            let (mut channel, each) = (Channel::new(), Duration::from_micros(micros));
+            let mut channel = Channel::new();
+            let each = Duration::from_micros(micros);
             let mut longest = Duration::ZERO;
             for _ in 0..200 {
                 channel.send(1, each);
@@ -149,7 +150,8 @@ mod tests {
 
     #[test]
     fn a_fast_consumer_gets_full_batches_soon_and_again_after_a_pause() {
-        let (mut channel, each) = (Channel::new(), Duration::from_nanos(40));
+        let mut channel = Channel::new();
+        let each = Duration::from_nanos(40);
         channel.send(12 * ROOM, each);
         assert!(channel.flight.records() >= BATCH_MAX);
         channel.now += Duration::from_secs(5);

@@ -74,7 +74,8 @@ impl InFlight {
     /// # Errors
     /// The bytes are something else.
     pub fn decode(bytes: &[u8]) -> Result<Vec<(ChannelId, WireElement)>, Error> {
-        let (mut decoder, mut input) = (FrameDecoder::default(), bytes);
+        let mut decoder = FrameDecoder::default();
+        let mut input = bytes;
         let (mut elements, mut next) = (Vec::new(), BTreeMap::<ChannelId, u64>::new());
         while let Some(frame) = decoder.decode(&mut input)? {
             let Frame::Element { channel, sequence, element } = frame else { return Err(Error::Unexpected) };

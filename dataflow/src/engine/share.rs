@@ -124,7 +124,8 @@ mod tests {
     fn take(shares: &mut [Share], many: impl Fn(usize) -> u64) -> Vec<u64> {
         let mut all = Vec::new();
         for (index, share) in shares.iter_mut().enumerate() {
-            let (mut numbers, expected) = (Vec::new(), many(index).min(share.count()));
+            let mut numbers = Vec::new();
+            let expected = many(index).min(share.count());
             while u64::try_from(numbers.len()).unwrap() < expected {
                 let most = (expected - u64::try_from(numbers.len()).unwrap()).min(3);
                 numbers.extend(share.take(most).expect("it has more").numbers());

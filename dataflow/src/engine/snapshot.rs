@@ -172,7 +172,8 @@ impl Location {
         }
         Some(match whole {
             StateHandle::Inline(bytes) => {
-                let (begin, end) = (usize::try_from(self.offset).ok()?, usize::try_from(end).ok()?);
+                let begin = usize::try_from(self.offset).ok()?;
+                let end = usize::try_from(end).ok()?;
                 StateHandle::Inline(bytes.get(begin..end)?.to_vec())
             }
             StateHandle::File { path, offset, .. } => StateHandle::File {
@@ -331,7 +332,8 @@ mod tests {
             Some(StateShape { time_to_live: Some(time_to_live), ..StateShape::of(StateKind::Map) });
         shaped.states[2].shape =
             Some(StateShape { windows: Some(windowing.layout()), ..StateShape::of(StateKind::Folding) });
-        let (plain, bytes) = (index().encode().unwrap(), shaped.encode().unwrap());
+        let plain = index().encode().unwrap();
+        let bytes = shaped.encode().unwrap();
         let (before, shapes) = bytes.split_at(plain.len());
         assert_eq!(before, plain);
         expect!["050102010180f0b2520101000001050001000078280e0a000000"].assert_eq(&hex(shapes));

@@ -211,7 +211,9 @@ mod tests {
 
     #[test]
     fn timers_agree_with_an_ordered_set_and_a_snapshot_shows_what_was_set() {
-        let (mut timers, mut oracle, mut taken) = (TimerQueue::default(), Oracle::new(), Vec::new());
+        let mut timers = TimerQueue::default();
+        let mut oracle = Oracle::new();
+        let mut taken = Vec::new();
         for step in 0..40_000u64 {
             let random = (step + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 20;
             // Some times are near, some far, some before all others; few hashes, so that keys share them.

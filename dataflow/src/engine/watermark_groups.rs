@@ -119,7 +119,8 @@ mod tests {
 
     fn group_of_two() -> (WatermarkGroup, MemberId, MemberId) {
         let mut group = WatermarkGroup::default();
-        let (first, second) = (group.join(), group.join());
+        let first = group.join();
+        let second = group.join();
         (group, first, second)
     }
 

@@ -41,7 +41,8 @@ fn plain(error: impl fmt::Display) -> Error {
 
 impl<'de, D: Deserializer<'de>> Format<'de> for Once<D> {
     fn read(&mut self, wanted: Wanted, into: &mut dyn Visit<'de>) -> Result<(), Error> {
-        let (format, into) = (self.take()?, Visiting(into, self.1));
+        let format = self.take()?;
+        let into = Visiting(into, self.1);
         let read = match wanted {
             Wanted::Any => format.deserialize_any(into),
             Wanted::Ignored => format.deserialize_ignored_any(into),
@@ -217,7 +218,8 @@ impl<'de, A: EnumAccess<'de>> Variant<'de> for OneOf<A, A::Variant> {
     }
 
     fn fields(&mut self, wanted: Wanted, into: &mut dyn Visit<'de>) -> Result<(), Error> {
-        let (content, into) = (self.content()?, Visiting(into, self.1));
+        let content = self.content()?;
+        let into = Visiting(into, self.1);
         let read = match wanted {
             Wanted::Struct(_, fields) => content.struct_variant(fields, into),
             Wanted::Tuple(len) => content.tuple_variant(len, into),

@@ -200,7 +200,8 @@ impl FlowBuilder {
 
     /// Appends an operator to a chain; `details` are the record types and parameters that tell it from others.
     pub fn add_operator(&mut self, vertex: VertexIndex, name: &str, details: Vec<String>) -> OperatorIndex {
-        let (name, time) = (name.to_owned(), TimeUse::default());
+        let name = name.to_owned();
+        let time = TimeUse::default();
         self.operators.push(OperatorPlan {
             name,
             uid: None,

@@ -170,9 +170,11 @@ impl FlowBuilder {
             let position = ids.binary_search(&vertex).ok()?;
             Some(JobVertexId(u32::try_from(position).ok()?))
         };
-        let (co_location, mut slot_sharing) = (self.co_location_groups(), BTreeMap::new());
+        let co_location = self.co_location_groups();
+        let mut slot_sharing = BTreeMap::new();
         let mut graph = JobGraph::default();
-        let (mut factories, mut aligned) = (Vec::new(), BTreeMap::new());
+        let mut factories = Vec::new();
+        let mut aligned = BTreeMap::new();
         for (&index, plan) in ids.iter().map(|index| (index, self.plan(*index))) {
             let (Some(id), Some(factory)) = (id(index), &plan.factory) else { continue };
             let groups = (self.slot_sharing_group(index, &mut slot_sharing), co_location.get(&index).cloned());
@@ -233,8 +235,10 @@ impl FlowBuilder {
                     let sink = self.plan(vertex).operators.last();
                     sink.map(|sink| self.operators[sink.0].name.clone()).unwrap_or_default()
                 };
-                let (path, first_path) = (output.path().to_owned(), first.path().to_owned());
-                let (first, second) = (name(**first_vertex), name(*vertex));
+                let path = output.path().to_owned();
+                let first_path = first.path().to_owned();
+                let first = name(**first_vertex);
+                let second = name(*vertex);
                 return Err(if path == first_path {
                     Error::SharedOutput { path, first, second }
                 } else {

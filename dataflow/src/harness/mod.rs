@@ -97,7 +97,8 @@ impl Bench {
 
     /// A further output, of so many sub-tasks.
     pub fn output<T>(&mut self, parallelism: u32) -> (ToTest<T>, Observations<T>) {
-        let (number, observations) = (u32::try_from(self.outputs.len()).unwrap_or(u32::MAX), Observations::new());
+        let number = u32::try_from(self.outputs.len()).unwrap_or(u32::MAX);
+        let observations = Observations::new();
         self.outputs.push(parallelism);
         (ToTest::new(number, observations.clone(), self.progress.0.clone()), observations)
     }
@@ -146,7 +147,8 @@ impl Harness {
         let running = deployment.start.len();
         let (events_tx, events) = bounded(STATES_PER_ATTEMPT * running);
         let clock = Arc::new(AtomicI64::new(0));
-        let (job, task_manager) = (deployment.job, task_manager());
+        let job = deployment.job;
+        let task_manager = task_manager();
         let threads = WaitGroup::new();
         let executor = Executor::new(job, Arc::clone(&flow), task_manager, Arc::new(NoNetwork), events_tx)
             .with_clock(ProcessingClock::Manual(Arc::clone(&clock)))
@@ -157,7 +159,8 @@ impl Harness {
         let places = (0u32..).zip(&bench.outputs).flat_map(|(output, &parallelism)| {
             (0..parallelism).map(move |subtask| (Place { output, subtask }, Reached::Mark(0)))
         });
-        let (reached, progress) = (places.collect(), bench.progress.1);
+        let reached = places.collect();
+        let progress = bench.progress.1;
         let mut harness = Self {
             flow,
             executor,

@@ -19,7 +19,8 @@ impl Harness {
         let Some(directory) = self.checkpoints.clone() else {
             return Err(Error::Saving("it takes no checkpoints; give it an interval and a folder for them".to_owned()));
         };
-        let (action, checkpoint) = (CheckpointAction::Trigger(CheckpointKind::Savepoint), CheckpointId(self.mark + 1));
+        let action = CheckpointAction::Trigger(CheckpointKind::Savepoint);
+        let checkpoint = CheckpointId(self.mark + 1);
         let attempts = self.deployment.start.clone();
         self.saved.clear();
         self.executor.checkpoint(&CheckpointCommand { action, checkpoint, attempts });
@@ -48,7 +49,8 @@ impl Harness {
                 self.saved.get(&id).cloned().ok_or_else(|| Error::Saving(format!("{id} left no state")))
             };
             let subtasks = (0..vertex.parallelism).map(state).collect::<Result<_, _>>()?;
-            let (operators, max_parallelism) = (vertex.operators.clone(), vertex.max_parallelism);
+            let operators = vertex.operators.clone();
+            let max_parallelism = vertex.max_parallelism;
             Ok(SavepointVertex { operators, max_parallelism, subtasks })
         };
         let vertices = self.flow.graph().vertices.iter().map(vertex).collect::<Result<_, Error>>()?;

@@ -151,7 +151,9 @@ where
 
     fn begin(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
         let ticket = self.pending.begin(time);
-        let (call, sender, waker) = (Arc::clone(&self.call), self.sender.clone(), self.context.waker());
+        let call = Arc::clone(&self.call);
+        let sender = self.sender.clone();
+        let waker = self.context.waker();
         let attempt = self.context.attempt();
         let future = async move {
             let mut run = pin!(call.run(record));

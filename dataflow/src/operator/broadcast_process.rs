@@ -109,7 +109,8 @@ where
     }
 
     fn push_batch(&mut self, batch: &mut Batch<Either<T, R>>) -> Result<(), Stopped> {
-        let (count, mut index) = (batch.records.len(), 0);
+        let count = batch.records.len();
+        let mut index = 0;
         let mut keys = std::mem::take(&mut self.keys);
         let mut records = batch.records.drain(..);
         while index < count {

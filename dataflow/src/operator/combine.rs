@@ -45,7 +45,9 @@ impl<T: Data, S: KeySelector<T>, F: FnMut(&mut T, T)> Combine<T, S, F> {
 
     #[inline(always)]
     fn fold(&mut self, record: T) {
-        let (table, selector, function) = (&mut self.table, &mut self.selector, &mut self.function);
+        let table = &mut self.table;
+        let selector = &mut self.selector;
+        let function = &mut self.function;
         let operator = &self.operator;
         blame(operator, || {
             let found = blame_on(operator, &record, || selector.select(&record));

@@ -98,7 +98,8 @@ where
 
     fn fuse<N: Push<U> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
         let operator = context.operator_name(self.operator);
-        let (function, records) = (self.function.clone(), Vec::new());
+        let function = self.function.clone();
+        let records = Vec::new();
         self.upstream.fuse(FlatMapIntoOperator { function, operator, records, next }, context)
     }
 
@@ -121,7 +122,8 @@ struct FlatMapIntoOperator<U, F, N> {
 impl<T: Data, U, F: FnMut(T, &mut Vec<U>), N: Push<U>> Push<T> for FlatMapIntoOperator<U, F, N> {
     #[inline(always)]
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
-        let (function, records) = (&mut self.function, &mut self.records);
+        let function = &mut self.function;
+        let records = &mut self.records;
         blame(&self.operator, || showing(record, |record| function(record, records)));
         for record in self.records.drain(..) {
             self.next.push(record, time)?;

@@ -67,7 +67,8 @@ pub(super) fn check_states<K: Key, F>(
     operator: OperatorIndex,
     context: &TaskContext,
 ) -> Result<(), Failure> {
-    let (mut runtime, operator) = (KeyedRuntime::new(operator, context)?, context.operator_name(operator));
+    let mut runtime = KeyedRuntime::new(operator, context)?;
+    let operator = context.operator_name(operator);
     match blame(&operator, || open(&mut function, &mut StateRegistry::new(&mut runtime.states))) {
         Ok(()) => runtime.restore(),
         // What else it opens may be there where the job is to run, and nowhere else.
@@ -92,7 +93,8 @@ impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
         next: N,
         context: &TaskContext,
     ) -> Result<Self, Failure> {
-        let (mut runtime, operator) = (KeyedRuntime::new(operator, context)?, context.operator_name(operator));
+        let mut runtime = KeyedRuntime::new(operator, context)?;
+        let operator = context.operator_name(operator);
         blame(&operator, || open(&mut function, &mut StateRegistry::new(&mut runtime.states)))
             .map_err(|error| user_failure(context, &operator, &error))?;
         runtime.restore()?;
@@ -107,7 +109,8 @@ impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
         call: impl FnOnce(&mut F, &mut KeyedContext<'_, K>, &mut Collector<O>) -> Result<(), UserError>,
     ) -> Result<(), Stopped> {
         self.out.set_time(time);
-        let (function, out) = (&mut self.function, &mut self.out);
+        let function = &mut self.function;
+        let out = &mut self.out;
         let mut context = KeyedContext { hash, key, time, runtime: &mut self.runtime };
         let result = blame(&self.operator, || call(function, &mut context, out));
         self.sent(result)
@@ -120,8 +123,11 @@ impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
         call: impl FnOnce(&mut F, &mut ProcessContext<'_>, &mut Collector<O>) -> Result<(), UserError>,
     ) -> Result<(), Stopped> {
         self.out.set_time(time);
-        let (function, out, runtime) = (&mut self.function, &mut self.out, &mut self.runtime);
-        let (watermark, sides) = (runtime.watermark, &mut runtime.sides);
+        let function = &mut self.function;
+        let out = &mut self.out;
+        let runtime = &mut self.runtime;
+        let watermark = runtime.watermark;
+        let sides = &mut runtime.sides;
         let mut context = ProcessContext { time, watermark, sides, task: &runtime.task };
         let result = blame(&self.operator, || call(function, &mut context, out));
         self.sent(result)
@@ -151,7 +157,8 @@ impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
         control: Control,
         on_timer: impl Fn(&mut F, Timer, &mut KeyedContext<'_, K>, &mut Collector<O>) -> Result<(), UserError>,
     ) -> Result<(), Stopped> {
-        let (mut due, mut fired) = (self.runtime.due(control), 0);
+        let mut due = self.runtime.due(control);
+        let mut fired = 0;
         while let Some((timer, hash, key)) = due.next(&mut self.runtime) {
             self.runtime.task.poll()?;
             if let Some(ahead) = self.runtime.queue(timer.domain).ahead(PREFETCH_DISTANCE) {
@@ -194,12 +201,14 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>, N: Push<F::
     }
 
     fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), Stopped> {
-        let (count, mut index) = (batch.records.len(), 0);
+        let count = batch.records.len();
+        let mut index = 0;
         let mut keys = std::mem::take(&mut self.keys);
         let mut records = batch.records.drain(..);
         while index < count {
             let together = records.as_slice().iter().take(PREPARED_TOGETHER);
-            let (selector, operator) = (&mut self.selector, &self.host.operator);
+            let selector = &mut self.selector;
+            let operator = &self.host.operator;
             keys.extend(together.map(|record| blame_on(operator, record, || hashed_key(selector, record))));
             self.host.runtime.states.prepare(&keys);
             for ((hash, key), record) in keys.drain(..).zip(&mut records) {

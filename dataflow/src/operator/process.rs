@@ -34,7 +34,8 @@ impl<P: Pipe, F: ProcessFunction<P::Out>> Pipe for Process<P, F> {
     type Placed = Process<Upstream<P>, F>;
 
     fn fuse<N: Push<F::Out> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
-        let (mut function, operator) = (self.function.clone(), context.operator_name(self.operator));
+        let mut function = self.function.clone();
+        let operator = context.operator_name(self.operator);
         let subtask = Subtask { index: context.subtask().0, parallelism: context.parallelism() };
         blame(&operator, || function.open(subtask)).map_err(|error| user_failure(context, &operator, &error))?;
         let state = context.operator_uid(self.operator).state(FUNCTION);
@@ -108,7 +109,9 @@ impl<T, F: ProcessFunction<T>, N: Push<F::Out>> ProcessOperator<T, F, N> {
         call: impl FnOnce(&mut F, &mut ProcessContext<'_>, &mut Collector<F::Out>) -> Result<(), UserError>,
     ) -> Result<(), Stopped> {
         self.out.set_time(time);
-        let (function, out, task) = (&mut self.function, &mut self.out, &self.context);
+        let function = &mut self.function;
+        let out = &mut self.out;
+        let task = &self.context;
         let mut context = ProcessContext { time, watermark: self.watermark, sides: &mut self.sides, task };
         let result = blame(&self.operator, || call(function, &mut context, out));
         result.map_err(|error| task.fail(user_failure(task, &self.operator, &error)))?;

@@ -241,7 +241,9 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
 
     #[inline(always)]
     fn push_hashed(&mut self, hash: KeyHash, guess: u32, record: T, time: Timestamp) -> Result<(), Stopped> {
-        let (selector, function, updates) = (&mut self.selector, &mut self.function, self.updates);
+        let selector = &mut self.selector;
+        let function = &mut self.function;
+        let updates = self.updates;
         let group = self.table.group(hash);
         let update = blame(&self.operator, || {
             let found = selector.select(&record);

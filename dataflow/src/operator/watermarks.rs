@@ -222,7 +222,8 @@ impl<F, G, N> AssignTimestampsOperator<F, G, N> {
     {
         self.busy_looks += 1;
         if std::mem::take(&mut self.seen) {
-            (self.last_record, self.busy_looks) = (now, 0);
+            self.last_record = now;
+            self.busy_looks = 0;
         }
         self.ask()?;
         let silent = now.saturating_sub(self.last_record);
@@ -249,7 +250,8 @@ where
 {
     #[inline(always)]
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
-        let (assigner, generator) = (&mut self.assigner, &mut self.generator);
+        let assigner = &mut self.assigner;
+        let generator = &mut self.generator;
         let (time, watermark) = blame_on(&self.operator, &record, || {
             let time = assigner(&record, time);
             (time, generator.on_record(&record, time))

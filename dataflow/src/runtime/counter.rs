@@ -181,7 +181,8 @@ mod tests {
 
     #[test]
     fn every_addition_is_taken_exactly_once() {
-        let (counters, here) = (Counters::default(), attempt(0, 0));
+        let counters = Counters::default();
+        let here = attempt(0, 0);
         let program = counters.counter("words");
         let first = on_behalf_of(here, || program.clone());
         let second = first.clone();
@@ -197,7 +198,10 @@ mod tests {
 
     #[test]
     fn an_attempt_takes_nothing_that_others_counted() {
-        let (counters, failed, healthy, next) = (Counters::default(), attempt(0, 0), attempt(1, 0), attempt(0, 1));
+        let counters = Counters::default();
+        let failed = attempt(0, 0);
+        let healthy = attempt(1, 0);
+        let next = attempt(0, 1);
         let program = counters.counter("words");
         for (owner, amount) in [(failed, 100), (healthy, 20), (next, 3)] {
             on_behalf_of(owner, || program.clone().add(amount));
@@ -211,7 +215,9 @@ mod tests {
 
     #[test]
     fn an_attempt_goes_on_from_what_was_counted_at_a_checkpoint() {
-        let (counters, failed, next) = (Counters::default(), attempt(0, 0), attempt(0, 1));
+        let counters = Counters::default();
+        let failed = attempt(0, 0);
+        let next = attempt(0, 1);
         let handle = on_behalf_of(failed, || counters.counter("words"));
         handle.add(5);
         drop(counters.counter("nothing"));
@@ -225,7 +231,8 @@ mod tests {
 
     #[test]
     fn dropped_handles_leave_no_cell_behind() {
-        let (counters, here) = (Counters::default(), attempt(0, 0));
+        let counters = Counters::default();
+        let here = attempt(0, 0);
         let handle = on_behalf_of(here, || counters.counter("words"));
         for _ in 0..1000 {
             handle.clone().add(1);

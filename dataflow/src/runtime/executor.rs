@@ -123,7 +123,8 @@ impl Executor {
         network: Arc<dyn Network>,
         events: Sender<ExecutorEvent>,
     ) -> Self {
-        let (progress, clock) = (ProgressWatch::default(), ProcessingClock::System);
+        let progress = ProgressWatch::default();
+        let clock = ProcessingClock::System;
         Self {
             job,
             flow,

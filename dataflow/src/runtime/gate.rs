@@ -294,7 +294,8 @@ impl InputTask {
                     let rest = batch.part(pieces.records());
                     self.gate.channels[channel].push_rest(rest);
                 }
-                let (count, watch) = (batch.count(), Stopwatch::start());
+                let count = batch.count();
+                let watch = Stopwatch::start();
                 self.next.batch(batch.as_mut())?;
                 pieces.took(count, watch.elapsed());
             }

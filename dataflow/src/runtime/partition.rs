@@ -176,7 +176,8 @@ impl<T: Data, F: FnMut(&T, usize) -> usize> CustomPartitioner<T, F> {
 impl<T: Data, F: FnMut(&T, usize) -> usize> Push<T> for CustomPartitioner<T, F> {
     #[inline]
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
-        let (function, consumers) = (&mut self.function, self.consumers.count());
+        let function = &mut self.function;
+        let consumers = self.consumers.count();
         let chosen = blame_on(&self.operator, &record, || {
             let chosen = function(&record, consumers);
             assert!(chosen < consumers, "the partitioner chose consumer {chosen} of {consumers}, counted from 0");

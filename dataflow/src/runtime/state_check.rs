@@ -46,7 +46,8 @@ pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<(
 
 /// The first sub-task of a vertex, alone, with all key groups, so that it takes any sample.
 fn context(flow: &Arc<Flow>, vertex: &JobVertex) -> TaskContext {
-    let (nobody, nowhere) = (JobId(Uuid::nil()), TaskManagerId(Uuid::nil()));
+    let nobody = JobId(Uuid::nil());
+    let nowhere = TaskManagerId(Uuid::nil());
     let first = ExecutionVertexId { vertex: vertex.id, subtask: SubtaskIndex(0) };
     let (mailbox, mails) = bounded(1);
     TaskContext::new(TaskEnvironment {

@@ -102,8 +102,11 @@ struct Inner {
 
 impl TaskContext {
     pub(crate) fn new(environment: TaskEnvironment) -> Self {
-        let (stop, collected, wake_at) = (RefCell::default(), RefCell::default(), Cell::new(None));
-        let (checkpoints, restored) = (state::Progress::default(), RefCell::default());
+        let stop = RefCell::default();
+        let collected = RefCell::default();
+        let wake_at = Cell::new(None);
+        let checkpoints = state::Progress::default();
+        let restored = RefCell::default();
         let inner = Inner {
             environment,
             stop,
@@ -331,7 +334,8 @@ impl TaskContext {
         };
         let halves = self.flow().consumers(index, self.subtask()).map(|to| half(SubtaskIndex(to)));
         let halves = halves.collect::<Result<_, _>>().map_err(|lost| self.connection_failure(&lost))?;
-        let (timed, max_parallelism) = (self.flow().is_timed(index), self.flow().max_parallelism(edge.target));
+        let timed = self.flow().is_timed(index);
+        let max_parallelism = self.flow().max_parallelism(edge.target);
         Ok(OutputEdge { halves, timed, max_parallelism })
     }
 

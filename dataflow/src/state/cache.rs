@@ -114,7 +114,8 @@ impl<K: Key, V: Data> Cache<K, V> {
         }
         self.missing.sort_unstable();
         self.bytes += self.missing.len() * Self::SLOT_BYTES;
-        let (resident, bytes) = (&mut self.resident, &mut self.bytes);
+        let resident = &mut self.resident;
+        let bytes = &mut self.bytes;
         self.disk.read(&self.missing, &mut |hash, entries, encoded| {
             let table = groups.table_mut(hash);
             entries.into_iter().for_each(|(key, value)| table.put(hash, key, value));
@@ -223,7 +224,9 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
             // Some other time.
             return;
         }
-        let (resident, mut in_memory, mut rewritten) = (&mut self.resident, Vec::new(), Vec::new());
+        let resident = &mut self.resident;
+        let mut in_memory = Vec::new();
+        let mut rewritten = Vec::new();
         let mut left = budget.div_ceil(SLOTS_PER_SCAN);
         // From the beginning again when the end was reached.
         for _ in 0..2 {
@@ -280,7 +283,8 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
 
     fn drain(&mut self, groups: &mut Groups<K, V>, each: Each<'_, K, V>) {
         self.write_back(groups);
-        let (mut from, mut goes_on) = (Some(KeyHash(0)), true);
+        let mut from = Some(KeyHash(0));
+        let mut goes_on = true;
         while let Some(start) = from.filter(|_| goes_on) {
             from = self.disk.scan(start, SCANNED_AT_ONCE, &mut |hash, entries| {
                 for (key, value) in entries {
@@ -294,7 +298,8 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         for (hash, _, _) in self.resident.drain() {
             groups.table_mut(hash).retain_hash(hash, |_, _| false);
         }
-        (self.bytes, self.spared_bytes) = (0, 0);
+        self.bytes = 0;
+        self.spared_bytes = 0;
         self.disk.clear();
     }
 
@@ -308,7 +313,8 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
     }
 
     fn freeze(&mut self, groups: &mut Groups<K, V>) -> Box<dyn FrozenState> {
-        let (changed, evicted) = (std::mem::take(&mut self.changed), std::mem::take(&mut self.evicted));
+        let changed = std::mem::take(&mut self.changed);
+        let evicted = std::mem::take(&mut self.evicted);
         self.epoch += 1;
         self.sizes = Sizes::default();
         let sizes = Self::ON_HEAP.then(|| self.sizes.clone());

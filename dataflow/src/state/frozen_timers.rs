@@ -30,7 +30,8 @@ pub(crate) struct FrozenTimers<K> {
 impl<K: Key> FrozenTimers<K> {
     /// The timers of a queue; no other snapshot of it may have this version.
     pub(crate) fn new(queue: &mut TimerQueue<K>, version: u64, task: &TaskContext) -> Self {
-        let (range, max_parallelism) = (task.key_groups().0, task.max_parallelism());
+        let range = task.key_groups().0;
+        let max_parallelism = task.max_parallelism();
         Self { range, max_parallelism, version, runs: queue.share(), by_group: OnceCell::new() }
     }
 

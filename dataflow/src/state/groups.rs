@@ -60,7 +60,8 @@ struct Changed<K, V> {
 
 impl<K, V> Changed<K, V> {
     fn new(before: Arc<Table<K, V>>) -> Self {
-        let (hashes, now) = (Table::new(), Table::new());
+        let hashes = Table::new();
+        let now = Table::new();
         Self { before, hashes, order: Vec::new(), now }
     }
 
@@ -320,7 +321,8 @@ impl<K: Clone, V: Clone> Groups<K, V> {
         budget: usize,
         keep: &mut dyn FnMut(&K, &mut V) -> bool,
     ) -> (usize, usize) {
-        let (mut left, count) = (budget, self.groups.len());
+        let mut left = budget;
+        let count = self.groups.len();
         // Small tables are not gone through twice.
         for _ in 0..=count {
             let Some(group) = self.groups.get_mut(index).filter(|_| left > 0) else { break };

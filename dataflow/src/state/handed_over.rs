@@ -52,7 +52,8 @@ impl<K: Key, V: Data> HandedOver<K, V> {
         changed.sort_unstable();
         evicted.sort_unstable();
         let mut evicted = evicted.into_iter().peekable();
-        let (mut of_hash, mut found) = (Vec::new(), Vec::new());
+        let mut of_hash = Vec::new();
+        let mut found = Vec::new();
         for same in changed.chunk_by(PartialEq::eq) {
             let hash = same[0];
             let mut times = 0;

@@ -108,12 +108,14 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for TtlMap<K, U, V> {
     }
 
     fn remove(&mut self, hash: KeyHash, key: &K, entry: &U) -> Option<V> {
-        let (removed, now) = (self.entries.remove(hash, key, entry)?, self.expiry.now());
+        let removed = self.entries.remove(hash, key, entry)?;
+        let now = self.expiry.now();
         (!self.expiry.is_over(removed.time, now)).then_some(removed.value)
     }
 
     fn iter<'a>(&'a mut self, hash: KeyHash, key: &K) -> Box<dyn Iterator<Item = (&'a U, &'a V)> + 'a> {
-        let (expiry, now) = (&self.expiry, self.expiry.now());
+        let expiry = &self.expiry;
+        let now = self.expiry.now();
         self.entries.retain(hash, key, &mut |_, timed| {
             let over = expiry.is_over(timed.time, now);
             if expiry.reads_count() && !over {
@@ -125,7 +127,8 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for TtlMap<K, U, V> {
     }
 
     fn retain(&mut self, hash: KeyHash, key: &K, keep: &mut dyn FnMut(&U, &mut V) -> bool) {
-        let (expiry, now) = (&self.expiry, self.expiry.now());
+        let expiry = &self.expiry;
+        let now = self.expiry.now();
         self.entries
             .retain(hash, key, &mut |entry, timed| !expiry.is_over(timed.time, now) && keep(entry, &mut timed.value));
     }
@@ -139,7 +142,8 @@ impl<K: Key, U: Ord + Data, V: Data> MapTable<K, U, V> for TtlMap<K, U, V> {
     }
 
     fn sweep(&mut self, budget: usize) {
-        let (expiry, now) = (&self.expiry, self.expiry.now());
+        let expiry = &self.expiry;
+        let now = self.expiry.now();
         self.entries.retain_some(budget, &mut |_, timed| !expiry.is_over(timed.time, now));
     }
 

@@ -159,7 +159,8 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         });
         let Ok(()) = moved;
         self.next_id += 1;
-        (pane.id, pane.groups) = (self.next_id, groups);
+        pane.id = self.next_id;
+        pane.groups = groups;
     }
 
     /// Emits a window: for each key what all its panes hold, the earliest first. What a pane holds is given away with its last
@@ -168,7 +169,8 @@ impl<K: Key, A: Data> PaneTables<K, A> {
     /// # Errors
     /// What the host answers.
     pub(crate) fn fire<H: PaneHost<K, A>>(&mut self, window: i128, host: &mut H) -> Result<(), H::Error> {
-        let (layout, end) = (self.layout, self.layout.window_end(window));
+        let layout = self.layout;
+        let end = self.layout.window_end(window);
         let first = self.panes.partition_point(|pane| layout.start(pane.start) < window);
         let behind = self.panes.partition_point(|pane| layout.start(pane.start) < end);
         if (first..behind).any(|index| !self.is_small(&self.panes[index])) {
@@ -194,7 +196,8 @@ impl<K: Key, A: Data> PaneTables<K, A> {
 
     /// What the panes of a window hold of one key.
     pub(crate) fn of_key<H: PaneHost<K, A>>(&self, window: i128, hash: KeyHash, key: &K, host: &mut H) -> Option<A> {
-        let (layout, end) = (self.layout, self.layout.window_end(window));
+        let layout = self.layout;
+        let end = self.layout.window_end(window);
         let panes = self.panes.iter().filter(|pane| (window..end).contains(&layout.start(pane.start)));
         let held = panes.filter_map(|pane| pane.groups.table(hash).get(hash, |other| other == key).cloned());
         held.reduce(|mut whole, later| {
@@ -254,7 +257,8 @@ impl<K: Key, A: Data> PaneTables<K, A> {
             });
             let has: Had = has.collect();
             if *had != has {
-                (*version, *had) = (*version + 1, has);
+                *version = *version + 1;
+                *had = has;
             }
         }
         let versions = self.versions.iter().map(|(version, _)| *version).collect();

@@ -153,7 +153,8 @@ impl<K: 'static, V: Data, B: StateTable<K, Timed<V>>> StateTable<K, V> for TtlTa
     }
 
     fn remove(&mut self, hash: KeyHash, key: &K) -> Option<V> {
-        let (removed, now) = (self.table.remove(hash, key)?, self.expiry.now());
+        let removed = self.table.remove(hash, key)?;
+        let now = self.expiry.now();
         (!self.expiry.is_over(removed.time, now)).then_some(removed.value)
     }
 
@@ -162,7 +163,8 @@ impl<K: 'static, V: Data, B: StateTable<K, Timed<V>>> StateTable<K, V> for TtlTa
     }
 
     fn sweep(&mut self, budget: usize) {
-        let (expiry, now) = (&self.expiry, self.expiry.now());
+        let expiry = &self.expiry;
+        let now = self.expiry.now();
         self.table.retain_some(budget, &mut |_, timed| !expiry.is_over(timed.time, now));
     }
 

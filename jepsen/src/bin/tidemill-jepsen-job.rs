@@ -170,7 +170,8 @@ impl<T> SinkFunction<T> for Stamp {
             if let Some(file) = self.file.as_mut().filter(|_| self.records > 0) {
                 file.write_all(format!("{} {}\n", self.bucket, self.records).as_bytes())?;
             }
-            (self.bucket, self.records) = (bucket, 0);
+            self.bucket = bucket;
+            self.records = 0;
         }
         self.records += 1;
         Ok(())

@@ -29,7 +29,8 @@ pub fn ids(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
 fn twice(timeline: &Timeline<'_>) -> Option<(String, (u64, u64))> {
     let in_order: Vec<_> = timeline.completed.iter().collect();
     for pair in in_order.windows(2) {
-        let ((before, first), (index, second)) = (pair[0], pair[1]);
+        let (before, first) = pair[0];
+        let (index, second) = pair[1];
         if second.id <= first.id {
             let why = format!("checkpoint {} at index {index} was completed after {} at {before}", second.id, first.id);
             return Some((why, (first.at, second.at)));

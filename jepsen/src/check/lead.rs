@@ -48,7 +48,8 @@ pub fn one_leader(events: &[EventRecord]) -> Verdict {
     if leaderships.is_empty() {
         return Verdict::unknown("no leadership was written down");
     }
-    let (mut epochs, mut terms) = (BTreeMap::new(), BTreeMap::new());
+    let mut epochs = BTreeMap::new();
+    let mut terms = BTreeMap::new();
     for leadership in &leaderships {
         for (kind, number, owners) in
             [("epoch", leadership.epoch, &mut epochs), ("term", leadership.raft_term, &mut terms)]
@@ -125,7 +126,8 @@ pub fn isolated_leader_is_silent(run: &Run, phase: &str) -> Verdict {
         | Fault::DamageCheckpoint
         | Fault::Pause => false,
     });
-    let (mut asked, mut cut_off) = (0, 0);
+    let mut asked = 0;
+    let mut cut_off = 0;
     for fault in isolations {
         cut_off += 1;
         let from = fault.from + nanos(LEASE);

@@ -114,7 +114,9 @@ fn exact_numbers(record: &SequenceRecord, numbers: &BTreeMap<u64, u32>) -> Optio
         }
     };
     let lost = expected.filter(|id| !numbers.contains_key(id)).map(|id| id.to_string());
-    let (lost, twice, phantoms) = (lost.collect::<Vec<_>>(), twice.collect::<Vec<_>>(), phantoms.collect::<Vec<_>>());
+    let lost = lost.collect::<Vec<_>>();
+    let twice = twice.collect::<Vec<_>>();
+    let phantoms = phantoms.collect::<Vec<_>>();
     if lost.is_empty() && twice.is_empty() && phantoms.is_empty() {
         return None;
     }

@@ -114,7 +114,8 @@ fn takeovers(run: &Run, phase: &PhaseTimes) -> Verdict {
 /// The longest time without output of any sink that wrote in the phase, in seconds, with when it began.
 #[must_use]
 pub fn longest_gap(run: &Run, phase: &PhaseTimes) -> Option<(f64, u64)> {
-    let (first, last) = (phase.from / BUCKET + 1, phase.to / BUCKET);
+    let first = phase.from / BUCKET + 1;
+    let last = phase.to / BUCKET;
     let mut longest: Option<(f64, u64)> = None;
     for buckets in run.output.buckets.values() {
         if buckets.range(..first).next_back().is_none() && buckets.range(first..last).next().is_none() {
@@ -172,7 +173,8 @@ pub fn output_goes_on(run: &Run, phase: &PhaseTimes) -> Verdict {
 /// Records that came out of the phase, a second.
 #[must_use]
 pub fn rate(run: &Run, phase: &PhaseTimes) -> f64 {
-    let (first, last) = (phase.from / BUCKET + 1, phase.to / BUCKET);
+    let first = phase.from / BUCKET + 1;
+    let last = phase.to / BUCKET;
     let records: u64 = run.output.buckets.values().flat_map(|buckets| buckets.range(first..last)).map(|(_, n)| n).sum();
     records as f64 / seconds(first * BUCKET, last.max(first + 1) * BUCKET)
 }

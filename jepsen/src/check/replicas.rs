@@ -31,7 +31,8 @@ fn applied(events: &[EventRecord]) -> Result<Applied, Verdict> {
         let Event::ProposalApplied { index, kind, response, .. } = &record.event else { continue };
         let known = applied.entry(*index).or_insert((kind.clone(), response.clone(), record));
         if (&known.0, &known.1) != (kind, response) {
-            let (one, other) = (known.2, record);
+            let one = known.2;
+            let other = record;
             let why =
                 format!("{} and {} applied different things at index {index}", one.process.name, other.process.name);
             let between = (one.mono_ns.min(other.mono_ns), one.mono_ns.max(other.mono_ns));

@@ -96,7 +96,8 @@ impl<'a> Timeline<'a> {
                 self.acknowledged.push((*attempt, *id, sha));
             }
             Event::Restore { attempt, ckpt, state_sha } if attempt.job == of => {
-                let (attempt, sha) = (*attempt, state_sha.as_deref());
+                let attempt = *attempt;
+                let sha = state_sha.as_deref();
                 self.restored.push(Restored { attempt, checkpoint: *ckpt, sha, at });
             }
             Event::TaskStart { attempt, .. } if attempt.job == of => self.started.push(*attempt),

@@ -30,7 +30,8 @@ pub fn phase(run: &Run, phase: &PhaseTimes) -> Verdict {
         }
     }
     let changes = lead::changes(run, phase.from, phase.to);
-    let (mut checkpoints, mut restores) = (0, 0);
+    let mut checkpoints = 0;
+    let mut restores = 0;
     for job in run.sequence(&phase.name).into_iter().flat_map(|sequence| &sequence.jobs) {
         let timeline = Timeline::of(&run.events, job.job);
         checkpoints += timeline.completed.len();

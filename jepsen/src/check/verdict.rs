@@ -119,7 +119,8 @@ impl Totals {
     #[must_use]
     pub fn of(findings: &[Finding]) -> Self {
         let count = |name: &str| findings.iter().filter(|finding| finding.verdict.name() == name).count();
-        let (invalid, unknown) = (count("invalid"), count("unknown"));
+        let invalid = count("invalid");
+        let unknown = count("unknown");
         let passed = count("valid");
         let exit_code = match (invalid, unknown, passed) {
             (0, 0, 1..) => 0,

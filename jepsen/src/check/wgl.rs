@@ -94,7 +94,8 @@ impl Timeline {
     }
 
     fn unlink(&mut self, entry: usize) {
-        let (previous, next) = (self.previous[entry], self.next[entry]);
+        let previous = self.previous[entry];
+        let next = self.next[entry];
         self.next[previous] = next;
         if let Some(slot) = self.previous.get_mut(next) {
             *slot = previous;
@@ -102,7 +103,8 @@ impl Timeline {
     }
 
     fn link(&mut self, entry: usize) {
-        let (previous, next) = (self.previous[entry], self.next[entry]);
+        let previous = self.previous[entry];
+        let next = self.next[entry];
         self.next[previous] = entry;
         if let Some(slot) = self.previous.get_mut(next) {
             *slot = entry;

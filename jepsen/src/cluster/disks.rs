@@ -47,7 +47,8 @@ pub(super) fn controls(hosts: &[Host], folder: &Path) -> anyhow::Result<Controls
     let folder = folder.canonicalize().with_context(|| format!("find {}", folder.display()))?;
     let servers = hosts.iter().filter(|host| host.role != Role::Client);
     let control = |host: &Host| {
-        let (path, prefix) = (folder.join(format!("{host}.control")), folder.join(host.to_string()));
+        let path = folder.join(format!("{host}.control"));
+        let prefix = folder.join(host.to_string());
         anyhow::Ok((*host, Control::make(&path, &prefix)?))
     };
     Ok(Ok(servers.map(control).collect::<anyhow::Result<_>>()?))

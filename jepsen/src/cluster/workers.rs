@@ -49,7 +49,8 @@ impl Cluster {
     ///
     /// When one runs already, or it sees the folder that all others see.
     pub fn start_unmounted(&mut self, host: Host) -> anyhow::Result<u32> {
-        let (folder, ordinary) = (self.checkpoints(), self.task_manager(host));
+        let folder = self.checkpoints();
+        let ordinary = self.task_manager(host);
         let paths = [&folder, &ordinary.path].map(|path| path.display().to_string());
         let arguments = APART.map(str::to_owned).into_iter().chain(paths).chain(ordinary.arguments).collect();
         let environment = ordinary.environment.into_iter().chain(self.preloaded(host)).collect();

@@ -59,7 +59,8 @@ impl Disk {
     }
 
     fn sized(image: &str, name: &str, folder: &Path, bytes: u64) -> anyhow::Result<Self> {
-        let (image, mount) = (folder.join(format!("{image}.img")), folder.join(name));
+        let image = folder.join(format!("{image}.img"));
+        let mount = folder.join(name);
         let file = fs::File::create(&image).with_context(|| format!("make {}", image.display()))?;
         file.set_len(bytes).with_context(|| format!("make {}", image.display()))?;
         drop(file);
@@ -114,7 +115,8 @@ impl Disk {
     pub fn mount(&mut self) -> anyhow::Result<()> {
         self.unmount()?;
         patiently(|| {
-            let (image, mount) = (self.image.as_os_str(), self.mount.as_os_str());
+            let image = self.image.as_os_str();
+            let mount = self.mount.as_os_str();
             run("mount", &["-t".as_ref(), "ext4".as_ref(), "-o".as_ref(), OPTIONS.as_ref(), image, mount], "")?;
             // While anybody still has the dead file system, the kernel gives out the same one once more.
             if let Err(error) = works(&self.mount) {

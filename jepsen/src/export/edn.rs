@@ -21,7 +21,8 @@ pub fn write(history: &[Op]) -> String {
     let mut text = String::new();
     for (index, (time, is_end, op)) in events.into_iter().enumerate() {
         let kind = if is_end { completion(op) } else { "invoke" };
-        let (client, name) = (op.client, function(&op.call_kind));
+        let client = op.client;
+        let name = function(&op.call_kind);
         let value = if is_end { completed(op) } else { invoked(op) };
         let mut line = format!("{{:index {index}, :time {time}, :process {client}, :type :{kind}, :f :{name}");
         if !op.key.is_empty() {

@@ -90,7 +90,9 @@ pub fn fire(cluster: &mut Cluster, phase: &str, entry: &Entry, chance: &mut Stre
 
 /// Nobody to hit, such as a leader where there is none, or no way to do it: the phase goes on, and proves nothing.
 fn not_fired(phase: &str, entry: &Entry, proof: Proof) -> FaultRecord {
-    let (phase, targets, at) = (phase.to_owned(), Vec::new(), clock::now());
+    let phase = phase.to_owned();
+    let targets = Vec::new();
+    let at = clock::now();
     FaultRecord { phase, fault: entry.fault, targets, from: at, to: at, proof }
 }
 

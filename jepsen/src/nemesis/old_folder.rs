@@ -40,7 +40,8 @@ impl Nemesis for OldFolder {
     fn stop(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
         let mut evidence = Kill.start(cluster, targets)?;
         for host in targets {
-            let (folder, kept) = (cluster.data(*host), kept(cluster, *host));
+            let folder = cluster.data(*host);
+            let kept = kept(cluster, *host);
             if !kept.exists() {
                 bail!("put an old folder back on {host}: there is none");
             }
@@ -90,7 +91,8 @@ fn ask<T>(
 fn replace(cluster: &mut Cluster, host: Host, old: NodeId) -> anyhow::Result<()> {
     let address = cluster.raft_address(host);
     cluster.until(&format!("{host} is replaced"), |cluster| {
-        let (client, address) = (cluster.client(REPLACE_LIMIT), address.clone());
+        let client = cluster.client(REPLACE_LIMIT);
+        let address = address.clone();
         let replaced = cluster.clients.run(async move { client.replace_member(&old.to_string(), &address).await })?;
         // An answer may be lost: then the member is gone all the same.
         let gone = || cluster.leader_status().is_ok_and(|status| status.nodes.iter().all(|node| node.id != old));
@@ -100,7 +102,8 @@ fn replace(cluster: &mut Cluster, host: Host, old: NodeId) -> anyhow::Result<()>
 
 /// Which member of the cluster a host is.
 fn member(cluster: &Cluster, host: Host) -> anyhow::Result<NodeId> {
-    let (name, nodes) = (host.to_string(), cluster.leader_status()?.nodes);
+    let name = host.to_string();
+    let nodes = cluster.leader_status()?.nodes;
     let found = nodes.into_iter().find(|node| node.name == name);
     found.map(|node| node.id).with_context(|| format!("find {host} among the members"))
 }
@@ -109,7 +112,8 @@ fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        let (path, copied) = (entry.path(), to.join(entry.file_name()));
+        let path = entry.path();
+        let copied = to.join(entry.file_name());
         if entry.file_name() == OF_FILE_SYSTEM {
             continue;
         }

@@ -56,7 +56,8 @@ fn frame(run: &Run, axis: &Axis, name: &str, height: f64) -> Svg {
     for fault in &run.faults {
         let known = PACKAGES.iter().find(|(package, _)| *package == fault.fault.package());
         let colour = known.map_or("#dddddd", |(_, colour)| colour);
-        let (x, to) = (axis.x(fault.from), axis.x(fault.to));
+        let x = axis.x(fault.from);
+        let to = axis.x(fault.to);
         let hosts: Vec<String> = fault.targets.iter().map(ToString::to_string).collect();
         svg.rect((x, 0.0), (to - x, height), colour, &format!("{} {}", fault.fault.name(), hosts.join(" ")));
     }
@@ -138,7 +139,9 @@ fn leaders(run: &Run, axis: &Axis) -> String {
             continue;
         }
         let row = names.iter().position(|name| *name == leadership.name).unwrap_or(0);
-        let (x, to, y) = (axis.x(leadership.at), axis.x(until), 14.0 + 15.0 * row as f64);
+        let x = axis.x(leadership.at);
+        let to = axis.x(until);
+        let y = 14.0 + 15.0 * row as f64;
         let title = format!("{} leads, epoch {}, term {}", leadership.name, leadership.epoch, leadership.raft_term);
         svg.rect((x, y), (to - x, 11.0), COLOURS[row % COLOURS.len()], &title);
         if to - x > LABEL {
@@ -175,7 +178,9 @@ fn attempts(run: &Run, axis: &Axis) -> String {
     let height = 18.0 + 9.0 * lives.len() as f64;
     let mut svg = frame(run, axis, "attempts", height);
     for (row, ((vertex, subtask, attempt), (from, to, host))) in lives.iter().enumerate() {
-        let (x, until, y) = (axis.x(*from), axis.x(*to), 14.0 + 9.0 * row as f64);
+        let x = axis.x(*from);
+        let until = axis.x(*to);
+        let y = 14.0 + 9.0 * row as f64;
         let colour = COLOURS[usize::try_from(*attempt).unwrap_or(0) % COLOURS.len()];
         svg.rect((x, y), (until - x, 7.0), colour, &format!("{vertex}#{subtask} attempt {attempt} on {host}"));
     }

@@ -92,7 +92,8 @@ fn table(run: &Run, findings: &[Finding]) -> String {
             match findings.iter().find(of_cell) {
                 None => html += "<td></td>",
                 Some(Finding { verdict, .. }) => {
-                    let (name, reason) = (verdict.name(), escaped(verdict.reason()));
+                    let name = verdict.name();
+                    let reason = escaped(verdict.reason());
                     html += &format!("<td class=\"{name}\" title=\"{reason}\">{name}</td>");
                 }
             }
@@ -107,10 +108,12 @@ fn contradictions(run: &Run, findings: &[Finding]) -> String {
     let zero = run.phases.first().map_or(0, |phase| phase.from);
     let mut html = String::new();
     for Finding { checker, phase, verdict } in findings.iter().filter(|finding| finding.verdict.name() != "valid") {
-        let (name, reason) = (verdict.name(), escaped(verdict.reason()));
+        let name = verdict.name();
+        let reason = escaped(verdict.reason());
         html += &format!("<h3>{checker} {}: {name}</h3>\n<p>{reason}</p>\n", escaped(phase));
         if let Verdict::Invalid { ops, between: (from, to), .. } = verdict {
-            let (from, to) = (seconds(zero, *from), seconds(zero, *to));
+            let from = seconds(zero, *from);
+            let to = seconds(zero, *to);
             let ops: Vec<String> = ops.iter().map(|op| escaped(op)).collect();
             html += &format!("<p>between +{from:.3} s and +{to:.3} s</p>\n<pre>{}</pre>\n", ops.join("\n"));
         }
@@ -129,7 +132,8 @@ fn faults(run: &Run) -> String {
             Proof::NotFired(why) => ("unknown", format!("it did not fire: {why}")),
             Proof::Skipped(why) => ("skipped", format!("SKIPPED({why})")),
         };
-        let (at, lasted) = (seconds(zero, fault.from), seconds(fault.from, fault.to));
+        let at = seconds(zero, fault.from);
+        let lasted = seconds(fault.from, fault.to);
         html += &format!(
             "<tr><td>{at:.1}</td><td>{lasted:.1}</td><td>{}</td><td>{}</td><td class=\"{class}\">{}</td></tr>\n",
             fault.fault.name(),

@@ -44,7 +44,9 @@ impl Svg {
 
     /// A filled rectangle; a title is shown when a mouse rests on it.
     pub fn rect(&mut self, (x, y): (f64, f64), (width, height): (f64, f64), fill: &str, title: &str) {
-        let (fill, title, width) = (escaped(fill), escaped(title), width.max(0.5));
+        let fill = escaped(fill);
+        let title = escaped(title);
+        let width = width.max(0.5);
         self.add(format_args!(
             "<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height:.1}\" fill=\"{fill}\">\
              <title>{title}</title></rect>"
@@ -62,7 +64,8 @@ impl Svg {
     /// A line through points.
     pub fn path(&mut self, points: &[(f64, f64)], stroke: &str) {
         let points: Vec<String> = points.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect();
-        let (points, stroke) = (points.join(" "), escaped(stroke));
+        let points = points.join(" ");
+        let stroke = escaped(stroke);
         self.add(format_args!("<polyline points=\"{points}\" fill=\"none\" stroke=\"{stroke}\"/>"));
     }
 

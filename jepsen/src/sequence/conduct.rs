@@ -57,7 +57,8 @@ impl Conduct {
     ///
     /// When the folders cannot be made.
     pub fn new(cluster: &Cluster, run: &Path, phase: &Phase, form: Form) -> anyhow::Result<Self> {
-        let (folder, output) = (SequenceRecord::folder(run, &phase.name), cluster.stored(&phase.name));
+        let folder = SequenceRecord::folder(run, &phase.name);
+        let output = cluster.stored(&phase.name);
         for path in [&folder, &output, &cluster.checkpoints()] {
             fs::create_dir_all(path).with_context(|| format!("make {}", path.display()))?;
         }
@@ -178,7 +179,8 @@ impl Conduct {
     }
 
     fn suspend_and_go_on(&mut self, cluster: &mut Cluster, job: JobId) -> anyhow::Result<()> {
-        let (client, path) = (cluster.client(LIMIT), url(&self.folder.join("savepoint")));
+        let client = cluster.client(LIMIT);
+        let path = url(&self.folder.join("savepoint"));
         let savepoint = path.clone();
         let suspended = cluster
             .clients

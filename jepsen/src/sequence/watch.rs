@@ -53,7 +53,8 @@ impl Watch {
     /// Watches the output below a folder.
     pub(super) fn start(cluster: &Cluster, folder: &Path) -> Self {
         let looks: Arc<Mutex<Looks>> = Arc::default();
-        let (seen, watched) = (looks.clone(), folder.to_owned());
+        let seen = looks.clone();
+        let watched = folder.to_owned();
         let task = cluster.clients.spawn(async move {
             loop {
                 look_at_output(&watched, &seen, Look::Quick);
@@ -65,7 +66,9 @@ impl Watch {
 
     /// Watches a job's checkpoints, too.
     pub(super) fn job(&mut self, cluster: &Cluster, job: JobId, checkpoints: &Path) {
-        let (client, looks, folder) = (cluster.client(TIMEOUT), self.looks.clone(), checkpoints.join(job.to_string()));
+        let client = cluster.client(TIMEOUT);
+        let looks = self.looks.clone();
+        let folder = checkpoints.join(job.to_string());
         self.tasks.push(cluster.clients.spawn(async move {
             loop {
                 if let Some(look) = look_at_checkpoints(&client, job, &folder).await {

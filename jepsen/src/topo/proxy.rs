@@ -107,7 +107,8 @@ impl ProxyNet {
 
     fn listen(&self, host: Host, port: u16) -> anyhow::Result<()> {
         let runtime = self.runtime.as_ref().context("the proxies have been stopped")?;
-        let (address, target) = (self.address(host), SocketAddr::from((self.listens(host), port)));
+        let address = self.address(host);
+        let target = SocketAddr::from((self.listens(host), port));
         let listener =
             std::net::TcpListener::bind((address, port)).with_context(|| format!("listen on {address}:{port}"))?;
         listener.set_nonblocking(true).context("listen without blocking")?;
@@ -127,14 +128,16 @@ impl ProxyNet {
 async fn carry(stream: TcpStream, peer: SocketAddr, to: Host, target: SocketAddr, shared: Arc<Shared>) {
     let known = shared.clone();
     let from = tokio::task::spawn_blocking(move || known.host_of(peer)).await.unwrap_or_else(|_| Host::client());
-    let (there, back) = (shared.link(from, to), shared.link(to, from));
+    let there = shared.link(from, to);
+    let back = shared.link(to, from);
     // A handshake needs both directions.
     there.pass().await;
     back.pass().await;
     let Ok(onwards) = TcpStream::connect(target).await else { return };
     // Small messages must not wait for each other.
     drop(stream.set_nodelay(true).and_then(|()| onwards.set_nodelay(true)));
-    let ((near_in, near_out), (far_in, far_out)) = (stream.into_split(), onwards.into_split());
+    let (near_in, near_out) = stream.into_split();
+    let (far_in, far_out) = onwards.into_split();
     tokio::join!(copy(near_in, far_out, &there, &back), copy(far_in, near_out, &back, &there));
 }
 

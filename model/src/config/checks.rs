@@ -29,7 +29,8 @@ fn check_job(configuration: &Configuration) -> Result<(), Error> {
     if let Some(interval) = configuration.get(&EXECUTION_CHECKPOINTING_INTERVAL)
         && configuration.get(&EXECUTION_CHECKPOINTING_DIR).is_none()
     {
-        let (key, value) = (EXECUTION_CHECKPOINTING_INTERVAL.key(), print_duration(interval));
+        let key = EXECUTION_CHECKPOINTING_INTERVAL.key();
+        let value = print_duration(interval);
         let rule = format!("{} must say where checkpoints are kept", EXECUTION_CHECKPOINTING_DIR.key());
         return Err(Error::Contradiction { key, value, rule });
     }
@@ -60,7 +61,8 @@ fn check_unaligned(configuration: &Configuration) -> Result<(), Error> {
 
 fn check_coordinator(configuration: &Configuration) -> Result<(), Error> {
     check_heartbeats(configuration)?;
-    let (min, max) = (&COORDINATOR_RAFT_ELECTION_TIMEOUT_MIN, &COORDINATOR_RAFT_ELECTION_TIMEOUT_MAX);
+    let min = &COORDINATOR_RAFT_ELECTION_TIMEOUT_MIN;
+    let max = &COORDINATOR_RAFT_ELECTION_TIMEOUT_MAX;
     longer(configuration, min, &COORDINATOR_RAFT_HEARTBEAT_INTERVAL)?;
     longer(configuration, max, min)?;
     let ports = [&COORDINATOR_CLIENT_PORT, &COORDINATOR_RAFT_PORT, &COORDINATOR_HTTP_PORT];
@@ -85,7 +87,8 @@ fn check_heartbeats(configuration: &Configuration) -> Result<(), Error> {
 }
 
 fn longer(configuration: &Configuration, option: &DurationOption, than: &DurationOption) -> Result<(), Error> {
-    let (value, bound) = (configuration.get(option), configuration.get(than));
+    let value = configuration.get(option);
+    let bound = configuration.get(than);
     if value > bound {
         return Ok(());
     }

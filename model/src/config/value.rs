@@ -96,7 +96,8 @@ impl Kind {
     pub(super) fn allowed(&self) -> String {
         match self {
             Self::Duration { min } => {
-                let (min, max) = (print_duration(*min), print_duration(MAX_DURATION));
+                let min = print_duration(*min);
+                let max = print_duration(MAX_DURATION);
                 format!("a time from {min} to {max}, with its unit (ms, s, min, h or d), such as 500 ms")
             }
             Self::MemorySize { min_bytes } => {
@@ -105,7 +106,8 @@ impl Kind {
             }
             Self::Count { min, max } => format!("a whole number from {min} to {max}"),
             Self::Decimal { min, max } => {
-                let (min, max) = (Permille(*min), Permille(*max));
+                let min = Permille(*min);
+                let max = Permille(*max);
                 format!("a number from {min} to {max} with at most three decimals, such as {min}.5")
             }
             Self::Port => "a port from 1 to 65535, or 0 to let the system choose".to_owned(),

@@ -40,7 +40,8 @@ impl From<RestartStrategy> for pb::RestartStrategy {
                 Strategy::FixedDelay(restart_strategy::FixedDelay { attempts, delay_ms: millis(delay) })
             }
             RestartStrategy::FailureRate { failures_max, interval, delay } => {
-                let (interval_ms, delay_ms) = (millis(interval), millis(delay));
+                let interval_ms = millis(interval);
+                let delay_ms = millis(delay);
                 Strategy::FailureRate(restart_strategy::FailureRate { failures_max, interval_ms, delay_ms })
             }
             RestartStrategy::ExponentialDelay {

@@ -68,7 +68,8 @@ async fn state_of_many_pieces_is_copied_whole_or_not_at_all() {
     let all: Vec<u8> = (0..=250).cycle().take(piece * 5 / 2).collect();
     write(&storage, "7/process", &[&all]).await;
     let part = &all[3..][..piece * 2 + 1];
-    let (file, length) = ("7/process".to_owned(), part.len() as u64);
+    let file = "7/process".to_owned();
+    let length = part.len() as u64;
     let handle = StateHandle::File { path: file, offset: 3, length, checksum: crc32fast::hash(part) };
     let mut target = storage.create("copy").await.unwrap();
     storage.copy_to(&mut target, &handle).await.unwrap();

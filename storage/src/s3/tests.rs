@@ -88,7 +88,8 @@ async fn small_and_large_files_are_written_read_listed_and_deleted_in_a_bucket()
     let storage = server.job();
     server.storage("states").check().await.unwrap();
     let large: Vec<u8> = (0..40_000_000u32).map(|index| u8::try_from(index / 7 % 251).unwrap()).collect();
-    let (small, whole) = (write(&storage, "7/a", b"few bytes").await, write(&storage, "7/b", &large).await);
+    let small = write(&storage, "7/a", b"few bytes").await;
+    let whole = write(&storage, "7/b", &large).await;
     assert_eq!(storage.read(&small).await.unwrap(), b"few bytes".as_slice());
     assert_eq!(storage.read(&whole).await.unwrap(), large);
     let part = large[9_000_000..31_000_000].to_vec();

@@ -45,7 +45,8 @@ impl Agent {
             Some(_) => {}
         }
         let Some(hosted) = self.jobs.get(&handshake.job) else { return Admission::NotYet };
-        let (job, number) = (handshake.job, handshake.attempt);
+        let job = handshake.job;
+        let number = handshake.attempt;
         match hosted.generations.get(&number) {
             // `no-zombie`: only the executor of the same attempt number is ever reached.
             Some(generation) => generation.phase.ready().map_or(Admission::NotYet, Admission::Accepted),

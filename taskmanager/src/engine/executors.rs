@@ -78,7 +78,8 @@ impl Agent {
             let share = settings.slot_process_bytes.map(|bytes| bytes.saturating_mul(slots));
             let memory_limit = MemoryLimit::lowest(generation.spec.settings.executor_memory_bytes, share);
             generation.memory_limit = memory_limit;
-            let (spec, attempt) = (Arc::clone(&generation.spec), generation.attempt);
+            let spec = Arc::clone(&generation.spec);
+            let attempt = generation.attempt;
             self.last_executor = executor.0;
             let start = ExecutorStart { executor, spec, attempt, memory_bytes, memory_limit, cluster };
             outbox.push(Action::StartExecutor(start));

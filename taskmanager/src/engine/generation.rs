@@ -305,7 +305,8 @@ impl Generation {
     pub(crate) fn collected_stored(&mut self, id: ExecutionAttemptId, parts: Vec<CollectedPart>, outbox: &mut Outbox) {
         let Some(attempt) = self.attempts.get_mut(&id.vertex) else { return };
         if let AttemptState::Storing { accumulators, state } = &mut attempt.state {
-            let (accumulators, state) = (std::mem::take(accumulators), std::mem::take(state));
+            let accumulators = std::mem::take(accumulators);
+            let state = std::mem::take(state);
             let terminal = TerminalState::Finished { accumulators, collected: parts, state };
             attempt.state = AttemptState::Ended(terminal.clone());
             outbox.report(id, ExecutionState::Terminal(terminal));
@@ -364,7 +365,8 @@ impl Generation {
     pub(crate) fn executor_gone(&mut self, failure: &Failure, outbox: &mut Outbox) {
         self.phase = ExecutorPhase::Exited;
         self.deployment = None;
-        let (job, number) = (self.job(), self.attempt);
+        let job = self.job();
+        let number = self.attempt;
         for (&vertex, attempt) in self.attempts.iter_mut().filter(|(_, attempt)| attempt.is_live()) {
             let terminal = match attempt.state {
                 AttemptState::Canceling { .. } => TerminalState::Canceled,

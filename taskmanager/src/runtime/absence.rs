@@ -34,7 +34,8 @@ impl Absence {
             return None;
         }
         self.told = true;
-        let (absent_s, addresses) = (absent.as_secs(), addresses.join(","));
+        let absent_s = absent.as_secs();
+        let addresses = addresses.join(",");
         let mut line = format!("no leader found for {absent_s} s (coordinator.addresses = {addresses}): {reason}");
         if let Some(timeout) = orphan_timeout {
             let left_s = timeout.saturating_sub(absent).as_secs();

@@ -120,7 +120,8 @@ impl AgentLoop {
         channels: Channels,
     ) -> Self {
         let Channels { sender, inbox, status, metrics, witness } = channels;
-        let (executors, uploads) = (BTreeMap::new(), BTreeMap::new());
+        let executors = BTreeMap::new();
+        let uploads = BTreeMap::new();
         let session = None;
         let artifacts = Arc::new(Artifacts::new(Arc::clone(&coordinators), Arc::clone(&directory)));
         Self {

@@ -41,7 +41,8 @@ pub(crate) async fn run(listener: TcpListener, inbox: mpsc::Sender<Input>, metri
         };
         // Too many at once: this one is closed, and its dialler comes again.
         let Ok(permit) = Arc::clone(&pending).try_acquire_owned() else { continue };
-        let (inbox, metrics) = (inbox.clone(), Arc::clone(&metrics));
+        let inbox = inbox.clone();
+        let metrics = Arc::clone(&metrics);
         spawn(TaskKind::Connection, peer, async move {
             let _permit = permit;
             let error = match timeout(HANDSHAKE_TIMEOUT, receive(socket, &inbox, &metrics)).await {

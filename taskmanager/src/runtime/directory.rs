@@ -67,7 +67,8 @@ impl Directory {
             Err(TryLockError::Error(source)) => return Err(Error::Prepare { path: lock_path, source }),
         }
         let directory = Self { root, local_state, _lock: lock };
-        let (jobs, incoming) = (directory.jobs(), directory.incoming());
+        let jobs = directory.jobs();
+        let incoming = directory.incoming();
         for (path, keep) in [(jobs, false), (incoming, false), (directory.artifacts(), true), (directory.logs(), true)]
         {
             if !keep && path.exists() {

@@ -86,7 +86,8 @@ impl LogFiles {
     /// The last bytes.
     pub(crate) fn last(&self, limit: u64) -> io::Result<Vec<u8>> {
         let (_, end) = self.extent()?;
-        let (mut offset, mut last) = (end.saturating_sub(limit), Vec::new());
+        let mut offset = end.saturating_sub(limit);
+        let mut last = Vec::new();
         while offset < end {
             let (from, read) = self.read(offset, end - offset)?;
             if read.is_empty() {

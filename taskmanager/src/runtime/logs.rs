@@ -150,7 +150,8 @@ fn named<T: FromStr>(folder: &Path) -> io::Result<Vec<T>> {
 fn size_and_age(folder: &Path) -> io::Result<(u64, Duration)> {
     // A clock that was put back makes files of the future: they are new.
     let age = |metadata: &fs::Metadata| Ok::<_, io::Error>(metadata.modified()?.elapsed().unwrap_or_default());
-    let (mut size_bytes, mut youngest) = (0, age(&fs::metadata(folder)?)?);
+    let mut size_bytes = 0;
+    let mut youngest = age(&fs::metadata(folder)?)?;
     for entry in fs::read_dir(folder)? {
         match entry?.metadata() {
             // Its writer has let it go.

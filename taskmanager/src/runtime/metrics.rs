@@ -61,14 +61,16 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     pub(crate) fn new(slots: u32, directory: &Path) -> Self {
-        let (refused_connections, failed_attempts) = (Family::default(), Family::default());
+        let refused_connections = Family::default();
+        let failed_attempts = Family::default();
         for reason in REASONS {
             drop(refused_connections.get_or_create(&by_reason(reason)));
         }
         for kind in KINDS {
             drop(failed_attempts.get_or_create(&by_kind(kind)));
         }
-        let (heartbeats, session_losses) = (Total::default(), Total::default());
+        let heartbeats = Total::default();
+        let session_losses = Total::default();
         Self {
             slots,
             directory: directory.to_owned(),

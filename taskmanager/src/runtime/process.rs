@@ -286,7 +286,8 @@ impl Process {
 
     /// Waits for the end, which `kill` brings about at once, and for the whole group's; keeps what it writes until then.
     pub(crate) async fn wait(mut self, mut kill: tokio::sync::watch::Receiver<bool>) -> io::Result<ExecutorExit> {
-        let (stdout, stderr) = (self.child.stdout.take(), self.child.stderr.take());
+        let stdout = self.child.stdout.take();
+        let stderr = self.child.stderr.take();
         let written = self.logs.keep(stdout.map(Into::into), stderr.map(Into::into));
         let mut memory = MemoryWatch::new(self.child.id());
         let pidfd = watch(self.pidfd.try_clone()?, Interest::READABLE)?;

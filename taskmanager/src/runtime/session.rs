@@ -111,7 +111,8 @@ impl Sessions {
                     warn!(%address, "session lost: {reason}");
                     self.metrics.session_losses.increase();
                     self.backoff.reset();
-                    (absence, told) = (Absence::new(clock::now()), BTreeSet::new());
+                    absence = Absence::new(clock::now());
+                    told = BTreeSet::new();
                     patience = WELCOME_TIMEOUTS.0;
                     misses = 0;
                     self.backoff.pause().await;
@@ -178,7 +179,8 @@ impl Sessions {
         let connect = |reason: String| Error::Connect { address: address.clone(), reason };
         let refused = |status: tonic::Status| {
             let detail = convert::error_detail(&status).unwrap_or_default();
-            let (address, message) = (address.clone(), status.message().to_owned());
+            let address = address.clone();
+            let message = status.message().to_owned();
             Error::Refused { address, message, kind: detail.kind(), leader: detail.leader }
         };
         let broken = |reason: &str| connect(reason.to_owned());

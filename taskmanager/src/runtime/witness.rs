@@ -136,7 +136,8 @@ impl Witness {
             }),
             CheckpointOutcome::Notified => {
                 if self.sinks.contains(&(attempt.job, attempt.vertex.vertex)) {
-                    let (job, subtask) = (attempt.job, Some(attempt.vertex.subtask));
+                    let job = attempt.job;
+                    let subtask = Some(attempt.vertex.subtask);
                     self.events.write(|| Written::SinkCommit { job, subtask, ckpt: Some(id), files: Vec::new() });
                 }
             }
@@ -171,7 +172,8 @@ impl Witness {
         let report = agent.report();
         let mut gone = std::mem::take(&mut self.running);
         for attempt in report.attempts {
-            let (id, task_manager) = (attempt.attempt, self.task_manager);
+            let id = attempt.attempt;
+            let task_manager = self.task_manager;
             match attempt.state {
                 ExecutionState::Initializing | ExecutionState::Running => {
                     if !gone.remove(&id) {
@@ -197,7 +199,8 @@ impl Witness {
             }
         }
         for id in gone {
-            let (task_manager, reason) = (self.task_manager, "superseded or released".to_owned());
+            let task_manager = self.task_manager;
+            let reason = "superseded or released".to_owned();
             self.events.write(|| Written::TaskStop { attempt: id.into(), task_manager, reason });
         }
         self.compare_published(&report.finalized);

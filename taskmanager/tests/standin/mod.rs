@@ -341,7 +341,8 @@ impl Agent {
         };
         assert!(line.starts_with("tidemill-taskmanager ready name="), "{line}");
         assert_eq!(field("pid="), child.id().to_string());
-        let (data, http) = (field("data="), field("http="));
+        let data = field("data=");
+        let http = field("http=");
         Self { child, directory, data, http, _folder: folder }
     }
 

@@ -127,9 +127,12 @@ impl ClusterCpu {
 
     /// Runs something, and answers the peak memory in megabytes of the largest executor meanwhile, too.
     fn watch_memory<R>(&self, run: impl FnOnce() -> Result<R>) -> Result<(R, f64)> {
-        let (ended, peak) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+        let ended = Arc::new(AtomicBool::new(false));
+        let peak = Arc::new(AtomicU64::new(0));
         let watcher = {
-            let (ended, peak, task_managers) = (Arc::clone(&ended), Arc::clone(&peak), self.task_managers.clone());
+            let ended = Arc::clone(&ended);
+            let peak = Arc::clone(&peak);
+            let task_managers = self.task_managers.clone();
             std::thread::spawn(move || {
                 while !ended.load(Ordering::Relaxed) {
                     let executors = task_managers.iter().flat_map(|pid| children(*pid));

@@ -45,7 +45,8 @@ pub(super) fn table(runs: &[Run]) -> String {
     row(&["---"; 5]);
     for run in runs.iter().filter(|run| run.latencies.is_none()) {
         let form = format!("{}, parallelism {}", run.form, run.parallelism);
-        let (cpu_rate, rate) = (format!("{:.1}", run.cpu_rate()), format!("{:.1}", run.rate()));
+        let cpu_rate = format!("{:.1}", run.cpu_rate());
+        let rate = format!("{:.1}", run.rate());
         row(&[&run.workload, &form, &cpu_rate, &rate, &format!("{:.0}", run.memory_mb)]);
     }
     for (workload, peer, cpu_rate, rate) in PEERS {

@@ -48,7 +48,9 @@ async fn main() -> Result<()> {
     let mut bench = Bench { cluster, program, arguments, jobs: 0 };
     let (submitted, output) = bench.submit(&[]).await?;
     bench.until_full(submitted.job).await?;
-    let (mut kills, mut savepoints, mut starts) = (Figures::default(), Figures::default(), Figures::default());
+    let mut kills = Figures::default();
+    let mut savepoints = Figures::default();
+    let mut starts = Figures::default();
     for kill in 1..=bench.arguments.repetitions {
         let took = bench.kill(submitted.job, &output).await?;
         println!("kill {kill}: output of all sub-tasks after {took:.0} ms");
@@ -95,7 +97,8 @@ impl Bench {
         self.jobs += 1;
         let output = self.cluster.path(&format!("output-{}", self.jobs));
         std::fs::create_dir(&output)?;
-        let (path, keys) = (output.to_str().context("a UTF-8 path")?, self.arguments.keys.to_string());
+        let path = output.to_str().context("a UTF-8 path")?;
+        let keys = self.arguments.keys.to_string();
         let directory = format!("execution.checkpointing.dir={}", self.text("checkpoints")?);
         let mut arguments = vec!["large", &keys, path, "-p", "2", "-D", &directory];
         arguments.extend(["-D", "execution.runtime-mode=streaming", "-D", "execution.checkpointing.interval=1 s"]);

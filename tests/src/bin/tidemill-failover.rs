@@ -48,7 +48,8 @@ async fn main() -> Result<()> {
     cluster.stop().await?;
     milliseconds.sort_by(f64::total_cmp);
     let median = milliseconds.get(milliseconds.len() / 2).context("at least one kill")?;
-    let (min, max) = (milliseconds.first().context("one")?, milliseconds.last().context("one")?);
+    let min = milliseconds.first().context("one")?;
+    let max = milliseconds.last().context("one")?;
     println!("leader kill -> first acknowledged write: min {min:.0} ms, median {median:.0} ms, max {max:.0} ms");
     Ok(())
 }

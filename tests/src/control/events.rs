@@ -42,6 +42,7 @@ impl EventTail {
 /// The clock of the records.
 pub(super) fn monotonic_ns() -> u64 {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
-    let (seconds, nanos) = (u64::try_from(now.tv_sec), u64::try_from(now.tv_nsec));
+    let seconds = u64::try_from(now.tv_sec);
+    let nanos = u64::try_from(now.tv_nsec);
     seconds.unwrap_or_default() * 1_000_000_000 + nanos.unwrap_or_default()
 }

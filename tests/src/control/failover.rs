@@ -37,7 +37,8 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     let mut cluster = bench.cluster("failover", 2, &[]).await?;
     let artifact = jobs::artifact(&cluster).await?;
     let (_program, job) = start_job(bench, &cluster).await?;
-    let (mut writes, mut adoptions) = (Figures::default(), Figures::default());
+    let mut writes = Figures::default();
+    let mut adoptions = Figures::default();
     for number in 1..=bench.repetitions {
         let addresses = cluster.addresses();
         let (victim, epoch) = jobs::leader(&addresses).await?;
@@ -50,7 +51,8 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
         let adopted = adoption(&survivors, job, epoch, killed);
         let (ended, write, adopted) = tokio::join!(ended, write, adopted);
         ended?;
-        let (write, adopted) = (write?, adopted?);
+        let write = write?;
+        let adopted = adopted?;
         println!("kill {number} ({name}): write after {:.0} ms, all adopted after {:.0} ms", ms(write), ms(adopted));
         writes.add(ms(write));
         adoptions.add(ms(adopted));
@@ -59,7 +61,8 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
         settled(&cluster).await?;
     }
     cluster.stop().await?;
-    let (count, p99) = (writes.count(), writes.quantile(0.99));
+    let count = writes.count();
+    let p99 = writes.quantile(0.99);
     println!("leader kill -> acknowledged submission: {writes} ms, p99 {p99:.0} ms, {count} kills");
     println!("leader kill -> all {TASKS} tasks adopted: {adoptions} ms, {count} kills");
     Ok(format!("kill->write {writes} ms, kill->adopted {adoptions} ms"))
@@ -124,7 +127,8 @@ async fn adoption(survivors: &[String], job: JobId, epoch: u64, killed: Instant)
         }
     };
     let (seen, takeover) = tokio::time::timeout(LIMIT, wait).await.context("no takeover was recorded")?;
-    let (adopted, restarted) = (takeover.tasks_adopted, takeover.tasks_restarted);
+    let adopted = takeover.tasks_adopted;
+    let restarted = takeover.tasks_restarted;
     ensure!((adopted, restarted) == (TASKS, 0), "{adopted} tasks were adopted, {restarted} restarted");
     Ok(seen.duration_since(killed))
 }

@@ -76,7 +76,9 @@ impl ControlBench {
             task_manager: self.bin_dir.join("tidemill-taskmanager"),
         };
         let settings = self.settings.iter().chain(more).cloned().collect();
-        let (coordinators, task_managers, slots) = (Some(3), Some(task_managers), Some(2));
+        let coordinators = Some(3);
+        let task_managers = Some(task_managers);
+        let slots = Some(2);
         let spec = LocalClusterSpec { dir, coordinators, task_managers, slots, settings, programs, kill_on_drop: true };
         Ok(LocalCluster::start(spec).await?)
     }

@@ -52,7 +52,8 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     let job = client.list_jobs().await?.first().map(|job| job.id).context("the job")?;
     let details = client.get_job(job).await?;
     ensure!(details.restarts == 0, "the job was restarted {} times", details.restarts);
-    let (seconds, records) = (bench.seconds, details.records_in);
+    let seconds = bench.seconds;
+    let records = details.records_in;
     println!("{seconds} s, {used:.0} % of all cores used, {records} records: {changes} leader changes");
     cluster.stop().await?;
     Ok(format!("soak {seconds} s at {used:.0} % CPU: {changes} leader changes"))

@@ -54,7 +54,8 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     println!("one submission has {size} bytes");
     let mut summary = Vec::new();
     for (clients, calls) in LOADS {
-        let (mut ours, mut theirs) = (Measured::default(), Measured::default());
+        let mut ours = Measured::default();
+        let mut theirs = Measured::default();
         let mut disturbances = 0;
         while ours.per_second.count() < bench.repetitions {
             if let Err(error) = repetition(&cluster.addresses(), artifact, clients, calls, &mut ours).await {

@@ -46,8 +46,10 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
         cluster.kill(name).await?;
         let adopted = all_adopted(&mut events, epoch, bench.jobs).await?;
         let took = (adopted.saturating_sub(killed)) as f64 / 1e6;
-        let (deployed, stopped) = (&agents.counts.deployed, &agents.counts.stopped);
-        let (deployed, stopped) = (deployed.load(Ordering::Relaxed), stopped.load(Ordering::Relaxed));
+        let deployed = &agents.counts.deployed;
+        let stopped = &agents.counts.stopped;
+        let deployed = deployed.load(Ordering::Relaxed);
+        let stopped = stopped.load(Ordering::Relaxed);
         ensure!((deployed, stopped) == (tasks, 0), "{deployed} attempts were started, {stopped} stopped");
         println!("kill {number} ({name}): all {tasks} tasks adopted after {took:.0} ms, none restarted");
         figures.add(took);
@@ -55,7 +57,8 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
         cluster.wait_for_leader().await?;
     }
     cluster.stop().await?;
-    let (jobs, count) = (bench.jobs, figures.count());
+    let jobs = bench.jobs;
+    let count = figures.count();
     println!("leader kill -> {tasks} tasks of {jobs} jobs adopted: {figures} ms, 0 restarted, {count} kills");
     Ok(format!("{jobs} jobs {tasks} tasks adopted {figures} ms, 0 restarted"))
 }

@@ -83,7 +83,8 @@ impl CheckpointIds {
         else {
             return Ok(());
         };
-        let (job, checkpoint) = (attempt.job, command.checkpoint);
+        let job = attempt.job;
+        let checkpoint = command.checkpoint;
         let first = *self.used.entry((job, checkpoint)).or_insert(*epoch);
         if first != *epoch {
             return Err(Violation::UsedTwice { job, checkpoint, first, second: *epoch });

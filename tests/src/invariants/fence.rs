@@ -70,7 +70,8 @@ impl Fence {
         let Fact::Directed { task_manager, addressee, epoch, before, after, directive, refused } = fact else {
             return Ok(());
         };
-        let (task_manager, addressee) = (*task_manager, *addressee);
+        let task_manager = *task_manager;
+        let addressee = *addressee;
         if after < before {
             return Err(Violation::WentBack { task_manager, before: *before, after: *after });
         }
@@ -83,7 +84,8 @@ impl Fence {
         }
         let highest = self.highest.entry(task_manager).or_default();
         if epoch < highest {
-            let (epoch, highest) = (*epoch, *highest);
+            let epoch = *epoch;
+            let highest = *highest;
             return Err(Violation::Obeyed { task_manager, command: command(), epoch, highest });
         }
         *highest = *epoch;

@@ -55,7 +55,8 @@ impl InOffice {
         }
         let stale = matches!(response, Response::Stale { .. });
         if command.epoch != *current && !stale {
-            let (command, response) = (command.to_string(), (*response).clone());
+            let command = command.to_string();
+            let response = (*response).clone();
             return Err(Violation::Accepted { command, index: *index, response, current: *current });
         }
         if stale && before != after {

@@ -64,11 +64,13 @@ impl ReplicasAgree {
             return Ok(());
         };
         if known_term != term || known != *command {
-            let (first, second) = (format!("{known} (term {known_term})"), format!("{command} (term {term})"));
+            let first = format!("{known} (term {known_term})");
+            let second = format!("{command} (term {term})");
             return Err(Violation::Entries { node: *node, index: *index, first, second });
         }
         if answer != *response {
-            let (first, second) = (Box::new(answer.clone()), Box::new((*response).clone()));
+            let first = Box::new(answer.clone());
+            let second = Box::new((*response).clone());
             return Err(Violation::Answers { node: *node, index: *index, first, second });
         }
         Ok(())
@@ -86,6 +88,7 @@ pub(crate) fn compare(
     if state_of_one == state_of_other {
         return Ok(());
     }
-    let (state_of_one, state_of_other) = (Box::new(state_of_one.clone()), Box::new(state_of_other.clone()));
+    let state_of_one = Box::new(state_of_one.clone());
+    let state_of_other = Box::new(state_of_other.clone());
     Err(Violation::States { index, one, other, state_of_one, state_of_other })
 }

@@ -63,7 +63,8 @@ impl Terminal {
         let status = |state: &tidemill_coordinator::engine::replicated::ClusterState| {
             state.jobs.get(&job).map(|job| job.status.clone())
         };
-        let (from, to) = (status(before), status(after));
+        let from = status(before);
+        let to = status(after);
         if let Some(from) = from.as_ref().filter(|from| from.is_terminal())
             && to.as_ref() != Some(from)
         {

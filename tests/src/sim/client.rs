@@ -97,7 +97,8 @@ impl Client {
 impl World {
     pub(crate) fn start_client(&mut self, client: usize) {
         let job = &self.clients[client].job;
-        let (submit_at, cancel_at) = (job.submit_at, job.cancel_at);
+        let submit_at = job.submit_at;
+        let cancel_at = job.cancel_at;
         self.after(submit_at, Event::ClientTimer { client, number: 0 });
         if let Some(cancel_at) = cancel_at {
             self.after(cancel_at, Event::ClientCancels { client });
@@ -129,7 +130,8 @@ impl World {
         if client.wish == Wish::Watch && client.wants_cancel {
             client.wish = client.way_to_stop();
         }
-        let (number, node) = (client.number, client.node);
+        let number = client.number;
+        let node = client.node;
         let request = Request { client: index, number, node, job: client.job.spec.id, wish: client.wish };
         self.after(PATIENCE, Event::ClientTimer { client: index, number });
         for delay in self.network.datagram(Process::Client(index), Process::Coordinator(node)) {
@@ -173,7 +175,8 @@ impl World {
     }
 
     pub(crate) fn reply_to(&mut self, request: &Request, reply: Reply) {
-        let (client, number) = (request.client, request.number);
+        let client = request.client;
+        let number = request.number;
         for delay in self.network.datagram(Process::Coordinator(request.node), Process::Client(client)) {
             self.after(delay, Event::Reply { client, number, reply: Box::new(reply.clone()) });
         }
@@ -203,7 +206,8 @@ impl World {
     fn ask_later(&mut self, index: usize, from: u64, to: u64) {
         let client = &mut self.clients[index];
         client.number += 1;
-        let (number, delay) = (client.number, client.random.between(from, to) * MILLISECOND);
+        let number = client.number;
+        let delay = client.random.between(from, to) * MILLISECOND;
         self.after(delay, Event::ClientTimer { client: index, number });
     }
 

@@ -107,7 +107,8 @@ impl World {
         if connection.broken {
             return;
         }
-        let (from, to) = (connection.sender(direction), connection.receiver(direction));
+        let from = connection.sender(direction);
+        let to = connection.receiver(direction);
         let since = match direction {
             Direction::Up => &mut connection.up.blocked_since,
             Direction::Down => &mut connection.down.blocked_since,
@@ -201,7 +202,8 @@ impl World {
     /// What went down last may turn up late, when its leadership or its addressee is gone.
     fn commands_linger(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        let (place, recent) = (connection.place, std::mem::take(&mut connection.recent));
+        let place = connection.place;
+        let recent = std::mem::take(&mut connection.recent);
         for command in recent {
             if self.random.chance(300) {
                 let delay = self.random.between(1, 8000) * MILLISECOND;
@@ -213,7 +215,8 @@ impl World {
     /// The receiver of a direction learns that nothing comes any more.
     pub(crate) fn gone(&mut self, id: ConnectionId, direction: Direction) {
         let Some(connection) = self.connections.get(&id) else { return };
-        let (place, node) = (connection.place, connection.node);
+        let place = connection.place;
+        let node = connection.node;
         match direction {
             Direction::Up => {
                 if self.coordinators[node].life.is(connection.node_boot) {

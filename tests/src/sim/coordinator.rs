@@ -129,7 +129,8 @@ impl Coordinator {
 
     /// What a decision is stamped with: by its leadership, or when one is to begin.
     fn stamp(&mut self, now: Time) -> Timestamp {
-        let (instant, wall) = (self.life.clock.instant(now), self.life.clock.wall(now));
+        let instant = self.life.clock.instant(now);
+        let wall = self.life.clock.wall(now);
         match &mut self.shell {
             Shell::Leading(leadership) => leadership.clock.stamp(instant, wall),
             Shell::Idle { .. } | Shell::Beginning { .. } => wall,
@@ -243,7 +244,8 @@ impl World {
         // Each proposal is a task of its own: one that is not run for a while is overtaken by later ones.
         let straggles =
             if coordinator.random.chance(60) { coordinator.random.between(1, 800) * MILLISECOND } else { 0 };
-        let (delay, boot) = (coordinator.queue_free_at - now + straggles, coordinator.life.boot);
+        let delay = coordinator.queue_free_at - now + straggles;
+        let boot = coordinator.life.boot;
         self.after(delay, Event::Append { node, boot, proposal, command });
     }
 
@@ -269,7 +271,10 @@ impl World {
             applied_any = true;
             let before = coordinator.state.clone();
             let response = coordinator.state.apply(index, entry.term, &command);
-            let (command, response, term, node_id) = (&*command, &response, entry.term, node_id(node));
+            let command = &*command;
+            let response = &response;
+            let term = entry.term;
+            let node_id = node_id(node);
             let after = &coordinator.state;
             self.watch.observe(&Fact::Applied {
                 node: node_id,
@@ -307,7 +312,8 @@ impl World {
                 *other != node && coordinator.life.up && coordinator.applied == this.applied
             });
         if let Some((other, coordinator)) = other {
-            let (this, that) = ((node_id(node), &this.state), (node_id(other), &coordinator.state));
+            let this = (node_id(node), &this.state);
+            let that = (node_id(other), &coordinator.state);
             self.watch.compare(this.0, that.0, self.coordinators[node].applied, this.1, that.1);
         }
     }
@@ -376,7 +382,8 @@ impl World {
             return;
         }
         let acknowledged = coordinator.replica.quorum_acknowledged(self.now);
-        let (applied, reads) = (coordinator.applied, std::mem::take(&mut coordinator.reads));
+        let applied = coordinator.applied;
+        let reads = std::mem::take(&mut coordinator.reads);
         let ready = |read: &Read| acknowledged.is_some_and(|time| time >= read.since) && applied >= read.index;
         let (ready, waiting) = reads.into_iter().partition(ready);
         coordinator.reads = waiting;

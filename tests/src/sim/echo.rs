@@ -59,7 +59,8 @@ impl World {
         let Some(command) = self.echo.draw(epoch) else { return };
         self.last_proposal += 1;
         let proposal = ProposalId(self.last_proposal);
-        let (delay, boot) = (self.echo.random.between(0, 300) * MILLISECOND, self.coordinators[node].life.boot);
+        let delay = self.echo.random.between(0, 300) * MILLISECOND;
+        let boot = self.coordinators[node].life.boot;
         self.after(delay, Event::Append { node, boot, proposal, command });
     }
 }

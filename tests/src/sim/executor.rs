@@ -53,7 +53,8 @@ impl World {
     }
 
     pub(crate) fn start_executor(&mut self, place: usize, start: ExecutorStart) {
-        let (id, job) = (self.places[place].id, start.spec.id);
+        let id = self.places[place].id;
+        let job = start.spec.id;
         self.storage.local.insert((id, job));
         let executor = Executor {
             spec: start.spec,
@@ -71,7 +72,8 @@ impl World {
 
     /// Says something to its agent, after all that it has said before.
     pub(crate) fn say(&mut self, place: usize, executor: ExecutorId, event: AgentEvent) {
-        let (now, delay) = (self.now, self.random.between(50, 900));
+        let now = self.now;
+        let delay = self.random.between(50, 900);
         let Some(process) = self.executor(place, executor) else { return };
         process.said_at = (now + delay).max(process.said_at + 1);
         let delay = process.said_at - now;
@@ -101,7 +103,8 @@ impl World {
 
     /// Ends a process by a signal, a little later.
     pub(crate) fn kill_executor(&mut self, place: usize, executor: ExecutorId, signal: i32) {
-        let (now, delay) = (self.now, self.random.between(1, 40) * MILLISECOND);
+        let now = self.now;
+        let delay = self.random.between(1, 40) * MILLISECOND;
         let Some(process) = self.executor(place, executor) else { return };
         if process.dying.replace(signal).is_none() {
             let delay = delay.max(process.said_at.saturating_sub(now) + 1);
@@ -287,7 +290,8 @@ impl World {
                 }
                 self.storage.drop_pending(job);
                 let planned = self.plan.jobs.iter().find(|planned| planned.spec.id == job);
-                let (content, expected) = (self.storage.content(job), planned.map(expected_output).unwrap_or_default());
+                let content = self.storage.content(job);
+                let expected = planned.map(expected_output).unwrap_or_default();
                 let attempts = &attempts;
                 self.note(&Fact::Published { job, attempts, content: &content, expected: &expected });
                 None

@@ -208,7 +208,8 @@ impl World {
                 self.isolate(node, length);
             }
             Kind::OneWayCut => {
-                let (from, to) = (self.some_coordinator(), self.some_coordinator());
+                let from = self.some_coordinator();
+                let to = self.some_coordinator();
                 self.open_fault(Fault::Cut(vec![(Process::Coordinator(from), Process::Coordinator(to))]), length);
             }
             Kind::SlowDisk => {
@@ -226,7 +227,8 @@ impl World {
                 self.coordinators[node].life.clock.behind_ms = self.nemesis.random.below(60_000);
             }
             Kind::PanicMaster => {
-                let (node, chance) = (self.some_leader(), self.nemesis.random.below(u64::MAX));
+                let node = self.some_leader();
+                let chance = self.nemesis.random.below(u64::MAX);
                 let again = if self.nemesis.random.chance(150) { 8 } else { 0 };
                 self.panic_some_master(node, chance, again);
             }

@@ -151,7 +151,8 @@ impl World {
 
     /// A spawned task puts it there, whenever it runs.
     pub(crate) fn post_later(&mut self, node: Node, epoch: LeaderEpoch, actor: Actor, mail: Mail) {
-        let (delay, boot) = (self.moment(), self.coordinators[node].life.boot);
+        let delay = self.moment();
+        let boot = self.coordinators[node].life.boot;
         self.after(delay, Event::Mail { node, boot, epoch, actor, mail: Box::new(mail) });
     }
 
@@ -301,7 +302,9 @@ impl World {
         (mailbox, panics): (VecDeque<Mail>, Vec<Time>),
     ) {
         let coordinator = &mut self.coordinators[node];
-        let (id, now, started_at) = (job.spec.id, coordinator.life.clock.instant(self.now), coordinator.applied);
+        let id = job.spec.id;
+        let now = coordinator.life.clock.instant(self.now);
+        let started_at = coordinator.applied;
         let settings = JobMasterSettings {
             reconcile_timeout: self.plan.reconcile_timeout,
             history_size: HISTORY,
@@ -334,18 +337,21 @@ impl World {
                     self.post(node, epoch, Actor::ResourceManager, Mail::Resources(event));
                 }
                 JobMasterAction::DeleteFiles(garbage) => {
-                    let (delay, boot) = (self.moment(), self.coordinators[node].life.boot);
+                    let delay = self.moment();
+                    let boot = self.coordinators[node].life.boot;
                     let request = StorageRequest::Delete(garbage);
                     self.after(delay, Event::AskStorage { node, boot, epoch, job, request });
                 }
                 JobMasterAction::Describe { checkpoint, .. } => {
-                    let (delay, boot) = (self.moment(), self.coordinators[node].life.boot);
+                    let delay = self.moment();
+                    let boot = self.coordinators[node].life.boot;
                     let request = StorageRequest::Describe(checkpoint);
                     self.after(delay, Event::AskStorage { node, boot, epoch, job, request });
                 }
                 JobMasterAction::Note(note) => self.noted(job, &note),
                 JobMasterAction::ListFiles => {
-                    let (delay, boot) = (self.moment(), self.coordinators[node].life.boot);
+                    let delay = self.moment();
+                    let boot = self.coordinators[node].life.boot;
                     let request = StorageRequest::List;
                     self.after(delay, Event::AskStorage { node, boot, epoch, job, request });
                 }

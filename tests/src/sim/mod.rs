@@ -115,7 +115,8 @@ pub fn simulate_all(first: u64, count: u64) -> (Totals, Vec<Failure>) {
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let next = AtomicU64::new(first);
     let run = || {
-        let (mut totals, mut failures) = (Totals::default(), Vec::new());
+        let mut totals = Totals::default();
+        let mut failures = Vec::new();
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed >= first + count {
@@ -130,7 +131,8 @@ pub fn simulate_all(first: u64, count: u64) -> (Totals, Vec<Failure>) {
         let workers: Vec<_> = (0..threads).map(|_| scope.spawn(run)).collect();
         workers.into_iter().map(|worker| worker.join().expect("a simulation catches its panics")).collect()
     });
-    let (mut totals, mut failures) = (Totals::default(), Vec::new());
+    let mut totals = Totals::default();
+    let mut failures = Vec::new();
     for (part, failed) in parts {
         totals += &part;
         failures.extend(failed);
@@ -152,7 +154,8 @@ pub fn play(scenario: Scenario, telling: Telling) -> Outcome {
 }
 
 fn run(plan: Plan, telling: Telling) -> Outcome {
-    let (seed, scenario) = (plan.seed, plan.scenario);
+    let seed = plan.seed;
+    let scenario = plan.scenario;
     let watch = Watch::new(Invariants::default(), Trace::new(telling == Telling::Aloud));
     let mut world = World::new(plan, watch);
     let panicked = catch_unwind(AssertUnwindSafe(|| world.run())).err();

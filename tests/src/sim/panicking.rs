@@ -30,7 +30,8 @@ impl World {
     pub(super) fn panic_some_master(&mut self, node: Node, chance: u64, again: u64) {
         let boot = self.coordinators[node].life.boot;
         let Shell::Leading(leadership) = &self.coordinators[node].shell else { return };
-        let (epoch, count) = (leadership.epoch, leadership.masters.len().max(1) as u64);
+        let epoch = leadership.epoch;
+        let count = leadership.masters.len().max(1) as u64;
         let chosen = usize::try_from(chance % count).expect("below a number of jobs");
         let Some(&job) = leadership.masters.keys().nth(chosen) else { return };
         self.master_panics(node, boot, epoch, job, again);
@@ -71,7 +72,8 @@ impl World {
         if undecided {
             return false;
         }
-        let (mailbox, panics) = (std::mem::take(&mut master.mailbox), std::mem::take(&mut master.panics));
+        let mailbox = std::mem::take(&mut master.mailbox);
+        let panics = std::mem::take(&mut master.panics);
         let Some(state) = state else { return leadership.masters.remove(&job).is_none() };
         if panics.len() > RESTART_LIMIT {
             leadership.masters.remove(&job);

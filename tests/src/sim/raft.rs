@@ -352,7 +352,8 @@ impl Replica {
             let end = self.log.len().min(start + ENTRIES_PER_MESSAGE);
             let entries = self.log[start..end].to_vec();
             let previous_term = if previous_index == 0 { 0 } else { self.log[start - 1].term };
-            let (term, commit) = (self.term, self.commit);
+            let term = self.term;
+            let commit = self.commit;
             out.push((other, Message::Append { term, sent: now, previous_term, previous_index, entries, commit }));
         }
     }

@@ -78,9 +78,12 @@ impl Plan {
             | Scenario::MasterPanicsBesideCheckpoint => (1, Profile::Coordinators),
         };
         let mut plan = Self::of(0);
-        (plan.scenario, plan.outdated) = (Some(scenario), false);
-        (plan.coordinators, plan.profile) = (coordinators, profile);
-        (plan.task_managers, plan.slots) = (2, 2);
+        plan.scenario = Some(scenario);
+        plan.outdated = false;
+        plan.coordinators = coordinators;
+        plan.profile = profile;
+        plan.task_managers = 2;
+        plan.slots = 2;
         plan.jobs = vec![super::plan::endless_job(0)];
         if scenario == Scenario::JobEndedMeanwhile {
             let job = &mut plan.jobs[0];
@@ -88,7 +91,8 @@ impl Plan {
             // Its tasks notice nothing of the end of those on the other task manager.
             job.spec.graph.edges[0].partitioning = Partitioning::Forward;
         }
-        (plan.quiet_start, plan.duration) = (6 * SECOND, 20 * SECOND);
+        plan.quiet_start = 6 * SECOND;
+        plan.duration = 20 * SECOND;
         match scenario {
             Scenario::LeaderStopped | Scenario::JobEndedMeanwhile => {}
             Scenario::MasterPanicsOverGrant => plan.quiet_start = SECOND,
@@ -154,7 +158,8 @@ impl World {
             return;
         }
         self.after(LOOK, Event::Fault);
-        let (node, id) = (0, self.plan.jobs[0].spec.id);
+        let node = 0;
+        let id = self.plan.jobs[0].spec.id;
         let coordinator = &self.coordinators[node];
         let Shell::Leading(leadership) = &coordinator.shell else { return };
         let (Some(job), Some(master)) = (coordinator.state.jobs.get(&id), leadership.masters.get(&id)) else { return };

@@ -48,14 +48,16 @@ pub(crate) struct Search {
 impl Search {
     pub(crate) fn new(turn: Node) -> Self {
         let session = Session::Pausing;
-        let (patience, backoff) = (WELCOME_TIMEOUTS.0, BACKOFF.0);
+        let patience = WELCOME_TIMEOUTS.0;
+        let backoff = BACKOFF.0;
         Self { session, generation: 0, turn, hint: None, followed: false, misses: 0, patience, backoff }
     }
 }
 
 impl World {
     fn session_later(&mut self, place: usize, delay: Time, timer: SessionTimer) {
-        let (boot, generation) = (self.places[place].life.boot, self.places[place].search.generation);
+        let boot = self.places[place].life.boot;
+        let generation = self.places[place].search.generation;
         self.after(delay, Event::Session { place, boot, generation, timer });
     }
 
@@ -172,7 +174,8 @@ impl World {
 
     pub(super) fn arrived_down(&mut self, id: ConnectionId, message: Downward) {
         let Some(connection) = self.connections.get(&id) else { return };
-        let (place, node) = (connection.place, connection.node);
+        let place = connection.place;
+        let node = connection.node;
         let session = self.places[place].search.session;
         match (session, message) {
             (Session::Opening { connection }, Downward::Command(command)) if connection == id => {

@@ -55,7 +55,8 @@ impl World {
         let index = self.coordinators[leader].replica.commit();
         for (node, coordinator) in self.coordinators.iter().enumerate() {
             if coordinator.applied != index {
-                let (node, applied) = (node_id(node), coordinator.applied);
+                let node = node_id(node);
+                let applied = coordinator.applied;
                 return Err(converged::Violation::Lags { node, applied, index });
             }
         }

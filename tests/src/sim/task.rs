@@ -264,6 +264,7 @@ fn finished(accumulators: BTreeMap<String, i64>, state: SubtaskState) -> Executi
 }
 
 fn failed(attempt: ExecutionAttemptId, kind: FailureKind, message: &str) -> ExecutionState {
-    let (vertex, message) = (Some(attempt.vertex), message.to_owned());
+    let vertex = Some(attempt.vertex);
+    let message = message.to_owned();
     ExecutionState::Terminal(TerminalState::Failed(Failure { kind, vertex, operator: None, message }))
 }

@@ -59,7 +59,8 @@ impl Place {
         let search = Search::new(random.index(plan.coordinators));
         let address = format!("tm-{place}:6121");
         let reports_jobs = place > 0 || !plan.outdated;
-        let (handle, executors) = (None, BTreeMap::new());
+        let handle = None;
+        let executors = BTreeMap::new();
         Self { life, place, address, id, reports_jobs, offer, agent, handle, search, executors, random }
     }
 
@@ -128,7 +129,8 @@ impl World {
     /// Hands a welcome to the agent; false when it would not have this leader.
     pub(crate) fn welcome_agent(&mut self, place: usize, epoch: LeaderEpoch, to: TaskManagerId) -> bool {
         let event = AgentEvent::Welcomed { epoch, task_manager: to, cluster: CLUSTER };
-        let (id, before) = (self.places[place].id, self.places[place].agent.fence());
+        let id = self.places[place].id;
+        let before = self.places[place].agent.fence();
         let now = self.places[place].life.clock.instant(self.now);
         let actions = self.places[place].agent.step(now, event);
         let refused = actions.iter().any(|action| matches!(action, Action::DropSession { .. }));
@@ -158,12 +160,14 @@ impl World {
         command: TaskManagerCommand,
     ) {
         let Some(directive) = directive(command) else { return };
-        let (id, before) = (self.places[place].id, self.places[place].agent.fence());
+        let id = self.places[place].id;
+        let before = self.places[place].agent.fence();
         let now = self.places[place].life.clock.instant(self.now);
         let event = AgentEvent::Directed { epoch, task_manager: to, directive: directive.clone() };
         let actions = self.places[place].agent.step(now, event);
         let refused = actions.iter().any(|action| matches!(action, Action::Refuse { .. }));
-        let (after, directive) = (self.places[place].agent.fence(), Some(&directive));
+        let after = self.places[place].agent.fence();
+        let directive = Some(&directive);
         self.note(&Fact::Directed { task_manager: id, addressee: to, epoch, before, after, directive, refused });
         for action in actions {
             self.carry_out(place, action);
@@ -190,7 +194,8 @@ impl World {
         match action {
             Action::FetchArtifact { artifact } => {
                 let event = AgentEvent::ArtifactReady { artifact };
-                let (boot, delay) = (self.places[place].life.boot, self.random.between(1, 40) * MILLISECOND);
+                let boot = self.places[place].life.boot;
+                let delay = self.random.between(1, 40) * MILLISECOND;
                 self.after(delay, Event::Agent { place, boot, event: Box::new(event) });
             }
             Action::StartExecutor(start) => self.start_executor(place, start),
@@ -256,7 +261,8 @@ fn directive(command: TaskManagerCommand) -> Option<Directive> {
 }
 
 fn executor(report: ExecutorReport) -> ExecutorProcess {
-    let (generation, process_id) = (report.generation, report.process_id);
+    let generation = report.generation;
+    let process_id = report.process_id;
     ExecutorProcess { job: generation.job, attempt: generation.attempt, process_id }
 }
 

@@ -303,7 +303,8 @@ impl World {
                 self.start_coordinator(node);
             }
             Process::TaskManager(place) => {
-                let (now, plan) = (self.now, &self.plan);
+                let now = self.now;
+                let plan = &self.plan;
                 self.places[place].restart(now, plan);
                 self.start_task_manager(place);
             }

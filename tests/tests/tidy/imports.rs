@@ -32,7 +32,8 @@ pub(crate) fn imports(sources: &[(&str, &str)]) -> BTreeSet<Import> {
     let mut files = BTreeMap::new();
     let mut tests = BTreeSet::new();
     for ((path, _), code) in sources.iter().zip(&codes) {
-        let (module, mut tokens) = (module(path), tokens(code));
+        let module = module(path);
+        let mut tokens = tokens(code);
         tests.extend(cut_tests(&mut tokens).into_iter().map(|name| child(&module, name)));
         files.insert(module, File { path, tokens, names: BTreeMap::new() });
     }
@@ -110,7 +111,8 @@ fn tokens(code: &str) -> Vec<&str> {
 
 /// Takes out what `#[cfg(test)]` and the like stand before; answers the modules of other files among that.
 fn cut_tests<'a>(tokens: &mut Vec<&'a str>) -> Vec<&'a str> {
-    let (mut kept, mut modules) = (Vec::new(), Vec::new());
+    let mut kept = Vec::new();
+    let mut modules = Vec::new();
     let mut rest = tokens.as_slice();
     while !rest.is_empty() {
         let attribute = attribute(rest);
@@ -186,7 +188,9 @@ fn item<'t, 'a>(tokens: &'t [&'a str]) -> &'t [&'a str] {
 
 /// The paths of a `use`, each with the name that it gets.
 fn tree<'a>(tokens: &[&'a str]) -> Vec<(&'a str, Vec<&'a str>)> {
-    let (mut prefixes, mut path, mut found) = (Vec::<Vec<&str>>::new(), Vec::new(), Vec::new());
+    let mut prefixes = Vec::<Vec<&str>>::new();
+    let mut path = Vec::new();
+    let mut found = Vec::new();
     let mut renamed = None;
     let mut rest = tokens.iter().copied();
     while let Some(token) = rest.next() {
@@ -230,7 +234,8 @@ fn names<'a>(tokens: &[&'a str]) -> BTreeMap<&'a str, Vec<&'a str>> {
 /// Every path of several parts in the code, and what `use` names; if that is only passed on, the file does not use it.
 fn paths<'a>(tokens: &[&'a str]) -> BTreeSet<Vec<&'a str>> {
     let is_word = |token: &str| token.starts_with(|first: char| first.is_alphabetic() || first == '_');
-    let (mut paths, mut words) = (BTreeSet::new(), BTreeSet::new());
+    let mut paths = BTreeSet::new();
+    let mut words = BTreeSet::new();
     let mut index = 0;
     while index < tokens.len() {
         if tokens[index] == "use" {
@@ -260,7 +265,8 @@ fn paths<'a>(tokens: &[&'a str]) -> BTreeSet<Vec<&'a str>> {
 
 /// The module that defines what a path names, and the name; none: it is of another crate, or a module itself.
 fn resolve<'a>(files: &BTreeMap<Module, File<'a>>, module: &[String], path: &[&'a str]) -> Option<(Module, &'a str)> {
-    let (mut at, mut rest) = (module.to_owned(), path);
+    let mut at = module.to_owned();
+    let mut rest = path;
     let mut is_first = true;
     while let Some((part, further)) = rest.split_first() {
         let file = files.get(&at)?;
@@ -286,7 +292,8 @@ fn resolve<'a>(files: &BTreeMap<Module, File<'a>>, module: &[String], path: &[&'
                 };
             }
         }
-        (rest, is_first) = (further, false);
+        rest = further;
+        is_first = false;
     }
     None
 }

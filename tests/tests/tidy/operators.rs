@@ -20,7 +20,8 @@ const NO_OPERATORS: &[(&str, &str)] = &[
 /// The public methods that a file has, as `Type::method`.
 pub(crate) fn methods(text: &str) -> Vec<String> {
     let code = code_only(text);
-    let (mut types, mut methods) = (Vec::new(), Vec::new());
+    let mut types = Vec::new();
+    let mut methods = Vec::new();
     for line in code.lines().map(str::trim_start) {
         if line.starts_with("impl") {
             types = of_type(line, &code);

@@ -112,7 +112,9 @@ impl Layout {
     pub(super) fn add_coordinator(&mut self) -> Result<(ProcessName, Vec<PortReservation>), Error> {
         let reserved = PortReservation::some(3).map_err(|source| Error::Ports { source })?;
         let port = |index: usize| reserved.get(index).map_or(0, PortReservation::port);
-        let (client_port, raft_port, http_port) = (port(0), port(1), port(2));
+        let client_port = port(0);
+        let raft_port = port(1);
+        let http_port = port(2);
         self.coordinators.push(CoordinatorEntry { client_port, raft_port, http_port, process: None });
         let number = u32::try_from(self.coordinators.len()).unwrap_or(u32::MAX);
         Ok((ProcessName::Coordinator(number), reserved))

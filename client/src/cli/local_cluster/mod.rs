@@ -113,7 +113,8 @@ impl LocalCluster {
         let _lock = lock(&dir)?;
         let (layout, reserved) = plan(&dir, &spec)?;
         layout.save(&dir)?;
-        let (programs, children) = (spec.programs, BTreeMap::new());
+        let programs = spec.programs;
+        let children = BTreeMap::new();
         let mut cluster = Self { dir, layout, programs, kill_on_drop: true, children, reserved };
         cluster.start_all().await?;
         cluster.kill_on_drop = spec.kill_on_drop;
@@ -314,7 +315,8 @@ impl LocalCluster {
                 return Ok(status);
             }
             if clock::now() >= deadline {
-                let (seconds, logs) = (START_TIMEOUT.as_secs(), self.dir.join("logs"));
+                let seconds = START_TIMEOUT.as_secs();
+                let logs = self.dir.join("logs");
                 return Err(Error::NotRegistered { registered, wanted, seconds, logs });
             }
             tokio::time::sleep(POLL).await;

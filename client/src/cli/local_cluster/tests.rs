@@ -31,7 +31,8 @@ fn stopped(spec: &LocalClusterSpec) -> LocalCluster {
     let (layout, reserved) = plan(&spec.dir, spec).unwrap();
     layout.save(&spec.dir).unwrap();
     let mut cluster = LocalCluster::open(&spec.dir, spec.programs.clone()).unwrap();
-    (cluster.kill_on_drop, cluster.reserved) = (true, reserved);
+    cluster.kill_on_drop = true;
+    cluster.reserved = reserved;
     cluster
 }
 
@@ -51,7 +52,8 @@ async fn a_cluster_is_initialized_once_and_complete_when_its_slots_are_registere
                 }
                 tokio::time::sleep(POLL).await;
             };
-            let (id, slots) = (vec![8; 16].into(), 2);
+            let id = vec![8; 16].into();
+            let slots = 2;
             let manager = pb::TaskManagerStatus { id, slots, process_id: process, ..Default::default() };
             standins.world.task_managers.lock().unwrap().push(manager);
         };

@@ -32,7 +32,8 @@ fn hurried(standins: &Standins) -> JobClient {
 }
 
 fn spec() -> JobSpec {
-    let (graph, settings) = (JobGraph::default(), JobSettings::default());
+    let graph = JobGraph::default();
+    let settings = JobSettings::default();
     JobSpec { id: job(), name: "word count".to_owned(), graph, program: Program::InProcess, settings }
 }
 
@@ -224,7 +225,8 @@ async fn a_job_that_waits_for_slots_is_neither_saved_nor_stopped_and_the_error_s
     let standins = Standins::start(1, Leadership::Leader(0)).await;
     let waiting_reason = Some("needs 9 slots".to_owned());
     standins.set_job(pb::JobDetails { waiting_reason, ..details(job(), Status::Created(pb::Empty {})) });
-    let (client, folder) = (client(&standins), tempfile::tempdir().unwrap());
+    let client = client(&standins);
+    let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().to_str().unwrap();
     let errors = [
         client.take_savepoint(job(), folder).await.unwrap_err(),

@@ -188,7 +188,8 @@ impl Client for Standin {
     }
 
     async fn get_savepoint(&self, request: Request<pb::ReadSavepointRequest>) -> Answer<pb::SavepointDetails> {
-        let (job_id, graph) = (request.into_inner().job_id, Some(pb::JobGraph::default()));
+        let job_id = request.into_inner().job_id;
+        let graph = Some(pb::JobGraph::default());
         Ok(Response::new(pb::SavepointDetails { job_id, graph, ..pb::SavepointDetails::default() }))
     }
 
@@ -212,7 +213,8 @@ impl Client for Standin {
         self.lead("watch_job")?;
         let details = WatchStream::new(self.job(&request.into_inner().id)?).map(Ok);
         // A leader closes its watches when another one leads.
-        let (world, index) = (Arc::clone(&self.world), self.index);
+        let world = Arc::clone(&self.world);
+        let index = self.index;
         let lost = WatchStream::new(self.world.leadership.subscribe())
             .filter_map(move |_| futures::future::ready(refusal(&world, index).err().map(Err)));
         Ok(Response::new(Box::pin(stream::select(details, lost))))
@@ -240,7 +242,9 @@ impl Client for Standin {
     async fn put_blob(&self, request: Request<tonic::Streaming<pb::BlobChunk>>) -> Answer<pb::PutBlobResponse> {
         self.lead("put_blob")?;
         let mut chunks = request.into_inner();
-        let (mut id, mut bytes, mut sizes) = (Bytes::new(), Vec::new(), Vec::new());
+        let mut id = Bytes::new();
+        let mut bytes = Vec::new();
+        let mut sizes = Vec::new();
         while let Some(chunk) = chunks.message().await? {
             if sizes.is_empty() {
                 id = chunk.id;

@@ -237,8 +237,10 @@ where
         let KeyedStream { stream: left, selector: left_selector } = self.streams.left;
         let KeyedStream { stream: right, selector: right_selector } = self.streams.right;
         let selector = EitherKey::new(left_selector, right_selector);
-        let (left, right) = (left.map(Either::Left).inserted("Left"), right.map(Either::Right).inserted("Right"));
-        let (both, function) = (selector.clone(), CoGroupWindow::new(function));
+        let left = left.map(Either::Left).inserted("Left");
+        let right = right.map(Either::Right).inserted("Right");
+        let both = selector.clone();
+        let function = CoGroupWindow::new(function);
         self.settings.operate(left.environment, name, (selector, function), |builder, target| {
             builder.exchange_hashed(left.vertex, left.pipe, both.clone(), target);
             builder.exchange_hashed(right.vertex, right.pipe, both, target);

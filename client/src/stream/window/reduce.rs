@@ -70,7 +70,8 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
         self.reduce_as("Window Min", move |least, mut record| {
-            let (least, value) = (field(least), field(&mut record));
+            let least = field(least);
+            let value = field(&mut record);
             if *value < *least {
                 least.clone_from(value);
             }
@@ -94,7 +95,8 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         F: Fn(&mut P::Out) -> &mut N + Clone + Send + Sync + 'static,
     {
         self.reduce_as("Window Max", move |greatest, mut record| {
-            let (greatest, value) = (field(greatest), field(&mut record));
+            let greatest = field(greatest);
+            let value = field(&mut record);
             if *value > *greatest {
                 greatest.clone_from(value);
             }

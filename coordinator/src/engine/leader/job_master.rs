@@ -126,7 +126,8 @@ impl JobMaster {
         master.inherit_failure();
         if inherits && mutant::active(Mutant::RestartsAtTakeover) {
             for vertex in master.executions.keys().copied().collect::<Vec<_>>() {
-                let (kind, message) = (FailureKind::TaskManagerLost, "the leader has changed".to_owned());
+                let kind = FailureKind::TaskManagerLost;
+                let message = "the leader has changed".to_owned();
                 master.failing.note(vertex, Failure { kind, vertex: None, operator: None, message });
             }
         }

@@ -77,12 +77,14 @@ impl LeaderClock {
     /// this leadership as its stamp says.
     #[must_use]
     pub fn age(&self, now: Instant, then: Timestamp) -> Duration {
-        let (mut end, mut earlier) = (now, Duration::ZERO);
+        let mut end = now;
+        let mut earlier = Duration::ZERO;
         for course in self.courses.iter().rev() {
             if course.stamp <= then {
                 return now.since(end.min(course.from + then.since(course.stamp) * course.slowness));
             }
-            (end, earlier) = (course.from, course.stamp.since(then));
+            end = course.from;
+            earlier = course.stamp.since(then);
         }
         now.since(end) + earlier
     }
@@ -158,7 +160,8 @@ mod tests {
         assert!(stamps.last().is_some_and(|(_, stamp)| stamp.0 > YEAR), "the cluster's time has followed it");
         let now = at(200_000);
         for (given, stamp) in stamps {
-            let (age, passed) = (clock.age(now, stamp), now.since(given));
+            let age = clock.age(now, stamp);
+            let passed = now.since(given);
             assert!(age.abs_diff(passed) <= 3 * STRAY, "{age:?} instead of {passed:?}");
         }
         assert_eq!(clock.age(now, Timestamp(993_000)), Duration::from_secs(207), "of an earlier leadership");

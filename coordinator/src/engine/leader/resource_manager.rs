@@ -59,7 +59,9 @@ impl ResourceManager {
     pub fn new(settings: DetectorSettings, allocated: impl IntoIterator<Item = (SlotId, JobId)>) -> Self {
         let mut pool = SlotPool::default();
         allocated.into_iter().for_each(|(slot, job)| pool.adopt(slot, job));
-        let (task_managers, jobs, draining) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
+        let task_managers = BTreeMap::new();
+        let jobs = BTreeMap::new();
+        let draining = BTreeSet::new();
         Self { settings, task_managers, jobs, draining, pool, names: Names::default(), last_tick: None }
     }
 

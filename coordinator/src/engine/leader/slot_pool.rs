@@ -184,7 +184,8 @@ impl SlotPool {
 
     /// A job gives back what it holds and stops waiting.
     pub fn release(&mut self, job: JobId) {
-        let (held, waited) = (self.allocated.len(), self.waiting.len());
+        let held = self.allocated.len();
+        let waited = self.waiting.len();
         self.allocated.retain(|_, holder| holder.job != job);
         self.waiting.retain(|waiting| waiting.asking.job != job);
         self.unfit.retain(|(concerned, _), _| *concerned != job);
@@ -196,7 +197,8 @@ impl SlotPool {
     /// Grants what can be granted, first come first served; a small request may overtake one that cannot be met. A job whose
     /// master awaits reports of task managers has to wait for these: it would only give slots of unknown ones back.
     pub fn grant(&mut self, awaits_reports: impl Fn(JobId) -> bool) -> Vec<Grant> {
-        let (mut grants, mut unready) = (Vec::new(), VecDeque::new());
+        let mut grants = Vec::new();
+        let mut unready = VecDeque::new();
         let untried = std::mem::take(&mut self.untried);
         if untried == 0 {
             return grants;

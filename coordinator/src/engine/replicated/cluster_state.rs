@@ -100,7 +100,8 @@ impl ClusterState {
         match &command.body {
             CommandBody::LeaderStarted { .. } => Response::Lingered,
             CommandBody::RegisterBlob { blob, size_bytes, holders } => {
-                let (size_bytes, holders) = (*size_bytes, holders.clone());
+                let size_bytes = *size_bytes;
+                let holders = holders.clone();
                 self.blobs.insert(*blob, BlobState { size_bytes, holders, registered: self.now });
                 Response::Done
             }
@@ -212,7 +213,8 @@ impl ClusterState {
         }
         let jobs = &self.jobs;
         self.ended.retain(|job| jobs.contains_key(job));
-        let (referenced, now) = (self.referenced_blobs(), self.now);
+        let referenced = self.referenced_blobs();
+        let now = self.now;
         let fresh = |blob: &BlobState| now.since(blob.registered) < UNREFERENCED_KEPT;
         self.blobs.retain(|id, blob| referenced.contains(id) || fresh(blob));
     }

@@ -306,7 +306,8 @@ fn an_id_from_more_than_a_day_ahead_is_refused_with_the_difference() {
 #[test]
 fn a_blob_outlives_the_history_while_what_refers_to_it_may_be_on_its_way() {
     let mut log = Log::led();
-    let (old, fresh) = (BlobId([1; 32]), BlobId([2; 32]));
+    let old = BlobId([1; 32]);
+    let fresh = BlobId([2; 32]);
     log.apply(CommandBody::RegisterBlob { blob: old, size_bytes: 3, holders: [NodeId(1)].into() });
     log.state.now = Timestamp(700_000);
     log.apply(CommandBody::RegisterBlob { blob: fresh, size_bytes: 3, holders: [NodeId(1)].into() });

@@ -121,7 +121,8 @@ async fn follow(dispatcher: WeakActorRef<Dispatcher>, mut commands: mpsc::Receiv
 
 impl Dispatcher {
     async fn start(&mut self, job: JobId, me: &ActorRef<Self>) {
-        let (undecided, retired) = (Undecided::default(), Retired::default());
+        let undecided = Undecided::default();
+        let retired = Retired::default();
         let arguments = job_master::Arguments {
             job,
             context: self.context.clone(),

@@ -372,7 +372,8 @@ impl SessionInbox {
 
 impl Drop for SessionInbox {
     fn drop(&mut self) {
-        let (session, resource_manager) = (self.session, self.resource_manager.clone());
+        let session = self.session;
+        let resource_manager = self.resource_manager.clone();
         if tokio::runtime::Handle::try_current().is_ok() {
             spawn("session-closed", async move {
                 // An error means that the leadership is over, and with it the session.

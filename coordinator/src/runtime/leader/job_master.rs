@@ -179,7 +179,8 @@ impl Message<Observe> for JobMasterActor {
     async fn handle(&mut self, _: Observe, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
         let (records_in, records_out) = self.engine.records();
         let checkpoints = self.engine.observe_checkpoints(self.arguments.context.clock.now());
-        let (attempts, waiting_reason) = (self.engine.observe(), self.engine.waiting_reason());
+        let attempts = self.engine.observe();
+        let waiting_reason = self.engine.waiting_reason();
         Ok(JobObservation { attempts, waiting_reason, records_in, records_out, checkpoints })
     }
 }
@@ -231,7 +232,9 @@ impl JobMasterActor {
             JobMasterAction::DeleteFiles(garbage) => self.ask_storage(Request::Delete(garbage), me),
             JobMasterAction::Describe { checkpoint, states, marks } => {
                 let context = &self.arguments.context;
-                let (spec, now, coordinator) = (&self.engine.job().spec, context.clock.wall(), context.log.name());
+                let spec = &self.engine.job().spec;
+                let now = context.clock.wall();
+                let coordinator = context.log.name();
                 let described = Savepoint::describe((job, &spec.name, &spec.graph), (checkpoint, now), &states);
                 self.ask_storage(Request::Describe { checkpoint: Box::new(described), marks, coordinator }, me);
             }
@@ -254,7 +257,8 @@ impl JobMasterActor {
 
 impl JobMasterActor {
     fn note(&self, note: CheckpointNote) {
-        let (job, context) = (self.arguments.job, &self.arguments.context);
+        let job = self.arguments.job;
+        let context = &self.arguments.context;
         let term = context.epoch;
         if let CheckpointNote::Aborted(_, reason) = &note
             && reason.is_failure()
@@ -284,7 +288,9 @@ impl JobMasterActor {
     /// In a task of its own: a storage that does not answer holds up nothing else.
     fn ask_storage(&self, request: Request, me: &ActorRef<Self>) {
         let Some(settings) = &self.engine.job().spec.settings.checkpointing else { return };
-        let (directory, job, me) = (settings.directory.clone(), self.arguments.job, me.downgrade());
+        let directory = settings.directory.clone();
+        let job = self.arguments.job;
+        let me = me.downgrade();
         let events = self.arguments.context.events.clone();
         spawn("checkpoint-storage", async move {
             let answer = storage::answer(directory, job, request).await;

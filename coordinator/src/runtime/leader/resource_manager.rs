@@ -118,7 +118,8 @@ impl Actor for ResourceManagerActor {
                 .with_draining(state.draining.keys().copied())
         });
         let ticks = OwnedTask::spawn("resource-manager-tick", tick(me.downgrade(), context.settings.tick));
-        let (sessions, masters) = (BTreeMap::new(), BTreeMap::new());
+        let sessions = BTreeMap::new();
+        let masters = BTreeMap::new();
         Ok(Self { context, engine, sessions, masters, last_session: 0, _ticks: ticks })
     }
 }

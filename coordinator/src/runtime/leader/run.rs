@@ -40,7 +40,9 @@ pub fn run_leaderships(
             let current = *leadership.borrow_and_update();
             if let Leadership::Leader { term } = current {
                 // In a task of its own: one that panics must not be the last.
-                let (log, events, published) = (log.clone(), events.clone(), published.clone());
+                let log = log.clone();
+                let events = events.clone();
+                let published = published.clone();
                 let leadership = spawn("leadership", async move {
                     if let Some(handle) = begin(&log, term, settings, clock, events).await {
                         lead(handle, &published).await;
@@ -93,8 +95,10 @@ async fn begin(
 }
 
 async fn lead(handle: LeaderHandle, published: &watch::Sender<Option<LeaderHandle>>) {
-    let (dispatcher, resource_manager) = (handle.dispatcher.clone(), handle.resource_manager.clone());
-    let (context, epoch) = (handle.context.clone(), handle.epoch());
+    let dispatcher = handle.dispatcher.clone();
+    let resource_manager = handle.resource_manager.clone();
+    let context = handle.context.clone();
+    let epoch = handle.epoch();
     published.send_replace(Some(handle));
     tokio::select! {
         biased;

@@ -20,7 +20,8 @@ struct Terms {
 impl AppliedTerms {
     /// The entry that follows the last one was applied.
     pub(super) fn note(&self, id: LogId) {
-        let (mut terms, term) = (self.terms(), term(id));
+        let mut terms = self.terms();
+        let term = term(id);
         terms.last = Some(id.index());
         if terms.begin.last_key_value().is_none_or(|(_, last)| *last != term) {
             terms.begin.insert(id.index(), term);

@@ -25,7 +25,8 @@ fn pause(failures: u32, timeout: Duration, chance: u8) -> Duration {
 /// Has the replica pause between its elections until Raft stops.
 pub(super) async fn pace_elections(log: Arc<RaftLog>, timeout: Duration) {
     let mut server = log.raft().server_metrics();
-    let (mut failures, mut stood_in) = (0, 0);
+    let mut failures = 0;
+    let mut stood_in = 0;
     loop {
         let (leader, stands_in) = {
             let seen = server.borrow_watched();

@@ -101,7 +101,8 @@ impl Syncing {
     }
 
     fn sync(&self, pace: &mut DiskPace) -> Result<(), String> {
-        let (written, begun) = (self.database.latest_sequence_number(), self.clock.now());
+        let written = self.database.latest_sequence_number();
+        let begun = self.clock.now();
         FailPoint::RaftSync.hit();
         self.database.flush_wal(true).map_err(|error| {
             let path = self.path.display();

@@ -60,7 +60,8 @@ impl RaftLog {
     #[must_use]
     pub fn alarms(&self) -> Vec<String> {
         let failure = self.health().failure.borrow().as_ref().map(|why| format!("the replica has stopped: {why}"));
-        let (difference, withheld) = (self.health().difference.borrow().clone(), self.withheld());
+        let difference = self.health().difference.borrow().clone();
+        let withheld = self.withheld();
         let refusals = self.refusals();
         let refusals = refusals.iter().map(|(node, reason)| format!("it and node {node} refuse each other: {reason}"));
         let concerns = self.health().concerns.lock().unwrap_or_else(PoisonError::into_inner).clone().into_values();

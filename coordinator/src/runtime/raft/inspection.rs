@@ -125,7 +125,8 @@ impl RaftLog {
 }
 
 fn logged(entry: Entry) -> LoggedEntry {
-    let (index, term) = (entry.log_id.index(), **entry.log_id.committed_leader_id());
+    let index = entry.log_id.index();
+    let term = **entry.log_id.committed_leader_id();
     match entry.payload {
         EntryPayload::Blank => {
             LoggedEntry { index, term, kind: "Blank".to_owned(), epoch: None, job: None, text: String::new() }

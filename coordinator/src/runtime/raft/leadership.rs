@@ -97,7 +97,8 @@ impl Observed {
     async fn changed(&mut self, announced: Leadership, tick: Duration) -> bool {
         let leads = matches!(announced, Leadership::Leader { .. });
         let every_turn = {
-            let (metrics, server) = (self.metrics.borrow_watched(), self.server.borrow_watched());
+            let metrics = self.metrics.borrow_watched();
+            let server = self.server.borrow_watched();
             let elected = metrics.state == ServerState::Leader;
             // Openraft sends the part before the whole.
             let place = (server.state, server.current_leader, server.vote);

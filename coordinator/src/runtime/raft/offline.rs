@@ -56,7 +56,8 @@ impl Survivor {
         let machine = StateMachine::load(storage.clone(), shared.clone(), witness)?;
         let mut log = LogStore::new(storage);
         log.verify(machine.snapshot_index())?;
-        let (mut last, mut membership) = (machine.snapshot_log_id(), machine.snapshot_membership());
+        let mut last = machine.snapshot_log_id();
+        let mut membership = machine.snapshot_membership();
         let committed = log.read_committed().await?.map_or(0, |id| id.index());
         let vote = log.read_vote().await?;
         let mut state = shared.read(ClusterState::clone);
@@ -67,7 +68,8 @@ impl Survivor {
                 break;
             }
             for entry in entries {
-                let (index, term) = (entry.log_id.index(), **entry.log_id.committed_leader_id());
+                let index = entry.log_id.index();
+                let term = **entry.log_id.committed_leader_id();
                 last = Some(entry.log_id);
                 match entry.payload {
                     EntryPayload::Blank => {}

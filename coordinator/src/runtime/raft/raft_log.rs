@@ -96,8 +96,10 @@ impl RaftLog {
         events: EventLog,
     ) -> Result<Arc<Self>, Error> {
         let config = Arc::new(settings.config(cluster)?);
-        let (closed, weak_storage) = (storage.closed(), storage.downgrade());
-        let (applied, sync_times) = (Arc::clone(storage.applied()), storage.sync_times());
+        let closed = storage.closed();
+        let weak_storage = storage.downgrade();
+        let applied = Arc::clone(storage.applied());
+        let sync_times = storage.sync_times();
         let refusals = Refusals::default();
         let shared = SharedState::default();
         let witness = Witness { node, events };

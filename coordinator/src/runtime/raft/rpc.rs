@@ -109,8 +109,10 @@ impl RaftLog {
     pub(super) fn accept(&self, frame: pb::RaftFrame) -> Result<(Frames, Bytes), RpcError> {
         let theirs = convert::cluster_id(&frame.cluster_id, "RaftFrame.cluster_id");
         let theirs = theirs.map_err(|error| RpcError::Malformed(error.to_string()))?;
-        let (from, to) = (NodeId(frame.from_node), NodeId(frame.to_node));
-        let (node, ours) = (self.node_id(), self.cluster());
+        let from = NodeId(frame.from_node);
+        let to = NodeId(frame.to_node);
+        let node = self.node_id();
+        let ours = self.cluster();
         if theirs != ours || to != node {
             let error = RpcError::Misdirected { from, to, theirs, node, ours };
             self.noted_refusals().refused(from, &error.to_string());
@@ -274,7 +276,8 @@ impl RaftLog {
         let input = futures::stream::once(ready(first)).chain(later);
         // Boxed: the returned type names the borrow of the handle although it does not use it.
         let answers: BoxStream<'static, _> = self.raft().stream_append(Box::pin(input)).boxed();
-        let (heard, refusals) = (self.heard().clone(), self.noted_refusals().clone());
+        let heard = self.heard().clone();
+        let refusals = self.noted_refusals().clone();
         Ok(answers.map(move |answer| {
             let answer = answer.map_err(stopped)?;
             if !matches!(answer, Err(StreamAppendError::HigherVote(_))) {

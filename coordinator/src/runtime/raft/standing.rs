@@ -98,7 +98,8 @@ impl Standings {
         let mut changed = false;
         let mut known = self.known();
         for (&node, &pb::Standing { run, writes }) in told {
-            let (node, told) = (NodeId(node), DurableStanding { run, writes });
+            let node = NodeId(node);
+            let told = DurableStanding { run, writes };
             if node == self.node {
                 match self.own().and_then(|own| own.falls_short_of(told)) {
                     Some(shortfall) if run == self.run => return Err(Loss::Rewound(shortfall)),

@@ -162,7 +162,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some((entry, responder)) = entries.try_next().await? {
             FailPoint::RaftApplyPre.check()?;
             let id = entry.log_id;
-            let (index, term) = (id.index(), **id.committed_leader_id());
+            let index = id.index();
+            let term = **id.committed_leader_id();
             self.storage.applied().note(id);
             let (response, membership) = match entry.payload {
                 EntryPayload::Blank => (self.shared.write(index, |_| Response::Done), None),
@@ -193,7 +194,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         let applied = self.applied();
         let meta = SnapshotMeta { last_log_id: applied.last_log_id, last_membership: applied.membership };
-        let (storage, writing) = (self.storage.clone(), Arc::clone(&self.writing));
+        let storage = self.storage.clone();
+        let writing = Arc::clone(&self.writing);
         SnapshotBuilder { storage, writing, meta, state: self.shared.read(ClusterState::clone) }
     }
 

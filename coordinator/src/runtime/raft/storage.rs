@@ -222,7 +222,9 @@ impl Storage {
         let times = Histogram::new(exponential_buckets(0.000_5, 2.0, 14));
         let sync_thread = thread::Builder::new().name("raft-log-sync".into());
         let sync_thread = {
-            let (database, notes, durable) = (Arc::clone(&database), Arc::clone(&notes), Arc::clone(&durable));
+            let database = Arc::clone(&database);
+            let notes = Arc::clone(&notes);
+            let durable = Arc::clone(&durable);
             let syncing = Syncing {
                 database,
                 notes,
@@ -233,8 +235,11 @@ impl Storage {
             };
             sync_thread.spawn(move || syncing.run(&waiting))?
         };
-        let (pending, sync_thread) = (Some(pending), Some(sync_thread));
-        let (applied, reserved_term, sync_times) = (Arc::default(), Mutex::default(), times);
+        let pending = Some(pending);
+        let sync_thread = Some(sync_thread);
+        let applied = Arc::default();
+        let reserved_term = Mutex::default();
+        let sync_times = times;
         let path = path.to_owned();
         let _closed = sender;
         let inner = Inner {

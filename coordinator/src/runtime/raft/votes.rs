@@ -42,7 +42,8 @@ impl Storage {
     fn write_vote(&self, vote: &Vote, may_follow: impl Fn(u64, u64) -> bool) -> io::Result<bool> {
         // Held while it is written: a reservation must never take the place of a vote.
         let reserved = self.reserved_term();
-        let (term, written) = (vote.leader_id.term, self.vote()?.map_or(0, |vote| vote.leader_id.term));
+        let term = vote.leader_id.term;
+        let written = self.vote()?.map_or(0, |vote| vote.leader_id.term);
         if may_follow(written, term) {
             let mut batch = WriteBatch::default();
             batch.put_cf(&self.family(META), VOTE, format::seal(&DurableVote::from(vote)));
@@ -84,7 +85,8 @@ impl Reservations {
     /// The term is reserved by a task of its own: who asks again finds it done, however short its patience is.
     pub(super) async fn reserve(&self, term: u64) -> io::Result<()> {
         let closed = || io::Error::other("reserve term: the log is closed");
-        let (storage, node) = (self.storage.upgrade().ok_or_else(closed)?, self.node);
+        let storage = self.storage.upgrade().ok_or_else(closed)?;
+        let node = self.node;
         spawn("reserve-term", async move { storage.reserve(node, term).await }).await.map_err(io::Error::other)?
     }
 }

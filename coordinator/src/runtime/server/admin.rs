@@ -60,7 +60,9 @@ fn replica(node: &Node) -> Result<Replica, Refusal> {
 /// `/raft`: this replica, its log and what it knows of the others.
 pub(super) async fn raft(State(node): State<Arc<Node>>) -> Answer {
     let replica = replica(&node)?;
-    let (log, status, seen) = (&replica.log, replica.log.status(), replica.log.inspect());
+    let log = &replica.log;
+    let status = replica.log.status();
+    let seen = replica.log.inspect();
     let (term, voted_for, committed) = seen.vote;
     let members = log.member_views().into_iter().map(|(id, view)| {
         json!({

@@ -174,7 +174,9 @@ impl Node {
         let peers = self.peers(replica);
         let (sender, mut results) = mpsc::channel(peers.len().max(1));
         for (node, member) in peers {
-            let (sender, store, to) = (sender.clone(), self.blobs().clone(), (replica.cluster, node));
+            let sender = sender.clone();
+            let store = self.blobs().clone();
+            let to = (replica.cluster, node);
             spawn("push-blob", async move {
                 let pushed = push(store, blob, to, member).await;
                 // The receiver has gone when a majority was reached without this one.

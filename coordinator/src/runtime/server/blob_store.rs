@@ -288,7 +288,9 @@ impl BlobWriter {
         if actual != self.blob {
             return Err(Error::Hash { blob: self.blob, actual });
         }
-        let (from, to, folder) = (self.temporary.path.clone(), self.store.file(self.blob), self.store.path.clone());
+        let from = self.temporary.path.clone();
+        let to = self.store.file(self.blob);
+        let folder = self.store.path.clone();
         let finished = blocking(move || {
             upload.file.sync_all()?;
             fs::rename(from, to)?;
@@ -348,7 +350,8 @@ mod tests {
     async fn an_old_blob_is_removed_unless_it_was_renewed() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let store = BlobStore::open(dir.path(), 100).expect("an empty folder");
-        let (blob, hour) = (id(b"hello blob"), Duration::from_secs(3600));
+        let blob = id(b"hello blob");
+        let hour = Duration::from_secs(3600);
         put(&store, blob, b"hello blob").await.expect("fits");
         let file = File::open(dir.path().join(blob.to_string())).expect("it is there");
         let age = || file.set_modified(SystemTime::UNIX_EPOCH).expect("its owner may");

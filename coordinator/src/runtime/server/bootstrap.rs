@@ -182,7 +182,8 @@ impl Node {
             return self.await_leader(cluster).await;
         }
         if u32::try_from(found.len()).is_ok_and(|count| count < known) {
-            let (own, join) = (self.own().raft_address.clone(), &self.settings().join);
+            let own = self.own().raft_address.clone();
+            let join = &self.settings().join;
             let join = if join.is_empty() { "not set".to_owned() } else { join.join(", ") };
             return Err(Error::Fewer { known, own, count: found.len(), join });
         }

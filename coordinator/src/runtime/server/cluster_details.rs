@@ -23,7 +23,8 @@ pub(super) async fn cluster_status(view: &ReadView) -> pb::ClusterStatusResponse
         None => Vec::new(),
     };
     let log = replica.log.status();
-    let (nodes, alarms) = (nodes(replica), replica.log.alarms());
+    let nodes = nodes(replica);
+    let alarms = replica.log.alarms();
     let (applied_index, state_checksum) = replica.log.state().checksum();
     replica.log.state().read(|state| pb::ClusterStatusResponse {
         cluster_id: convert::uuid_bytes(replica.cluster.0),

@@ -67,7 +67,8 @@ pub(super) async fn watch_clock(
 
 /// What a person must know of a wall clock, if anything.
 fn judge(name: &str, wall: Timestamp, time: Timestamp) -> Option<String> {
-    let (ahead, behind) = (wall.since(time).as_secs(), time.since(wall).as_secs());
+    let ahead = wall.since(time).as_secs();
+    let behind = time.since(wall).as_secs();
     if ahead.max(behind) < FAR_SECONDS {
         return None;
     }

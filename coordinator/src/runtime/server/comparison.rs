@@ -68,8 +68,10 @@ static PROGRAM: OnceLock<u64> = OnceLock::new();
 /// By length and checksum; 0: it cannot be read.
 fn read_program() -> u64 {
     let summed_up = || -> io::Result<u64> {
-        let (mut file, mut piece) = (File::open("/proc/self/exe")?, vec![0; 1 << 20]);
-        let (mut hasher, mut length) = (crc32fast::Hasher::new(), 0);
+        let mut file = File::open("/proc/self/exe")?;
+        let mut piece = vec![0; 1 << 20];
+        let mut hasher = crc32fast::Hasher::new();
+        let mut length = 0;
         loop {
             let read = file.read(&mut piece)?;
             if read == 0 {
@@ -103,7 +105,8 @@ async fn compare(replica: &Replica, channels: &Channels) {
     let members = replica.log.members();
     let others: BTreeMap<NodeId, Member> =
         members.into_iter().filter(|(id, _)| *id != replica.node && voters.contains(id)).collect();
-    let (mut own, mut found) = ((0, 0), BTreeMap::new());
+    let mut own = (0, 0);
+    let mut found = BTreeMap::new();
     for _ in 0..ATTEMPTS {
         let (checked, answers) = tokio::join!(
             async { replica.log.state().checksum() },

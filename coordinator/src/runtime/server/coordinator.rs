@@ -204,7 +204,8 @@ struct Services {
 impl Services {
     /// Runs a service. When it ends by itself, or panics, the process is to end, and whoever looks after it starts it again.
     fn run(&self, name: &'static str, service: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-        let (stopping, ended) = (self.stopping.clone(), self.ended.clone());
+        let stopping = self.stopping.clone();
+        let ended = self.ended.clone();
         spawn(name, async move {
             let end = match spawn(name, service).await {
                 Ok(()) => "ended by itself".to_owned(),

@@ -178,7 +178,8 @@ impl DataDirectory {
 
 /// Writes a whole file so that after a crash either the old or the new content is there.
 fn write_durably(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), Error> {
-    let (path, temporary) = (folder.join(name), folder.join(format!("{name}.new")));
+    let path = folder.join(name);
+    let temporary = folder.join(format!("{name}.new"));
     let written = || -> io::Result<()> {
         let mut file = File::create(&temporary)?;
         file.write_all(bytes)?;

@@ -129,7 +129,8 @@ pub(super) async fn list(
         handle.task_managers().await.into_iter().map(|known| (known.location.name, known.location.id)).collect();
     let question = pb::LogQuestion { job: request.job_id, place: None };
     let ask = |(name, &id): (&TaskManagerName, &TaskManagerId)| {
-        let (task_manager, question) = (name.0.clone(), question.clone());
+        let task_manager = name.0.clone();
+        let question = question.clone();
         async move {
             let (logs, unavailable) = match node.log_readers().ask(id, question).await {
                 Ok(answer) => (answer.logs, None),

@@ -159,7 +159,8 @@ async fn check_quorum_without(replica: &Replica, going: NodeId, view: &MemberVie
     let staying: Vec<_> = views.iter().filter(|(id, view)| **id != going && view.voter).collect();
     let answers = join_all(staying.iter().map(|(id, view)| answers(replica, **id, view)));
     let alive = answers.await.into_iter().filter(|&alive| alive).count();
-    let (name, voters) = (view.member.name.clone(), staying.len());
+    let name = view.member.name.clone();
+    let voters = staying.len();
     if voters == 0 {
         return Err(Error::LastVoter { name });
     }
@@ -215,7 +216,8 @@ async fn number(
     let members = replica.log.members();
     let others = |id: &NodeId| Some(*id) != replaces;
     if let Some((theirs, node)) = found.belongs {
-        let (name, ours) = (found.member.name.clone(), replica.cluster);
+        let name = found.member.name.clone();
+        let ours = replica.cluster;
         if theirs != ours {
             return Err(Error::OtherCluster { name, node, theirs, ours });
         }
@@ -254,7 +256,8 @@ impl Progress {
             (None, None) => matched > self.matched,
         };
         if further {
-            (self.matched, self.missing) = (matched, missing);
+            self.matched = matched;
+            self.missing = missing;
         }
         further
     }

@@ -90,8 +90,10 @@ fn register_state(page: &mut Page, replica: &Replica) {
 
 /// The members of the Raft group as the leader sees them.
 fn register_members(page: &mut Page, replica: &Replica, leader: &LeaderHandle) {
-    let (end, lasts) = (replica.log.status().last_log_index, leader.lasts());
-    let (mut lags, mut silences) = (Vec::new(), Vec::new());
+    let end = replica.log.status().last_log_index;
+    let lasts = leader.lasts();
+    let mut lags = Vec::new();
+    let mut silences = Vec::new();
     for (id, view) in replica.log.member_views() {
         let labels: Labels = vec![("node_id", id.to_string()), ("name", view.member.name)];
         let (lag, silence) = if id == replica.node {

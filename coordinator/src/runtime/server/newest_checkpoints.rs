@@ -18,7 +18,8 @@ const LIMIT: Duration = Duration::from_secs(30);
 pub(super) async fn go_on_from_newest(state: &mut ClusterState) -> BTreeMap<JobId, String> {
     state.jobs.values_mut().filter(|job| !job.status.is_terminal()).for_each(JobState::skip_attempts);
     let folders = state.jobs.values().filter_map(|job| {
-        let (retained, settings) = (job.goes_on()?, job.spec.settings.checkpointing.as_ref()?);
+        let retained = job.goes_on()?;
+        let settings = job.spec.settings.checkpointing.as_ref()?;
         Some((job.spec.id, settings.directory.clone(), retained))
     });
     let looks = folders.map(|(job, directory, retained)| async move {

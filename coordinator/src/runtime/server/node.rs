@@ -256,7 +256,9 @@ impl Node {
         spawn("settle-membership", settle_regularly(replica.clone()));
         spawn("watch-address", watch_address(self.own.clone(), replica.clone(), self.stopping.clone()));
         spawn("watch-silence", watch_silence(replica.clone(), self.clock, self.stopping.clone()));
-        let (name, channels, stopping) = (self.own.name.clone(), self.channels.clone(), self.stopping.clone());
+        let name = self.own.name.clone();
+        let channels = self.channels.clone();
+        let stopping = self.stopping.clone();
         spawn(
             "watch-clock",
             watch_clock(name.clone(), replica.clone(), channels.clone(), self.clock, stopping.clone()),

@@ -185,7 +185,8 @@ impl Plan {
         for blob in self.state.blobs.values_mut() {
             blob.holders = [FIRST_NODE].into();
         }
-        let (raft, fresh) = (self.directory.raft_path(), self.dir.join(FRESH));
+        let raft = self.directory.raft_path();
+        let fresh = self.dir.join(FRESH);
         remove_folder(&fresh)?;
         let owner = (cluster, FIRST_NODE);
         begin_cluster(&fresh, owner, self.member.clone(), &self.state, self.beginning).await?;

@@ -69,7 +69,8 @@ impl Node {
         if !disk {
             return status;
         }
-        let (name, reason) = (&self.own().name, status.message());
+        let name = &self.own().name;
+        let reason = status.message();
         internal(format!("{name}: {reason}, or have another coordinator lead: `tidemill cluster transfer-leader`"))
     }
 

@@ -32,7 +32,9 @@ pub(super) fn hello(hello: pb::Hello) -> Result<(Option<ClusterId>, TaskManagerH
         data_address: hello.data_address,
     };
     let slots = SlotOffer { count: hello.slots, memory_bytes: hello.slot_memory_bytes };
-    let (process_id, fence, reports_jobs) = (hello.process_id, LeaderEpoch(hello.fence), hello.reports_jobs);
+    let process_id = hello.process_id;
+    let fence = LeaderEpoch(hello.fence);
+    let reports_jobs = hello.reports_jobs;
     Ok((cluster, TaskManagerHello { location, slots, process_id, fence, reports_jobs }))
 }
 

@@ -63,7 +63,8 @@ pub(super) async fn watch_silence(replica: Replica, clock: Clock, mut stopping: 
         for change in silence.look(now, &silent) {
             let (Change::Fell(node) | Change::Returned(node, _)) = change;
             let Some(member) = members.get(&node).map(|view| &view.member) else { continue };
-            let (name, address) = (&member.name, &member.raft_address);
+            let name = &member.name;
+            let address = &member.raft_address;
             match change {
                 Change::Fell(_) => tracing::warn!(node_id = %node, name, address, "a coordinator does not answer"),
                 Change::Returned(_, silent) => {
@@ -81,7 +82,8 @@ mod tests {
     #[test]
     fn a_member_that_falls_silent_and_returns_is_told_once_each() {
         let at = |seconds| Instant::from_origin(Duration::from_secs(seconds));
-        let (node, mut silence) = (NodeId(2), Silence::default());
+        let node = NodeId(2);
+        let mut silence = Silence::default();
         let mut look = |now, silent| silence.look(at(now), &BTreeMap::from([(node, Duration::from_secs(silent))]));
         assert_eq!(look(10, 0), []);
         assert_eq!(look(12, 2), []);

@@ -99,7 +99,9 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
         let opened = handle.open_session(hello, outbound).await;
         let inbox = opened.map_err(|error| self.node.refused_by_leader(&error))?;
         let (end, ended) = oneshot::channel();
-        let (service, cluster, settings) = (self.clone(), replica.cluster, self.node.settings().leader);
+        let service = self.clone();
+        let cluster = replica.cluster;
+        let settings = self.node.settings().leader;
         let pump = async move {
             let status = service.pump(replica, handle, inbox, inbound).await;
             // The stream may have ended already.

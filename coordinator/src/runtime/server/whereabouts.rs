@@ -28,7 +28,8 @@ enum Answer {
 
 /// Why a node must neither vote nor lead, if it must not.
 fn judge(node: NodeId, known: &Member, own: &Member, answer: Answer) -> Option<String> {
-    let (there, here) = (&known.raft_address, &own.raft_address);
+    let there = &known.raft_address;
+    let here = &own.raft_address;
     let place = format!("the cluster has node {node} ({}) at {there}, and this coordinator is at {here}", known.name);
     match answer {
         Answer::Itself => None,

@@ -120,7 +120,11 @@ impl<'a> Inventor<'a> {
 
     /// Begins a value.
     pub(super) fn begin(&mut self) {
-        (self.count, self.field, self.last, self.named, self.is_deep) = (0, "", None, None, false);
+        self.count = 0;
+        self.field = "";
+        self.last = None;
+        self.named = None;
+        self.is_deep = false;
         self.path.clear();
         self.choices.clear();
         self.enums.clear();
@@ -263,7 +267,8 @@ impl<'a> Inventor<'a> {
         self.enums.push((of, index));
         self.path.push(index);
         let before = (self.is_deep, self.field);
-        (self.is_deep, self.field) = (is_deep, names[index]);
+        self.is_deep = is_deep;
+        self.field = names[index];
         into.visit(Item::Enum(&mut Chosen { inventor: self, name: names[index] }))?;
         (self.is_deep, self.field) = before;
         self.path.pop();

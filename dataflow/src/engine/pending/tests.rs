@@ -27,7 +27,8 @@ fn ordered_results_come_out_in_the_order_of_their_records() {
 #[test]
 fn unordered_results_come_out_at_once_but_do_not_overtake_control() {
     let mut pending = Pending::new(Order::Unordered, 4);
-    let (first, second) = (pending.begin(1), pending.begin(2));
+    let first = pending.begin(1);
+    let second = pending.begin(2);
     pending.control(Control::Watermark(2));
     let third = pending.begin(3);
     pending.complete(second, "b");
@@ -98,7 +99,10 @@ fn every_history_keeps_its_order() {
             (state >> 33) % below
         };
         let mut pending = Pending::new(order, 8);
-        let (mut running, mut out, mut next, mut barriers) = (Vec::new(), Vec::new(), 0i64, Vec::new());
+        let mut running = Vec::new();
+        let mut out = Vec::new();
+        let mut next = 0i64;
+        let mut barriers = Vec::new();
         while next < 200 || !pending.is_empty() {
             let room = next < 200 && pending.has_room();
             if room && random(5) == 0 {

@@ -106,7 +106,8 @@ impl Assigner {
 impl Aligned {
     /// The windows that this time is in, the earliest first.
     pub(super) fn windows(self, time: i64) -> impl Iterator<Item = TimeWindow> + Clone {
-        let (size, slide) = (i128::from(self.size), i128::from(self.slide));
+        let size = i128::from(self.size);
+        let slide = i128::from(self.slide);
         let last = floor(time, self.slide, self.offset);
         // How often the slide fits between the last start and the earliest start whose window still has the time.
         let room = last + size - 1 - i128::from(time);

@@ -224,7 +224,8 @@ impl<A: Clone> KeyPanes<A> {
 
     /// What the panes of a window hold together.
     pub(super) fn of_window(&self, layout: &Panes, window: i128, merge: &mut dyn FnMut(&mut A, A)) -> Option<A> {
-        let (start, end) = (|pane: &Pane<A>| layout.start(pane.start), layout.window_end(window));
+        let start = |pane: &Pane<A>| layout.start(pane.start);
+        let end = layout.window_end(window);
         let panes = self.panes.iter().skip_while(|pane| start(pane) < window).take_while(|pane| start(pane) < end);
         panes.filter_map(|pane| pane.contents.clone()).reduce(|mut whole, pane| {
             merge(&mut whole, pane);

@@ -229,7 +229,8 @@ impl<A> KeyEntries<A> {
             let timers = self.entries.iter().filter_map(|entry| entry.next_timer(windowing, domain, self.passed));
             Armed::at(timers.min())
         };
-        (self.event, self.processing) = (next(TimeDomain::Event), next(TimeDomain::Processing));
+        self.event = next(TimeDomain::Event);
+        self.processing = next(TimeDomain::Processing);
     }
 
     pub(super) fn disarm_if_empty<T>(&mut self, host: &mut impl Host<T, A>) {

@@ -253,7 +253,8 @@ impl<T> AnyTrigger<T> {
 
     /// The window had another trigger before: what this one remembers is as if it had always been there.
     pub(super) fn take_over(&self, window: TimeWindow, state: &mut TriggerState, now: Now) {
-        let (before, end) = (std::mem::take(state), window.max_timestamp());
+        let before = std::mem::take(state);
+        let end = window.max_timestamp();
         match (self, before) {
             (Self::Purging(inner), before) => {
                 *state = before;
@@ -319,7 +320,8 @@ fn custom_timers<T>(
     state: &mut TriggerState,
     now: Now,
 ) -> TriggerResult {
-    let (mut fires, mut purges) = (false, false);
+    let mut fires = false;
+    let mut purges = false;
     let mut ask = |due: i64, state: &mut CustomState| {
         let mut context = TriggerContext { state, now };
         let result = match domain {

@@ -77,7 +77,8 @@ pub(super) fn check_date_format(format: &str) -> Result<(), String> {
 
 /// A date in this form, with a time where the form has one, as ISO 8601 writes it.
 fn parse_date(mut text: &str, format: &str) -> Option<String> {
-    let (mut date, mut time) = ([0_u32; 3], [0_u32; 3]);
+    let mut date = [0_u32; 3];
+    let mut time = [0_u32; 3];
     let mut signs = format.chars();
     while let Some(sign) = signs.next() {
         if sign != '%' {

@@ -24,7 +24,8 @@ impl WatermarkGenerator<i64> for Punctuated {
 
 /// What becomes of records with these times.
 fn events(mode: RuntimeMode, times: &[i64]) -> Vec<TestEvent<i64>> {
-    let (mut builder, mut bench) = (FlowBuilder::new(Counters::default()), Bench::default());
+    let mut builder = FlowBuilder::new(Counters::default());
+    let mut bench = Bench::default();
     let vertex = builder.add_vertex(1);
     builder.add_operator(vertex, "Source", Vec::new());
     let (records, feeder) = bench.input();
@@ -42,7 +43,8 @@ fn events(mode: RuntimeMode, times: &[i64]) -> Vec<TestEvent<i64>> {
 
 #[test]
 fn no_record_is_late_in_batch_mode_whatever_the_generator_answers() {
-    let (late, early) = (Record(2_000, Some(2_000)), Record(500, Some(500)));
+    let late = Record(2_000, Some(2_000));
+    let early = Record(500, Some(500));
     let end = [Watermark(END_OF_TIME), EndOfInput];
     let streaming = [&[late.clone(), Watermark(2_000), early.clone()], &end[..]].concat();
     assert_eq!(events(RuntimeMode::Streaming, &[2_000, 500]), streaming);

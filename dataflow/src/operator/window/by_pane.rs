@@ -85,7 +85,8 @@ impl<K: Key, A: Data> ByPane<K, A> {
         let place = self.tables.panes().partition_point(|pane| pane.start <= first).checked_sub(1)?;
         let pane = &self.tables.panes()[place];
         // A pane that begins before all times seems to have records without a time, too.
-        let (start, last) = (pane.start.max(NO_TIME + 1), pane.last);
+        let start = pane.start.max(NO_TIME + 1);
+        let last = pane.last;
         let length = last.checked_sub(start).filter(|length| *length >= 0)?;
         // A time outside the pane makes one of the differences negative. This form compiles to vector instructions.
         let offsets = times.iter().map(|time| time.wrapping_sub(start));
@@ -97,7 +98,9 @@ impl<K: Key, A: Data> ByPane<K, A> {
     fn find_places(&mut self, times: &[Timestamp]) {
         self.places.clear();
         // The times that the last place is for.
-        let (mut first, mut last, mut place) = (1, 0, NOWHERE);
+        let mut first = 1;
+        let mut last = 0;
+        let mut place = NOWHERE;
         while let Some(&time) = times.get(self.places.len()) {
             if time == NO_TIME {
                 self.places.push(NOWHERE);
@@ -197,7 +200,8 @@ where
         panes.find_places(&batch.times);
         for (index, record) in batch.records.drain(..).enumerate() {
             let guess = panes.tables.look_ahead(hashes, index, |index| panes.places[index]);
-            let (time, hash) = (batch.times[index], hashes[index]);
+            let time = batch.times[index];
+            let hash = hashes[index];
             match panes.tables.get_mut(panes.places[index]) {
                 Some(pane) if !pane.fires_again => {
                     self.add_to_table(pane.table_mut(hash), hash, guess, record, time);
@@ -307,7 +311,9 @@ where
         let mut window = layout.first_window(start);
         while window <= layout.last_window(start) && layout.window_fires(window) <= panes.passed {
             if layout.window_forgotten(window) > panes.passed {
-                let (shown, operator, works) = (layout.window(window), &self.operator, &mut self.works);
+                let shown = layout.window(window);
+                let operator = &self.operator;
+                let works = &mut self.works;
                 let mut firing = Firing { window: shown, operator, works, send: |_: &mut _| Ok(()), gathered: 0 };
                 if let Some(held) = panes.tables.of_key(window, hash, &key, &mut firing) {
                     firing.emit(&key, held)?;

@@ -78,7 +78,8 @@ impl<K: Key, T: Data, F: WindowFunction<K, T>> WindowFunction<K, T> for Evicting
         context: &mut WindowContext<'_, K>,
         out: &mut Collector<F::Out>,
     ) -> Result<(), UserError> {
-        let (function, mut result) = (&mut self.function, Ok(()));
+        let function = &mut self.function;
+        let mut result = Ok(());
         self.evictor.around(context.window(), contents, context.watermark(), |_, elements| {
             let mut left = None;
             for element in elements {

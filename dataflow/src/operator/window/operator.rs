@@ -47,7 +47,8 @@ where
     N: Push<F::Out>,
 {
     pub(super) fn new(window: &Window<T, S, G, F>, next: N, context: &TaskContext) -> Result<Self, Failure> {
-        let (mut function, operator) = (window.function.clone(), context.operator_name(window.operator));
+        let mut function = window.function.clone();
+        let operator = context.operator_name(window.operator);
         let subtask = Subtask { index: context.subtask().0, parallelism: context.parallelism() };
         blame(&operator, || function.open(subtask)).map_err(|error| user_failure(context, &operator, &error))?;
         let mut merge = |into: &mut F::Contents, from| function.merge(into, from);
@@ -89,9 +90,12 @@ where
     /// Takes a record with its event time; `clock` is the processing time.
     #[inline(always)]
     fn push_hashed(&mut self, hash: KeyHash, record: T, time: Timestamp, clock: Timestamp) -> Result<(), Stopped> {
-        let (selector, gap, works) = (&mut self.selector, &mut self.gap, &mut self.works);
+        let selector = &mut self.selector;
+        let gap = &mut self.gap;
+        let works = &mut self.works;
         let now = Now { watermark: works.runtime.watermark, processing_time: clock };
-        let (group, windowing) = (self.table.group(hash), &self.windowing);
+        let group = self.table.group(hash);
+        let windowing = &self.windowing;
         let added = blame(&self.operator, || {
             let gap = gap.gap(&record);
             let found = selector.select(&record);
@@ -218,7 +222,9 @@ where
         clock: Timestamp,
     ) -> Result<(), Stopped> {
         self.works.runtime.task.poll()?;
-        let (group, works, windowing) = (self.table.group(hash), &mut self.works, &self.windowing);
+        let group = self.table.group(hash);
+        let works = &mut self.works;
+        let windowing = &self.windowing;
         let Some(windows) = group.get_mut(hash, |other| other == key) else { return Ok(()) };
         let now = Now { watermark: works.runtime.watermark, processing_time: clock };
         blame(&self.operator, || {

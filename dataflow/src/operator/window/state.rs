@@ -105,9 +105,11 @@ impl<K: Key, A: Data> WindowState<K, A> {
     ) -> Result<(), Failure> {
         let Self { table, state, runtime, .. } = self;
         let task = runtime.task.clone();
-        let (before, layout) = (task.stored_shape(state).and_then(|shape| shape.windows), windowing.layout());
+        let before = task.stored_shape(state).and_then(|shape| shape.windows);
+        let layout = windowing.layout();
         let other = before.as_ref().filter(|before| **before != layout);
-        let (begins_anew, reached) = (task.ignores_watermarks(), runtime.stored_watermark()?);
+        let begins_anew = task.ignores_watermarks();
+        let reached = runtime.stored_watermark()?;
         let now = Now { watermark: reached, processing_time: task.processing_time() };
         let mut ended = Vec::new();
         let gone_on = table.revise(|hash, key, windows| {

@@ -140,7 +140,9 @@ impl Range {
         if !self.buffer.is_empty() {
             self.spill(file).await?;
         }
-        let (offset, length, checksum) = (self.begin, self.length, self.hasher.finalize());
+        let offset = self.begin;
+        let length = self.length;
+        let checksum = self.hasher.finalize();
         Ok(Some(StateHandle::File { path: file.path.clone(), offset, length, checksum }))
     }
 }

@@ -73,7 +73,8 @@ impl Snapshot {
         if let (Some(old), Some(new)) = (&state.shape, shape)
             && !old.becomes(new, same_type)
         {
-            let (old, new) = (Box::new(old.clone()), Box::new(new.clone()));
+            let old = Box::new(old.clone());
+            let new = Box::new(new.clone());
             return Err(Error::Shape { state: StateName(id.clone()), old, new });
         }
         // What is first of some says what the shape does. The files of a store are taken as they are.
@@ -259,7 +260,8 @@ impl Restored {
         std::fs::create_dir_all(folder).map_err(Error::StoreFile)?;
         let fetch = |file: &StoredFile| {
             let handle = usize::try_from(file.location.handle).ok().and_then(|at| store.snapshot.handles.get(at));
-            let (handle, name) = (handle.cloned(), std::path::PathBuf::from(&file.name));
+            let handle = handle.cloned();
+            let name = std::path::PathBuf::from(&file.name);
             async move {
                 let handle = handle.ok_or_else(|| beyond(&StateId::store()))?;
                 // A name and no path: nothing is written elsewhere, whoever made the checkpoint.

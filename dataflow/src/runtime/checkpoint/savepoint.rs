@@ -46,7 +46,8 @@ impl SavepointSource {
         for old in self.savepoint.of(&vertex.operators) {
             if old.max_parallelism != vertex.max_parallelism && self.has_keys(old)? {
                 let operator = vertex.operators.first().map(|operator| operator.uid.clone()).unwrap_or_default();
-                let (old, new) = (old.max_parallelism, vertex.max_parallelism);
+                let old = old.max_parallelism;
+                let new = vertex.max_parallelism;
                 return Err(Error::KeyGroups { operator, old, new });
             }
             let parallelism = u32::try_from(old.subtasks.len()).unwrap_or(u32::MAX);

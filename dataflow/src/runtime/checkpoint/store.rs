@@ -53,7 +53,8 @@ async fn write(local: &Path, file: CheckpointFile) -> Result<StateHandle, Error>
     if bytes.len() <= INLINE_BYTES_MAX {
         return Ok(StateHandle::Inline(bytes.into()));
     }
-    let (length, checksum) = (u64::try_from(bytes.len()).unwrap_or(u64::MAX), crc32fast::hash(&bytes));
+    let length = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
+    let checksum = crc32fast::hash(&bytes);
     let path = file.write_whole(bytes).await?;
     Ok(StateHandle::File { path, offset: 0, length, checksum })
 }

@@ -222,7 +222,8 @@ impl<'a> Writing<'a> {
                 groups.push(GroupIndex { group: group.0, keys: *keys, location });
                 continue;
             }
-            let (offset, begin) = (self.range.length(), self.range.buffer().len());
+            let offset = self.range.length();
+            let begin = self.range.buffer().len();
             let keys = frozen
                 .encode(index, self.occasion.form(), self.range.buffer())
                 .map_err(|source| Error::Record { state: StateName(id.clone()), source })?;

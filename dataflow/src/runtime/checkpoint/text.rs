@@ -41,13 +41,16 @@ pub(super) async fn keep(
     is_awaited: impl Fn() -> bool,
 ) -> Result<KeptText, Error> {
     let failed = |source| Error::Text { path: path.clone(), length: *length, source };
-    let (mut range, mut pieces, mut left) = (Range::begin(&file), Vec::new(), *length);
+    let mut range = Range::begin(&file);
+    let mut pieces = Vec::new();
+    let mut left = *length;
     let mut text = File::open(path).map_err(failed)?;
     while left > 0 {
         if !is_awaited() {
             return Err(Error::GivenUp);
         }
-        let (offset, begin) = (range.length(), range.buffer().len());
+        let offset = range.length();
+        let begin = range.buffer().len();
         let read = text.by_ref().take(left.min(PIECE_BYTES)).read_to_end(range.buffer()).map_err(failed)?;
         if read == 0 {
             return Err(failed(io::ErrorKind::UnexpectedEof.into()));

@@ -71,7 +71,8 @@ impl SnapshotWriter {
     ) -> Result<Self, Error> {
         let (sender, messages) = bounded(MESSAGES);
         let runtime = waiting_runtime()?;
-        let (storage, writer) = (checkpointing.storage.clone(), Writer::new(checkpointing, process.clone(), events));
+        let storage = checkpointing.storage.clone();
+        let writer = Writer::new(checkpointing, process.clone(), events);
         let aborted = Arc::clone(&writer.aborted);
         let body = move || {
             runtime.block_on(writer.run(&messages));
@@ -253,7 +254,9 @@ impl Writer {
             return None;
         }
         // Until one is committed that this process has taken part in.
-        let (storage, process, shown) = (&self.checkpointing.storage, &self.process, self.bases.is_empty());
+        let storage = &self.checkpointing.storage;
+        let process = &self.process;
+        let shown = self.bases.is_empty();
         Some(self.pending.entry(checkpoint).or_insert_with(|| Pending {
             file: CheckpointFile::new(storage.clone(), checkpoint, process).showing(shown),
             wanted: None,

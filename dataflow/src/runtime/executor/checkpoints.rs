@@ -25,7 +25,8 @@ impl Executor {
         if let Some(restore) = &deployment.restore {
             let Some(checkpointing) = self.checkpointing.as_ref().map_err(Failure::clone)? else { return Ok(None) };
             let Some(state) = restore.states.get(&attempt.vertex).cloned() else { return Ok(None) };
-            let (subtask, parallelism) = (attempt.vertex.subtask.0, vertex.parallelism);
+            let subtask = attempt.vertex.subtask.0;
+            let parallelism = vertex.parallelism;
             let earlier = vec![EarlierState { subtask, parallelism, state }];
             let machine = deployment.schedule.task_managers.get(&self.task_manager).map(|here| here.name.0.clone());
             let storage = checkpointing.storage.clone().on_machine(machine);
@@ -57,7 +58,8 @@ impl Executor {
                 writer
             }
         };
-        let (checkpointing, events) = (checkpointing.clone(), self.events.clone());
+        let checkpointing = checkpointing.clone();
+        let events = self.events.clone();
         Ok(Some(TaskCheckpoints { checkpointing, writer, events }))
     }
 
@@ -98,7 +100,8 @@ impl Executor {
 
     fn decline(&self, command: &CheckpointCommand, attempt: ExecutionAttemptId, reason: &str) {
         if matches!(command.action, CheckpointAction::Trigger(_)) {
-            let (checkpoint, outcome) = (command.checkpoint, CheckpointOutcome::Declined(reason.to_owned()));
+            let checkpoint = command.checkpoint;
+            let outcome = CheckpointOutcome::Declined(reason.to_owned());
             // Nobody listens any more: the executor is being dropped.
             let _ = self.events.send(ExecutorEvent::Checkpoint(CheckpointReport { attempt, checkpoint, outcome }));
         }

@@ -30,7 +30,8 @@ pub(super) fn run_subtask(environment: TaskEnvironment, restore: Option<RestoreS
     let ended = catch_unwind(AssertUnwindSafe(run));
     let end = match ended.map(|ended| ended.and_then(|()| context.last_snapshot())) {
         Ok(Ok(state)) => {
-            let (accumulators, collected) = (flow.counters().take(context.attempt()), Vec::new());
+            let accumulators = flow.counters().take(context.attempt());
+            let collected = Vec::new();
             TerminalState::Finished { accumulators, collected, state }
         }
         Ok(Err(Stopped)) => match context.take_stop_reason() {
@@ -38,7 +39,8 @@ pub(super) fn run_subtask(environment: TaskEnvironment, restore: Option<RestoreS
             Some(StopReason::Canceled) | None => TerminalState::Canceled,
         },
         Err(panic) => {
-            let (mut message, blamed) = (panic_message(panic.as_ref()), take_blamed());
+            let mut message = panic_message(panic.as_ref());
+            let blamed = take_blamed();
             let place = || catch_unwind(AssertUnwindSafe(|| task.as_ref()?.place())).ok()?;
             if let Some(record) = blamed.as_ref().and_then(|blamed| blamed.record.as_ref()) {
                 message = format!("{message}; record: {record}");

@@ -73,7 +73,8 @@ impl InputChannel {
     pub(super) fn retain(&mut self, mut keep: impl FnMut(&Element) -> bool) {
         let late = self.waiting.len() - self.held;
         let mut number = 0;
-        let (held, half) = (&mut self.held, &self.half);
+        let held = &mut self.held;
+        let half = &self.half;
         self.waiting.retain(|element| {
             let kept = keep(element);
             number += 1;

@@ -52,7 +52,8 @@ impl Overtaking {
             if mutant::active(Mutant::InFlightForgotten) {
                 continue;
             }
-            let (id, content) = (context.in_flight_state(edge), Content::InFlight(in_flight.into_bytes()));
+            let id = context.in_flight_state(edge);
+            let content = Content::InFlight(in_flight.into_bytes());
             parts.push(StatePart { id, types: vec![record_type.to_owned()], shape: None, content });
         }
         context.leave_snapshot(checkpoint, parts);

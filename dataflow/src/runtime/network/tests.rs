@@ -109,7 +109,8 @@ impl Pair {
         let networks = [0, 1].map(|index| network(index, parallelism, &addresses));
         let passed = Arc::new(Mutex::new(Vec::new()));
         let [_, listener] = listeners;
-        let (accepting, passing) = (Arc::downgrade(&networks[1]), Arc::clone(&passed));
+        let accepting = Arc::downgrade(&networks[1]);
+        let passing = Arc::clone(&passed);
         std::thread::spawn(move || {
             let mut script = script.into_iter();
             for stream in listener.incoming() {
@@ -136,7 +137,8 @@ impl Pair {
     /// Both halves of a channel, whichever way it goes.
     fn open(&self, channel: ChannelId) -> (RemoteSender, RemoteReceiver) {
         let executor = |subtask: SubtaskIndex| usize::try_from(subtask.0 % 2).expect("small");
-        let (from, to) = (executor(channel.from), executor(channel.to));
+        let from = executor(channel.from);
+        let to = executor(channel.to);
         let number = |executor: usize| task_manager(u32::try_from(executor).expect("small"));
         let sender = self.networks[from].sender(number(to), channel).expect("a channel of the job");
         (sender, self.networks[to].receiver(number(from), channel).expect("a channel of the job"))

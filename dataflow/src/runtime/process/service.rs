@@ -40,7 +40,9 @@ pub(super) fn serve(role: ExecutorRole, flow: Arc<Flow>) -> Result<(), Error> {
     let (events, reports) = bounded(EVENTS);
     let control = Arc::new(control);
     let service = Arc::new(Service::new(start, flow));
-    let (door, forwarding, telling) = (Arc::clone(&service), Arc::clone(&service), Arc::clone(&control));
+    let door = Arc::clone(&service);
+    let forwarding = Arc::clone(&service);
+    let telling = Arc::clone(&control);
     spawn(TaskKind::Control, "executor connections", move || accept_connections(&door, &connections))
         .map_err(Error::set_up("start a thread"))?;
     spawn(TaskKind::Control, "executor events", move || {
@@ -104,7 +106,8 @@ enum Door {
 
 impl Service {
     pub(super) fn new(start: Start, flow: Arc<Flow>) -> Self {
-        let (deployed, progress) = (Mutex::new(None), OnceLock::new());
+        let deployed = Mutex::new(None);
+        let progress = OnceLock::new();
         Self { start, flow, deployed, progress, door: Mutex::new(Door::Waiting(Vec::new())) }
     }
 

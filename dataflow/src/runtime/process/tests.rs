@@ -115,7 +115,8 @@ impl Agent {
     fn new(index: usize, spec: JobSpec) -> (Self, ExecutorEnds) {
         let (control, executor_control) = UnixStream::pair().expect("sockets");
         control.set_read_timeout(Some(LIMIT)).expect("an option");
-        let (kind, flags) = (SocketType::SEQPACKET, SocketFlags::CLOEXEC);
+        let kind = SocketType::SEQPACKET;
+        let flags = SocketFlags::CLOEXEC;
         let (connections, executor_connections) =
             rustix::net::socketpair(AddressFamily::UNIX, kind, flags, None).expect("sockets");
         (&control).write_all(MAGIC).expect("room");
@@ -172,7 +173,8 @@ impl Agent {
 
     /// Listens until `attempts` attempts have ended: how they did, and the collected records.
     fn hear_ends(&self, attempts: usize) -> (BTreeMap<ExecutionAttemptId, TerminalState>, Vec<u64>) {
-        let (mut ends, mut records) = (BTreeMap::new(), Vec::new());
+        let mut ends = BTreeMap::new();
+        let mut records = Vec::new();
         while ends.len() < attempts {
             let (report, collected) = self.hear_report();
             if let ExecutionState::Terminal(end) = report.state {
@@ -227,7 +229,8 @@ fn the_progress_that_was_told_before_the_last_end_is_the_whole_progress() {
     let flow = greatest(1, Some(5_000));
     let (agent, _served) = Agent::with_thread(0, &flow);
     agent.say(Command::Deploy(deployment(flow.graph(), &["127.0.0.1:1".to_owned()], 0).into()));
-    let (mut progress, mut ends) = (None, 0);
+    let mut progress = None;
+    let mut ends = 0;
     while ends < 2 {
         match agent.hear() {
             PbEvent::Progress(told) => progress = Some((told.records_in, told.records_out)),
@@ -313,7 +316,8 @@ fn a_role_needs_the_magic_and_a_start() {
 
 #[test]
 fn another_graph_is_a_mismatch_that_shows_both() {
-    let (submitted, built) = (greatest(1, Some(1)), greatest(2, Some(1)));
+    let submitted = greatest(1, Some(1));
+    let built = greatest(2, Some(1));
     assert_eq!(mismatch(&spec(submitted.graph()), &submitted), None);
     let failure = mismatch(&spec(submitted.graph()), &built).expect("they differ");
     assert_eq!(failure.kind, FailureKind::GraphMismatch);
@@ -365,7 +369,8 @@ fn relative_paths_are_refused_where_the_clients_folder_is_not() {
         };
         lost_files(&JobSpec { program: Program::Artifact(program), ..spec(flow.graph()) }, flow)
     };
-    let (relative, absolute) = (built("input.txt"), built("/input.txt"));
+    let relative = built("input.txt");
+    let absolute = built("/input.txt");
     let failure = of_client(&relative, "/no/such/folder").expect("a failure");
     assert_eq!(failure.kind, FailureKind::InvalidInput);
     assert!(failure.message.starts_with("open input.txt: the folder /no/such/folder, "), "{}", failure.message);

@@ -130,7 +130,8 @@ impl<T: Data> Push<T> for CollectWriter<T> {
         }
         if ends {
             let records = std::mem::take(&mut self.bytes).freeze();
-            let (collect_index, subtask) = (self.collect_index, self.context.subtask());
+            let collect_index = self.collect_index;
+            let subtask = self.context.subtask();
             self.context.hand_out(CollectedRecords { collect_index, subtask, records });
         }
         Ok(())

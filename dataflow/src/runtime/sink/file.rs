@@ -303,7 +303,8 @@ impl<T: Data, F: Format<T>> Push<T> for FileWriter<T, F> {
         if !self.has_begun {
             self.begin(Some(&record))?;
         }
-        let (format, text) = (&mut self.format, &mut self.text);
+        let format = &mut self.format;
+        let text = &mut self.text;
         blame_on(&self.operator, &record, || format.write(&record, text)).map_err(|reason| {
             self.fail(FailureKind::InvalidInput, format!("write {}: {reason}", self.files.path().display()))
         })?;

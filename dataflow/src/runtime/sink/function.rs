@@ -74,7 +74,8 @@ impl<T: Data, F: SinkFunction<T>> Sink<T> for FunctionSink<F> {
     type Writer = FunctionWriter<F>;
 
     fn open(&self, context: &TaskContext) -> Result<FunctionWriter<F>, Failure> {
-        let (mut function, operator) = (self.function.clone(), context.operator_name(self.operator));
+        let mut function = self.function.clone();
+        let operator = context.operator_name(self.operator);
         let subtask = Subtask { index: context.subtask().0, parallelism: context.parallelism() };
         blame(&operator, || function.open(subtask)).map_err(|error| failure(context, &operator, &error))?;
         Ok(FunctionWriter { function, taken: 0, operator, context: context.clone() })

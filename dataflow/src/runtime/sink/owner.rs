@@ -75,7 +75,8 @@ impl Drop for Claim {
 }
 
 fn is_abandoned(owner: &Path, system: &str) -> io::Result<bool> {
-    let (mut owner, mut owned_on) = (File::open(owner)?, String::new());
+    let mut owner = File::open(owner)?;
+    let mut owned_on = String::new();
     owner.read_to_string(&mut owned_on)?;
     Ok(owned_on == system && owner.try_lock().is_ok())
 }

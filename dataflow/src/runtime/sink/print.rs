@@ -85,7 +85,8 @@ fn failure(error: &io::Error, is_executor: bool) -> (FailureKind, String) {
 
 impl<T: Data + Debug> Push<T> for PrintWriter {
     fn push(&mut self, record: T, _time: Timestamp) -> Result<(), Stopped> {
-        let (text, prefix) = (&mut self.text, &self.prefix);
+        let text = &mut self.text;
+        let prefix = &self.prefix;
         // Writing to a string fails only when the record's `Debug` says so; its text so far is kept.
         let _ = blame_on(&self.operator, &record, || writeln!(text, "{prefix}{record:?}"));
         self.taken += 1;

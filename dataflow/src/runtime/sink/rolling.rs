@@ -51,7 +51,8 @@ impl RollingOutput {
     /// # Errors
     /// The file system refuses.
     pub fn remove_unfinished(&self, job: JobId) -> Result<(), Error> {
-        let (infix, mark) = (self.infix(job), self.mark_name(job));
+        let infix = self.infix(job);
+        let mark = self.mark_name(job);
         self.remove(|name| (name.starts_with(".part-") || name.starts_with(&mark)) && name.contains(&infix))?;
         self.remove(|name| name == mark)
     }
@@ -166,7 +167,8 @@ impl RollingParts {
         parts.remove_older(job, attempt)?;
         parts.number = number.max(parts.free_number()?);
         let mark = output.mark(job, &format!("{}-{attempt}", subtask.0))?;
-        let (since_barrier, prepared) = (Vec::new(), Transactions::default());
+        let since_barrier = Vec::new();
+        let prepared = Transactions::default();
         parts.publishing = Publishing::WithCheckpoints { since_barrier, prepared, mark };
         Ok(parts)
     }
@@ -176,9 +178,11 @@ impl RollingParts {
         (job, attempt, subtask): (JobId, AttemptNumber, SubtaskIndex),
     ) -> Result<Self, Error> {
         create_folder(&output.folder).map_err(io_error("create folder", &output.folder))?;
-        let (prefix, suffix) = (format!("part-{}-", subtask.0), format!("{}{attempt}", output.infix(job)));
+        let prefix = format!("part-{}-", subtask.0);
+        let suffix = format!("{}{attempt}", output.infix(job));
         let publishing = Publishing::AtOnce;
-        let (output, heading) = (output.clone(), Vec::new());
+        let output = output.clone();
+        let heading = Vec::new();
         Ok(Self { output, job, prefix, suffix, heading, number: 0, open: None, publishing })
     }
 
@@ -251,7 +255,8 @@ impl RollingParts {
         sync_file(&part.file, &part.path).map_err(io_error("sync", &part.path))?;
         if let Publishing::WithCheckpoints { since_barrier, mark, .. } = &mut self.publishing {
             let hidden = part.path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-            let (folder, name) = (self.output.folder.clone(), format!("{}{}", self.prefix, self.number));
+            let folder = self.output.folder.clone();
+            let name = format!("{}{}", self.prefix, self.number);
             since_barrier.push(PreparedPart { folder, hidden, name, mark: mark.clone() });
             self.number = self.number.saturating_add(1);
             return sync_folder(&self.output.folder);

@@ -238,7 +238,8 @@ impl StagedOutput {
 fn gather(job: JobId, places: &Places, assembly: &Path, attempts: &[AttemptNumber]) -> Result<u32, Error> {
     let mut found = 0;
     for (part, &attempt) in (1u32..).zip(attempts) {
-        let (staged, place) = (places.staging(job, attempt).join(part.to_string()), assembly.join(part.to_string()));
+        let staged = places.staging(job, attempt).join(part.to_string());
+        let place = assembly.join(part.to_string());
         if staged.is_file() {
             fs::create_dir_all(assembly).map_err(io_error("create folder", assembly))?;
             let moved = durable::rename(&staged, &place, RenameFlags::empty());

@@ -156,7 +156,8 @@ impl<T: Data, F: TransactionalSink<T>> Sink<T> for TransactionSink<F> {
     }
 
     fn open(&self, context: &TaskContext) -> Result<Self::Writer, Failure> {
-        let (mut function, operator) = (self.function.clone(), context.operator_name(self.operator));
+        let mut function = self.function.clone();
+        let operator = context.operator_name(self.operator);
         let state = context.operator_uid(self.operator).state(TRANSACTIONS);
         let restored = context.restored_values::<Transactions<F::Transaction>>(&state)?;
         let attempt = SinkAttempt {
@@ -173,7 +174,10 @@ impl<T: Data, F: TransactionalSink<T>> Sink<T> for TransactionSink<F> {
             if attempt.attempt > 0 { function.abort_abandoned() } else { Ok(()) }
         });
         opened.map_err(|error| failure(context, &operator, &error))?;
-        let (open, prepared, taken, context) = (None, Transactions::default(), 0, context.clone());
+        let open = None;
+        let prepared = Transactions::default();
+        let taken = 0;
+        let context = context.clone();
         Ok(TransactionWriter { function, open, prepared, taken, state, operator, context })
     }
 }
@@ -206,7 +210,8 @@ impl<T: Data, F: TransactionalSink<T>> TransactionWriter<T, F> {
             }
         }
         self.context.keep_value(self.state.clone(), self.prepared.clone());
-        let (function, prepared) = (&self.function, &self.prepared);
+        let function = &self.function;
+        let prepared = &self.prepared;
         let described = blame(&self.operator, || {
             let describe = |(waits_for, transaction)| (waits_for, function.describe(transaction));
             Ok(OpenTransactions(prepared.waiting().map(describe).collect()))
@@ -230,7 +235,8 @@ impl<T: Data, F: TransactionalSink<T>> TransactionWriter<T, F> {
 impl<T: Data, F: TransactionalSink<T>> Push<T> for TransactionWriter<T, F> {
     #[inline]
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
-        let (function, open) = (&mut self.function, &mut self.open);
+        let function = &mut self.function;
+        let open = &mut self.open;
         let written = blame(&self.operator, || {
             let transaction = match open {
                 Some(transaction) => transaction,

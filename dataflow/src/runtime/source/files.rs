@@ -184,7 +184,8 @@ mod tests {
             assert_eq!(enumerator.discover().unwrap(), Discovery::Splits(vec![FileSplit { path, range: 0..4 }]));
             assert_eq!(enumerator.discover().unwrap(), Discovery::Wait(interval));
         }
-        let (inside, away) = (folder.path().join("a"), folder.path().with_extension("away"));
+        let inside = folder.path().join("a");
+        let away = folder.path().with_extension("away");
         fs::rename(&inside, folder.path().join("c")).unwrap();
         assert_eq!(enumerator.discover().unwrap(), Discovery::Wait(interval), "it was read under another name");
         fs::rename(folder.path(), &away).unwrap();

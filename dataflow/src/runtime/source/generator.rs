@@ -38,7 +38,8 @@ impl<T: Data, F: FnMut(u64) -> T + Clone + Send + Sync + 'static> PlainSource fo
     type Reader = Generator<<SequenceSource as PlainSource>::Reader, F>;
 
     fn open(&self, context: &TaskContext, begin: Begin<Share>) -> Result<Self::Reader, Failure> {
-        let (function, operator) = (self.function.clone(), context.operator_name(self.operator));
+        let function = self.function.clone();
+        let operator = context.operator_name(self.operator);
         Ok(Generator { numbers: self.numbers.open(context, begin)?, function, operator })
     }
 }

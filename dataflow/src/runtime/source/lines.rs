@@ -194,8 +194,11 @@ impl Lines {
                 Err(error) => return Err(error),
             }
         };
-        let (begin, position, number) = (self.begin, self.position, self.number);
-        let (behind, mark) = (length + usize::from(begin + length < self.filled), self.mark);
+        let begin = self.begin;
+        let position = self.position;
+        let number = self.number;
+        let behind = length + usize::from(begin + length < self.filled);
+        let mark = self.mark;
         self.take(behind);
         let text = &self.buffer[begin..begin + length];
         let lines = if length == line { 1 } else { 1 + memchr_iter(b'\n', text).count() };
@@ -244,7 +247,9 @@ impl Lines {
                 Err(error) => Err(error),
             };
         }
-        let (begin, position, number) = (self.begin, self.position, self.number);
+        let begin = self.begin;
+        let position = self.position;
+        let number = self.number;
         let mark = self.mark;
         self.take(bytes_max);
         self.last = (bytes_max, 1, mark);
@@ -294,14 +299,16 @@ impl Lines {
     #[inline(never)]
     fn fill(&mut self) -> io::Result<bool> {
         if self.begin == self.filled {
-            (self.begin, self.filled) = (0, 0);
+            self.begin = 0;
+            self.filled = 0;
             if self.position > 0 && self.buffer.len() < READ_BYTES.1 {
                 self.buffer.resize(READ_BYTES.1, 0);
             }
         }
         if self.buffer.len() - self.filled < READ_BYTES.0 / 4 {
             self.buffer.copy_within(self.begin..self.filled, 0);
-            (self.begin, self.filled) = (0, self.filled - self.begin);
+            self.filled -= self.begin;
+            self.begin = 0;
             if self.buffer.len() - self.filled < READ_BYTES.0 / 4 {
                 self.buffer.resize(self.buffer.len() * 2, 0);
             }

@@ -53,7 +53,8 @@ impl List {
         let metadata = fs::metadata(path).map_err(with_path)?;
         if !metadata.is_dir() {
             if (is_named || metadata.is_file()) && self.names.insert(path.to_owned()) {
-                let (mark, is_regular) = (Mark::of(&metadata), metadata.is_file());
+                let mark = Mark::of(&metadata);
+                let is_regular = metadata.is_file();
                 self.files.push(FoundFile { path: path.to_owned(), mark, is_regular });
             }
             return Ok(());

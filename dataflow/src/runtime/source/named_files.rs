@@ -128,7 +128,8 @@ impl From<NamedFiles> for Vec<String> {
         let text = |(path, seen): (PathBuf, Seen)| {
             let path = any_path::to_text(&path);
             let Some(Mark { inode, created, length, modified }) = seen.mark else { return path };
-            let (last_seen, present) = (seen.last_seen, u8::from(seen.present));
+            let last_seen = seen.last_seen;
+            let present = u8::from(seen.present);
             format!("{SEPARATOR}{inode} {created} {length} {modified} {last_seen} {present}{SEPARATOR}{path}")
         };
         let next =
@@ -191,7 +192,8 @@ mod tests {
 
     #[test]
     fn a_file_is_named_once_though_it_is_renamed_changed_or_away_for_a_while() {
-        let (one, two) = (file("one.log", 1, 10), file("two.log", 2, 20));
+        let one = file("one.log", 1, 10);
+        let two = file("two.log", 2, 20);
         let both = [one.clone(), two.clone()];
         assert_eq!(looks(&[&both, &both]), [vec!["one.log", "two.log"], vec![]]);
         assert_eq!(looks(&[&both, &[], &both])[1..], [[""; 0]; 2], "a share that was away");

@@ -233,7 +233,8 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         };
         let reader = &mut split.reader;
         let reading = blame(&self.operator, || reader.read(&mut out));
-        let (count, end) = (out.count, out.end);
+        let count = out.count;
+        let end = out.end;
         self.context.count_in(count);
         let Some(mut split) = self.open.pop_front() else { return Ok(()) };
         split.seen |= count > 0;

@@ -81,7 +81,8 @@ impl<T: Data, F: LineFormat<T>> Source for RecordSource<T, F> {
         let learns = self.format.learns();
         let range = if learns { 0..split.range.end } else { split.range.clone() };
         let lines = Lines::open(&split.path, range, manner)?;
-        let (decoder, bad) = (self.format.decoder(), self.bad.clone());
+        let decoder = self.format.decoder();
+        let bad = self.bad.clone();
         Ok(RecordReader { split, lines, learns, decoder, bad, manner, records: PhantomData })
     }
 }

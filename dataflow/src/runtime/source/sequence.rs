@@ -41,7 +41,8 @@ impl SequenceSource {
 /// # Errors
 /// Of some of the sub-tasks that there were before nobody knows how far they had come.
 pub(super) fn share(range: Range<u64>, begin: Begin<Share>, context: &TaskContext) -> Result<Share, Failure> {
-    let (subtask, parallelism) = (context.subtask().0, context.parallelism());
+    let subtask = context.subtask().0;
+    let parallelism = context.parallelism();
     match begin {
         Begin::New => Ok(Share::new(range, subtask, parallelism)),
         Begin::Resumed(share) => Ok(share.until(range.end)),

@@ -66,7 +66,8 @@ impl TaskContext {
     /// Something was in flight from a sub-task that there is not any more.
     #[cold]
     pub(super) fn gone_producer(&self, edge: u32, from: u32) -> Failure {
-        let (state, reason) = (self.in_flight_state(edge), format!("the producer has no sub-task {from} any more"));
+        let state = self.in_flight_state(edge);
+        let reason = format!("the producer has no sub-task {from} any more");
         let error = Error::InFlight { state: StateName(state), reason };
         self.failure(FailureKind::InvalidInput, None, format!("restore from checkpoint: {error}"))
     }

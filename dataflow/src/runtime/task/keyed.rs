@@ -59,7 +59,8 @@ impl TaskContext {
         }
         let folder = StoreFolder::make(folder.clone()).map_err(|error| self.store_failure("open", &error))?;
         let restored = self.inner.restored.borrow();
-        let (range, max_parallelism) = (self.key_groups(), self.max_parallelism());
+        let range = self.key_groups();
+        let max_parallelism = self.max_parallelism();
         let earlier = restored.as_ref().map(|restored| restored.stores(&range, max_parallelism)).unwrap_or_default();
         let fetch = |store, folder: &std::path::Path| {
             let fetched = restored.as_ref().map_or(Ok(()), |restored| restored.fetch(store, folder));

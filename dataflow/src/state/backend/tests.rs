@@ -45,7 +45,8 @@ impl<V: Data> BytesTable<V> {
     }
 
     fn cached(&mut self, key: u64) -> &mut Cached<V> {
-        let (stored, reads) = (&self.stored, &mut self.reads);
+        let stored = &self.stored;
+        let reads = &mut self.reads;
         self.cache.entry(key).or_insert_with(|| {
             *reads += 1;
             let bytes = stored.get(&Self::place(key));

@@ -49,7 +49,8 @@ impl<K: Key, V: Data> Cache<K, V> {
         let goal = share - share / Self::EVICTED_PART;
         let bytes = &mut self.bytes;
         let mut leaving = Vec::new();
-        let (spared_bytes, mut spared) = (&mut self.spared_bytes, Vec::new());
+        let spared_bytes = &mut self.spared_bytes;
+        let mut spared = Vec::new();
         *spared_bytes = 0;
         // Once around, everything is unused.
         let mut ends_left = 3;
@@ -89,7 +90,8 @@ impl<K: Key, V: Data> Cache<K, V> {
         }
         self.disk.commit();
         if self.evicted.len() > self.changed.len() / 2 {
-            let (resident, epoch) = (&self.resident, self.epoch);
+            let resident = &self.resident;
+            let epoch = self.epoch;
             let is_changed = |kept: &Residency| kept.changed_in() == epoch;
             self.changed.retain(|hash| resident.get(*hash, |()| true).is_some_and(is_changed));
             self.changed.sort_unstable();

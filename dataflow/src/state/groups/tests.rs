@@ -58,7 +58,8 @@ fn check_versions(one: &Taken, other: &Taken) {
 #[test]
 fn a_snapshot_shows_what_there_was_whatever_is_changed_later() {
     let keys: Vec<u64> = keys().take(6_000).collect();
-    let (mut groups, mut oracle) = (groups(), BTreeMap::new());
+    let mut groups = groups();
+    let mut oracle = BTreeMap::new();
     let mut taken: Vec<Taken> = Vec::new();
     let mut cursor = (0, 0);
     for step in 0..60_000u64 {
@@ -126,7 +127,8 @@ fn place(groups: &Groups<u64, u64>, key: u64) -> *const u64 {
 
 #[test]
 fn what_is_changed_during_a_snapshot_comes_back_little_by_little_and_nothing_else_is_copied() {
-    let (mut groups, all) = (groups(), keys().take(100_000).collect::<Vec<_>>());
+    let mut groups = groups();
+    let all = keys().take(100_000).collect::<Vec<_>>();
     all.iter().for_each(|key| put(&mut groups, *key, *key));
     let untouched = all[99_999];
     let before = place(&groups, untouched);
@@ -155,7 +157,8 @@ fn what_is_changed_during_a_snapshot_comes_back_little_by_little_and_nothing_els
 
 #[test]
 fn with_many_changes_during_a_snapshot_tables_are_copied_one_after_the_other() {
-    let (mut groups, all) = (groups(), keys().take(20_000).collect::<Vec<_>>());
+    let mut groups = groups();
+    let all = keys().take(20_000).collect::<Vec<_>>();
     all.iter().for_each(|key| put(&mut groups, *key, *key));
     let frozen = groups.share();
     let mut copies = Vec::new();
@@ -187,7 +190,8 @@ fn a_snapshot_that_is_written_costs_no_copy() {
 
 #[test]
 fn a_snapshot_beside_another_shows_what_was_changed_in_between() {
-    let (mut groups, all) = (groups(), keys().take(20_000).collect::<Vec<_>>());
+    let mut groups = groups();
+    let all = keys().take(20_000).collect::<Vec<_>>();
     all.iter().for_each(|key| put(&mut groups, *key, 1));
     let first = groups.share();
     all.iter().take(10).for_each(|key| put(&mut groups, *key, 2));

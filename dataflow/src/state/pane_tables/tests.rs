@@ -65,7 +65,8 @@ fn windows_have_what_all_their_panes_hold_with_few_keys_and_many_and_while_a_sna
             let mut records = Vec::new();
             let mut snapshot = None;
             for step in 0..20_000u64 {
-                let (time, key) = (i64::try_from(step % 40).unwrap(), step.wrapping_mul(0x9E37_79B9_7F4A_7C15) % keys);
+                let time = i64::try_from(step % 40).unwrap();
+                let key = step.wrapping_mul(0x9E37_79B9_7F4A_7C15) % keys;
                 add(&mut tables, time, key, step);
                 records.push((time, key, step));
                 if keys > 10 && step == 5_000 {

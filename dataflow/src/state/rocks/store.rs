@@ -229,7 +229,8 @@ impl RocksStore {
 
     /// Whether [`settle`](Self::settle) has nothing to do.
     pub(super) fn is_settled(&self) -> bool {
-        let (passing, passed) = (self.passing.borrow(), self.passed.borrow());
+        let passing = self.passing.borrow();
+        let passed = self.passed.borrow();
         let is_done = |passed: &LaterFiles| passed.is_done() || Arc::strong_count(passed) == 1 && passed.is_written();
         passing.as_ref().is_none_or(|passing| passing.is_written()) && passed.as_ref().is_none_or(is_done)
     }
@@ -250,7 +251,8 @@ impl RocksStore {
         let number = self.barriers.get() + 1;
         self.barriers.set(number);
         if let Some(passing) = self.passing.take() {
-            let (opened, next_state) = (Arc::clone(&self.opened), self.next_state.get());
+            let opened = Arc::clone(&self.opened);
+            let next_state = self.next_state.get();
             passing
                 .complete(Box::new(move || opened.link_files(number, next_state).map_err(|error| error.to_string())));
             *self.passed.borrow_mut() = Some(passing);

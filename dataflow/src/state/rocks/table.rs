@@ -137,7 +137,9 @@ impl<K: Key, V: Data> Disk<K, V> for RocksTable<K, V> {
         if let Err(error) = self.store.settle_passed() {
             self.failed(error);
         }
-        let (range, number, opened) = (&self.store.range.0, self.number, Arc::clone(&self.store.opened));
+        let range = &self.store.range.0;
+        let number = self.number;
+        let opened = Arc::clone(&self.store.opened);
         let files = self.store.passing();
         files.add(Box::new(move || write_back(&opened.db, number, changed).map_err(|error| error.to_string())));
         Box::new(FrozenRocks {
@@ -184,7 +186,8 @@ fn put<K: Key, V: Data>(
 
 /// Writes what a state had changed by a barrier.
 fn write_back<K: Key, V: Data>(db: &DB, number: u32, changed: HandedOver<K, V>) -> Result<(), UserError> {
-    let (mut batch, mut carrier) = (WriteBatch::default(), None);
+    let mut batch = WriteBatch::default();
+    let mut carrier = None;
     changed.try_for_each(|hash, entries| {
         let length = put(&mut batch, key(number, hash), entries, &mut carrier)?;
         if batch.size_in_bytes() >= BATCH_BYTES {
@@ -237,7 +240,9 @@ impl<K: Key, V: Data> FrozenRocks<K, V> {
         };
         let end = KeyGroup(group.0 + 1);
         let end = (end.0 < self.max_parallelism).then(|| end.first_hash(self.max_parallelism));
-        let (mut waiting, mut count, mut failed) = (Vec::new(), 0, None);
+        let mut waiting = Vec::new();
+        let mut count = 0;
+        let mut failed = None;
         let mut flush = |waiting: &mut Vec<(K, V)>| {
             count += encode_entries(waiting.iter().map(|(key, value)| (key, value)), form, section)?;
             waiting.clear();

@@ -93,7 +93,8 @@ fn work(disk: &mut KeyedTable<u64, String>, heap: &mut KeyedTable<u64, String>, 
         let hashes: Vec<_> = steps.iter().map(|step| (step % 5003).key_hash()).collect();
         disk.prepare(&hashes);
         for (step, hash) in steps.into_iter().zip(hashes) {
-            let (action, key) = (step / 5003 % 6, step % 5003);
+            let action = step / 5003 % 6;
+            let key = step % 5003;
             match action {
                 0 => assert_eq!(disk.get(hash, |other| *other == key), heap.get(hash, |other| *other == key)),
                 1 => {
@@ -102,10 +103,8 @@ fn work(disk: &mut KeyedTable<u64, String>, heap: &mut KeyedTable<u64, String>, 
                 }
                 2 => assert_eq!(disk.remove(hash, |other| *other == key), heap.remove(hash, |other| *other == key)),
                 _ => {
-                    let (one, other) = (
-                        disk.get_or_insert_with(hash, &key, || "new".to_owned()),
-                        heap.get_or_insert_with(hash, &key, || "new".to_owned()),
-                    );
+                    let one = disk.get_or_insert_with(hash, &key, || "new".to_owned());
+                    let other = heap.get_or_insert_with(hash, &key, || "new".to_owned());
                     assert_eq!(one, other);
                     one.push_str("+1");
                     other.push_str("+1");
@@ -127,16 +126,20 @@ fn clear_long(table: &mut KeyedTable<u64, String>) {
 
 #[test]
 fn a_store_on_disk_does_what_the_heap_does() {
-    let (folder, all) = (TempDir::new().unwrap(), range(0, 1));
+    let folder = TempDir::new().unwrap();
+    let all = range(0, 1);
     let store = store(&folder.path().join("state"), &all);
-    let (mut disk, mut other) = (on_disk::<String>(&store, "one"), on_disk::<u64>(&store, "other"));
+    let mut disk = on_disk::<String>(&store, "one");
+    let mut other = on_disk::<u64>(&store, "other");
     let mut heap = KeyedTable::of(&all, GROUPS);
     other.put(7u64.key_hash(), &7, 77);
     for round in 0..4 {
         work(&mut disk, &mut heap, round * 100..round * 100 + 100);
         clear_long(&mut disk);
         clear_long(&mut heap);
-        let (on_disk, on_heap, others) = (disk.freeze(), heap.freeze(), other.freeze());
+        let on_disk = disk.freeze();
+        let on_heap = heap.freeze();
+        let others = other.freeze();
         store.set_aside();
         assert_eq!(entries::<String>(on_disk.as_ref()), entries(on_heap.as_ref()));
         assert_eq!(entries(others.as_ref()), BTreeMap::from([(7, 77u64)]));
@@ -157,17 +160,21 @@ fn a_store_on_disk_does_what_the_heap_does() {
 /// at all, while the task goes on.
 #[test]
 fn snapshots_show_what_there_was_whoever_writes_it_and_whatever_is_changed_meanwhile() {
-    let (folder, all) = (TempDir::new().unwrap(), range(0, 1));
+    let folder = TempDir::new().unwrap();
+    let all = range(0, 1);
     // Once so little that the task has to write before the other thread does, once as much as is there.
     for memory in [TINY, 16 * 1024 * 1024] {
         let state = StoreFolder::make(folder.path().join("state")).unwrap();
         let store = RocksStore::open(state, memory, (all.clone(), GROUPS), Default::default()).unwrap();
-        let (mut disk, mut other) = (on_disk::<String>(&store, "one"), on_disk::<u64>(&store, "other"));
+        let mut disk = on_disk::<String>(&store, "one");
+        let mut other = on_disk::<u64>(&store, "other");
         let mut heap = KeyedTable::of(&all, GROUPS);
         for round in 0..12 {
             work(&mut disk, &mut heap, round * 30..round * 30 + 30);
             (0..50u64).for_each(|key| other.put(key.key_hash(), &key, round));
-            let (on_disk, on_heap, others) = (disk.freeze(), heap.freeze(), other.freeze());
+            let on_disk = disk.freeze();
+            let on_heap = heap.freeze();
+            let others = other.freeze();
             store.set_aside();
             let check = move || {
                 assert_eq!(entries::<String>(on_disk.as_ref()), entries(on_heap.as_ref()));
@@ -214,7 +221,8 @@ fn a_barrier_writes_nothing_before_somebody_asks_for_its_files() {
 
 #[test]
 fn a_frozen_store_stays_as_it_was_and_goes_with_its_files() {
-    let (folder, all) = (TempDir::new().unwrap(), range(0, 1));
+    let folder = TempDir::new().unwrap();
+    let all = range(0, 1);
     let path = folder.path().join("state");
     let store = store(&path, &all);
     let mut table = on_disk::<u64>(&store, "numbers");
@@ -233,7 +241,8 @@ fn a_frozen_store_stays_as_it_was_and_goes_with_its_files() {
 
 #[test]
 fn sections_of_the_heap_are_taken_in() {
-    let (folder, half) = (TempDir::new().unwrap(), range(1, 2));
+    let folder = TempDir::new().unwrap();
+    let half = range(1, 2);
     let mut heap = KeyedTable::of(&range(0, 1), GROUPS);
     (0..3000u64).for_each(|key| heap.put(key.key_hash(), &key, key));
     let store = store(&folder.path().join("state"), &half);
@@ -299,7 +308,8 @@ fn the_memory_of_a_store_does_not_grow_with_its_state() {
     let test = TestStore::with_memory(GROUPS, MEMORY);
     let mut tables = ["one", "other"].map(|name| test.table::<u64, String>(name));
     let property = |name| test.store.opened.db.property_int_value(name).unwrap().unwrap();
-    let (mut most, mut written) = (0, 0);
+    let mut most = 0;
+    let mut written = 0;
     for batch in 0..150 {
         let keys: Vec<_> = (0..1000).map(|step| random(batch * 1000 + step)).collect();
         let hashes: Vec<_> = keys.iter().map(Key::key_hash).collect();

@@ -229,7 +229,9 @@ fn maps_agree_with_an_oracle_and_empty_ones_take_no_room() {
         let mut oracle = BTreeMap::new();
         for step in 0..20_000u64 {
             let random = step.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 20;
-            let (key, entry, letter) = (random % 37, u8::try_from(random / 37 % 5).unwrap(), char::from(b'a'));
+            let key = random % 37;
+            let entry = u8::try_from(random / 37 % 5).unwrap();
+            let letter = char::from(b'a');
             let hash = key.key_hash();
             match random / 1_000 % 8 {
                 0..4 => {

@@ -17,7 +17,8 @@ fn add(table: &mut Table<u64, u64>, key: u64, hash: KeyHash) {
 fn it_agrees_with_an_ordered_map() {
     // Whole hashes, and such that collide all the time.
     for mask in [u64::MAX, 0x7f] {
-        let (mut table, mut oracle) = (Table::new(), BTreeMap::new());
+        let mut table = Table::new();
+        let mut oracle = BTreeMap::new();
         for step in 0..50_000u64 {
             let key = step.wrapping_mul(0x9E37_79B9_7F4A_7C15) % 701;
             let hash = KeyHash(key.key_hash().0 & mask);

@@ -9,7 +9,8 @@ use super::*;
 
 impl Bench {
     fn checkpoint(&mut self, action: CheckpointAction, checkpoint: u64, attempts: &[ExecutionAttemptId]) -> String {
-        let (checkpoint, attempts) = (CheckpointId(checkpoint), attempts.to_vec());
+        let checkpoint = CheckpointId(checkpoint);
+        let attempts = attempts.to_vec();
         self.directed(Directive::Checkpoint(CheckpointCommand { action, checkpoint, attempts }))
     }
 

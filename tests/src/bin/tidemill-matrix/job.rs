@@ -54,7 +54,8 @@ pub(crate) fn run() -> Result<()> {
     };
     let middle = Middle::of_name(in_the_middle).with_context(|| format!("what is {in_the_middle:?}?"))?;
     let run = row(name).with_context(|| format!("find row {name:?}"))?.run;
-    let (folder, stage) = (folder.into(), stage.clone());
+    let folder = folder.into();
+    let stage = stage.clone();
     run(&Job { env, folder, middle, stage, waiting: Cell::new(0) })
 }
 

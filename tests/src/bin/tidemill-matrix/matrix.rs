@@ -45,7 +45,8 @@ pub(crate) async fn run(words: Vec<&str>, sample: bool) -> Result<ExitCode> {
     // Outlives the cluster, which may still touch a job's checkpoint folder after the job has ended.
     let folders = tempfile::tempdir()?;
     let cluster = TestCluster::start(1, TASK_MANAGERS.0, TASK_MANAGERS.1, &[]).await?;
-    let (client, coordinators) = (cluster.client(), cluster.processes.addresses().join(","));
+    let client = cluster.client();
+    let coordinators = cluster.processes.addresses().join(",");
     let mut report = Report::new(&combinations);
     let run = |(row, setting)| {
         let combination = Combination { row, setting, client: &client, coordinators: &coordinators, folders: &folders };

@@ -101,7 +101,8 @@ impl Cleaning {
 
     /// What was under way is done.
     pub(super) fn done(&mut self) {
-        (self.step, self.failures) = (Step::Idle, 0);
+        self.step = Step::Idle;
+        self.failures = 0;
     }
 
     /// Something may have been written since the folder was emptied.

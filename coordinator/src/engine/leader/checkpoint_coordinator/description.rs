@@ -42,7 +42,8 @@ impl CheckpointCoordinator {
         let Some(pending) = self.pending.get_mut(&id) else { return self.cleaning.undescribe(id) };
         // None: a master that has panicked had asked for the same.
         let Some(Whole { attempts, states }) = pending.whole.take() else { return };
-        let (duration, kind) = (now.since(pending.triggered), pending.kind);
+        let duration = now.since(pending.triggered);
+        let kind = pending.kind;
         match outcome {
             Ok(()) => wishes.push(Wish::Propose(Proposal::Complete { id, attempts, states, duration, kind })),
             Err(reason) => self.abort(now, id, AbortReason::Undescribed(reason), wishes),

@@ -85,7 +85,8 @@ impl CheckpointCoordinator {
     /// What people are told.
     pub(in crate::engine::leader) fn observe(&self, now: Instant) -> CheckpointActivity {
         let pending = self.pending.iter().map(|(&id, pending)| {
-            let (age, missing) = (now.since(pending.triggered), pending.missing());
+            let age = now.since(pending.triggered);
+            let missing = pending.missing();
             PendingObservation { id, age, missing }
         });
         CheckpointActivity {

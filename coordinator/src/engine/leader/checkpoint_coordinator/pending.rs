@@ -42,7 +42,8 @@ impl PendingCheckpoint {
         participants: &Participants,
         base: CheckpointId,
     ) -> Self {
-        let (expected, acknowledged) = (participants.running.clone(), BTreeMap::new());
+        let expected = participants.running.clone();
+        let acknowledged = BTreeMap::new();
         Self { triggered: now, kind, base, proposed: false, whole: None, expected, acknowledged, took: BTreeMap::new() }
     }
 

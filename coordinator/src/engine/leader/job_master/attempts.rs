@@ -43,7 +43,8 @@ impl JobMaster {
             if mutant::active(Mutant::ForgottenBeforeApply) {
                 self.acknowledge([report.attempt], actions);
             }
-            let (job, ended) = (self.job.spec.id, vec![(report.attempt, state)]);
+            let job = self.job.spec.id;
+            let ended = vec![(report.attempt, state)];
             actions.push(JobMasterAction::Propose(CommandBody::RecordTerminal { job, ended }));
         }
     }

@@ -174,7 +174,8 @@ impl JobMaster {
 
     /// Who takes part in checkpoints, when something may follow from that.
     fn participants(&self, now: Instant) -> Option<Participants> {
-        let (checkpoints, finished) = (self.checkpoints.as_ref()?, self.finished_of_ready()?);
+        let checkpoints = self.checkpoints.as_ref()?;
+        let finished = self.finished_of_ready()?;
         if !checkpoints.asks_for_participants(now, &self.job.checkpoints, finished) {
             return None;
         }

@@ -112,7 +112,8 @@ impl JobMaster {
                 }
             }
         };
-        (self.finalizing.running_on, self.finalizing.outcome) = (None, outcome);
+        self.finalizing.running_on = None;
+        self.finalizing.outcome = outcome;
     }
 
     /// Wait until every attempt has stopped, drop what is staged, then end. One that was given up may come back.
@@ -155,7 +156,8 @@ impl JobMaster {
         else {
             return;
         };
-        (self.finalizing.running_on, self.finalizing.overtaken) = (Some(chosen), false);
+        self.finalizing.running_on = Some(chosen);
+        self.finalizing.overtaken = false;
         let command = TaskManagerCommand::Finalize { spec: Box::new(self.job.spec.clone()), finalization };
         self.send(chosen, command, actions);
     }
@@ -179,14 +181,16 @@ impl JobMaster {
                 Finalization::Commit { attempts, checkpoint: self.job.final_checkpoint() }
             }
             FinalizationKind::Abort => {
-                let (checkpoint, keeps_staged) = (self.job.newest_checkpoint(), self.job.keeps_staged());
+                let checkpoint = self.job.newest_checkpoint();
+                let keeps_staged = self.job.keeps_staged();
                 Finalization::Abort { checkpoint, keeps_staged }
             }
         }
     }
 
     pub(super) fn end(&mut self, ending: Ending, actions: &mut Vec<JobMasterAction>) {
-        let (job, history_size) = (self.job.spec.id, self.settings.history_size);
+        let job = self.job.spec.id;
+        let history_size = self.settings.history_size;
         self.decide(CommandBody::EndJob { job, ending, history_size }, actions);
     }
 

@@ -37,7 +37,8 @@ impl Folders {
         states: &BTreeMap<ExecutionVertexId, SubtaskState>,
     ) -> Marks {
         let own = format!("{checkpoint}/");
-        let (mut processes, mut unseen) = (BTreeSet::new(), BTreeMap::new());
+        let mut processes = BTreeSet::new();
+        let mut unseen = BTreeMap::new();
         let looked_for = self.looked_for.entry(checkpoint).or_default();
         for (attempt, slot) in schedule.attempt_ids(job) {
             let process = (slot.task_manager, attempt.attempt);

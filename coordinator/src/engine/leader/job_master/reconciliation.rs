@@ -192,7 +192,8 @@ impl JobMaster {
         if !matches!(self.job.status, JobStatus::Running | JobStatus::Restarting) {
             return;
         }
-        let (adopted, restarted) = (reconciliation.adopted, reconciliation.restarted);
+        let adopted = reconciliation.adopted;
+        let restarted = reconciliation.restarted;
         let job = self.job.spec.id;
         tracing::info!(job_id = %job, tasks_adopted = adopted, tasks_restarted = restarted, "job taken over");
         actions.push(JobMasterAction::Propose(CommandBody::RecordTakeover { job, adopted, restarted }));

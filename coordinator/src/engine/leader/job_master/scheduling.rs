@@ -182,7 +182,8 @@ impl JobMaster {
         if missing.is_empty() {
             self.slots.waiting_since = None;
             self.withdraw_request(actions);
-            let (next, awaiting) = (self.job.next_attempt(), &self.job.awaiting);
+            let next = self.job.next_attempt();
+            let awaiting = &self.job.awaiting;
             let schedule = place(&self.job.spec.graph, next, awaiting, &self.slots.held, &self.slots.locations);
             tracing::debug!(job_id = %self.job.spec.id, plan = %schedule, "schedule");
             return self.decide(CommandBody::RecordSchedule { job: self.job.spec.id, schedule }, actions);

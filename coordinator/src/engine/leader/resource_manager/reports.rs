@@ -45,19 +45,23 @@ impl ResourceManager {
             }
             TaskManagerMessage::Attempt(report) => {
                 self.pool.learn(id, &report);
-                let (job, message) = (report.attempt.job, TaskManagerMessage::Attempt(report));
+                let job = report.attempt.job;
+                let message = TaskManagerMessage::Attempt(report);
                 self.forward_or_release(session, id, job, message, actions);
             }
             TaskManagerMessage::Finalized(report) => {
-                let (job, message) = (report.job, TaskManagerMessage::Finalized(report));
+                let job = report.job;
+                let message = TaskManagerMessage::Finalized(report);
                 self.forward_or_release(session, id, job, message, actions);
             }
             TaskManagerMessage::Checkpoint(report) => {
-                let (job, message) = (report.attempt.job, TaskManagerMessage::Checkpoint(report));
+                let job = report.attempt.job;
+                let message = TaskManagerMessage::Checkpoint(report);
                 self.forward_or_release(session, id, job, message, actions);
             }
             TaskManagerMessage::Executor(executor) => {
-                let (job, message) = (executor.job, TaskManagerMessage::Executor(executor));
+                let job = executor.job;
+                let message = TaskManagerMessage::Executor(executor);
                 self.forward_or_release(session, id, job, message, actions);
             }
         }
@@ -99,7 +103,8 @@ impl ResourceManager {
             }
         }
         for executor in executors.into_iter().filter(|executor| self.jobs.contains_key(&executor.job)) {
-            let (job, message) = (executor.job, TaskManagerMessage::Executor(executor));
+            let job = executor.job;
+            let message = TaskManagerMessage::Executor(executor);
             actions.push(ResourceManagerAction::Forward { job, task_manager: id, message });
         }
     }
@@ -134,7 +139,8 @@ impl ResourceManager {
         self.jobs.insert(job, Default::default());
         for known in self.task_managers.values() {
             if matches!(known.link, Link::Registered { .. }) {
-                let (location, report) = (known.hello.location.clone(), JobReport::default());
+                let location = known.hello.location.clone();
+                let report = JobReport::default();
                 actions.push(ResourceManagerAction::Registered { job, location, report });
             }
         }

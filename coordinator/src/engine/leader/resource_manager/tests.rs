@@ -212,7 +212,8 @@ fn the_newer_one_keeps_its_name_under_the_next_leader_as_long_as_it_is_there_or_
         hello.location.id = TaskManagerId(uuid::Builder::from_unix_timestamp_millis(ms, &[0; 10]).into_uuid());
         hello
     };
-    let (older, newer) = (greeting(1, 1), greeting(2, 2));
+    let older = greeting(1, 1);
+    let newer = greeting(2, 2);
     let slot = SlotId { task_manager: newer.location.id, index: 0 };
     let next = || ResourceManager::new(DetectorSettings::default(), [(slot, job_id(5))]);
     let mut manager = next().with_scheduled([newer.location.clone()]);

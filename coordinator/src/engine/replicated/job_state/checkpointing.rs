@@ -76,7 +76,9 @@ impl JobState {
         if !self.checkpoints.completable(id) {
             return false;
         }
-        let (kind, duration, retained) = (CheckpointKind::Periodic, Duration::ZERO, settings.retained);
+        let kind = CheckpointKind::Periodic;
+        let duration = Duration::ZERO;
+        let retained = settings.retained;
         let states = self.last_states();
         self.checkpoints.complete(Completion { id, kind, states, duration, retained }, now);
         self.checkpoints.final_checkpoint = Some(id);
@@ -102,8 +104,10 @@ impl JobState {
     /// they are of another graph.
     pub fn go_on_from(&mut self, found: &[Savepoint], highest: CheckpointId) -> bool {
         let completed = |savepoint: &Savepoint| {
-            let (id, completed) = (savepoint.checkpoint, savepoint.completed);
-            let (kind, states) = (CheckpointKind::Periodic, savepoint.states(&self.spec.graph)?);
+            let id = savepoint.checkpoint;
+            let completed = savepoint.completed;
+            let kind = CheckpointKind::Periodic;
+            let states = savepoint.states(&self.spec.graph)?;
             Some(CompletedCheckpoint { id, kind, triggered: completed, completed, states })
         };
         let Some(found) = found.iter().map(completed).collect::<Option<Vec<_>>>() else { return false };

@@ -75,7 +75,8 @@ async fn a_proposal_without_an_answer_ends_the_leadership_although_its_term_last
 
 #[tokio::test]
 async fn a_leader_whose_clock_is_known_to_be_wrong_goes_on_with_the_clusters_time() {
-    let (log, hours) = (Arc::new(MemoryLog::default()), |hours: u64| Duration::from_secs(hours * 3600));
+    let log = Arc::new(MemoryLog::default());
+    let hours = |hours: u64| Duration::from_secs(hours * 3600);
     log.state().ahead().note(Timestamp(0) + hours(8), Timestamp(0));
     let wall = Clock::default().wall();
     let mut leader = run_leaderships(log.clone(), LeaderSettings::default(), Clock::default(), EventLog::off());
@@ -134,7 +135,9 @@ async fn a_job_whose_master_does_not_keep_up_costs_nobody_the_leader() {
     }
     let (outbound, _commands) = mpsc::channel(8);
     let slots = SlotOffer { count: 1, memory_bytes: 1024 };
-    let (process_id, fence, reports_jobs) = (7, LeaderEpoch(0), true);
+    let process_id = 7;
+    let fence = LeaderEpoch(0);
+    let reports_jobs = true;
     let hello = TaskManagerHello { location: task_manager(1), slots, process_id, fence, reports_jobs };
     let session = first.open_session(hello, outbound).await.expect("it leads");
     // One message to the resource manager, and more for the master than its mailbox holds.
@@ -165,8 +168,10 @@ async fn the_replicated_clock_goes_on_after_a_leader_whose_clock_was_a_year_ahea
 
 #[tokio::test]
 async fn a_job_that_publishes_its_output_can_be_cancelled() {
-    let (log, spec) = (Arc::new(MemoryLog::default()), spec(5));
-    let (job, schedule) = (spec.id, schedule(&spec, 0));
+    let log = Arc::new(MemoryLog::default());
+    let spec = spec(5);
+    let job = spec.id;
+    let schedule = schedule(&spec, 0);
     let ended = schedule.attempt_ids(job).map(|(attempt, _)| (attempt, finished())).collect();
     for body in [
         CommandBody::LeaderStarted { node: NodeId(1), term: 1 },

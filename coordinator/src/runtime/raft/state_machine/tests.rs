@@ -57,7 +57,8 @@ async fn a_log_with_a_hole_or_a_lost_end_is_refused() {
     log.verify(None).expect("sound");
     log.truncate_after(Some(id(8))).await.expect("an uncommitted end may go");
     log.verify(None).expect("sound");
-    let (database, family) = (machine.storage.database(), machine.storage.family("log"));
+    let database = machine.storage.database();
+    let family = machine.storage.family("log");
     let delete = |index: u64| database.delete_cf(&family, index.to_be_bytes()).expect("write");
     delete(8);
     let lost = log.verify(None).expect_err("a committed end is gone").to_string();
@@ -117,7 +118,8 @@ async fn a_damaged_vote_is_an_error_that_names_its_place() {
     let (mut log, machine) = open(&dir);
     log.save_vote(&Vote::new(7, 2)).await.expect("written");
     assert_eq!(log.read_vote().await.expect("sound"), Some(Vote::new(7, 2)));
-    let (database, family) = (machine.storage.database(), machine.storage.family("meta"));
+    let database = machine.storage.database();
+    let family = machine.storage.family("meta");
     let mut vote = database.get_cf(&family, "vote").expect("read").expect("there");
     vote[6] ^= 1;
     database.put_cf(&family, "vote", vote).expect("write");
@@ -180,7 +182,8 @@ async fn what_is_applied_is_never_replaced_by_what_another_leader_has() {
 fn a_log_of_another_node_and_a_lost_log_are_refused() {
     use crate::runtime::raft::storage::Error;
     let dir = tempfile::tempdir().expect("a temporary folder");
-    let (cluster, path) = (ClusterId(Uuid::nil()), dir.path().join("raft"));
+    let cluster = ClusterId(Uuid::nil());
+    let path = dir.path().join("raft");
     assert!(matches!(Storage::open(&path, cluster, NodeId(1)), Err(Error::Missing { .. })));
     drop(Storage::create(&path, cluster, NodeId(1)).expect("a fresh folder"));
     let error = Storage::open(&path, cluster, NodeId(2)).expect_err("another node's");

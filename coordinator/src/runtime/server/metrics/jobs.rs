@@ -60,10 +60,12 @@ impl Job {
             });
             let runs = || state.first_scheduled.map(|began| leader.age(began));
             let age = newest.as_ref().map(|newest| newest.age).or_else(runs);
-            let (completed, failed) = (state.checkpoints.completed_count, failed.of(state.spec.id));
+            let completed = state.checkpoints.completed_count;
+            let failed = failed.of(state.spec.id);
             Checkpoints { interval: settings.interval, completed, failed, newest, age }
         });
-        let (id, name) = (state.spec.id, state.spec.name.chars().take(NAME_CHARS).collect());
+        let id = state.spec.id;
+        let name = state.spec.name.chars().take(NAME_CHARS).collect();
         Some(Self { id, name, status: state.status.name(), restarts: u64::from(state.restarts), checkpoints })
     }
 

@@ -129,7 +129,8 @@ fn state_of_another_kind_of_windows_is_not_touched() {
     let session = Windowing::new(Assigner::session(10).unwrap(), None, 0, Sharing::Panes).unwrap();
     let keys = tumbling.keys.clone();
     assert!(!session.fits(&tumbling.keys));
-    let (now, mut effects) = (tumbling.now, Effects::default());
+    let now = tumbling.now;
+    let mut effects = Effects::default();
     assert_eq!(session.add(&mut tumbling.keys, 2, 2, now, &mut effects), Added::Foreign(2));
     session.on_timer(&mut tumbling.keys, TimeDomain::Event, 100, now, &mut effects);
     assert_eq!(tumbling.keys, keys);
@@ -151,7 +152,9 @@ fn the_fast_path_serves_windows_that_need_no_merging_also_when_nothing_may_be_sh
 #[test]
 fn hooks_of_closures_are_a_host() {
     let windowing = Windowing::new(Assigner::sliding(10, 5, 0).unwrap(), None, 0, Sharing::Panes).unwrap();
-    let (mut timers, mut sums, mut keys) = (Effects::default(), Vec::new(), KeyWindows::<i64>::default());
+    let mut timers = Effects::default();
+    let mut sums = Vec::new();
+    let mut keys = KeyWindows::<i64>::default();
     let mut host = Hooks {
         timers: &mut timers,
         fold: |sum: &mut Option<i64>, value: i64| *sum.get_or_insert_default() += value,

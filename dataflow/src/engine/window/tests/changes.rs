@@ -44,7 +44,9 @@ fn windows_in_progress_end_in_those_that_contain_them_or_as_they_were() {
         for seed in 0..20 {
             let mut numbers = Numbers(seed);
             let layout = |(size, slide, offset)| tumbling_or_sliding(size, slide, offset);
-            let (before, after, cut) = (layout(one), layout(other), numbers.between(0, 100));
+            let before = layout(one);
+            let after = layout(other);
+            let cut = numbers.between(0, 100);
             let whole = consist_of(&after, &before);
             let mut driver = Driver::new(before.clone());
             let mut expected: BTreeMap<TimeWindow, Vec<i64>> = BTreeMap::new();

@@ -20,7 +20,9 @@ pub(super) enum Windows {
 /// What fires, and what is refused, in event time with the default trigger.
 pub(super) fn play(windows: &Windows, lateness: i64, steps: &[Step]) -> (Vec<Fired>, Vec<Added<i64>>) {
     let mut kept: BTreeMap<TimeWindow, Vec<i64>> = BTreeMap::new();
-    let (mut fired, mut refused, mut watermark) = (Vec::new(), Vec::new(), i64::MIN);
+    let mut fired = Vec::new();
+    let mut refused = Vec::new();
+    let mut watermark = i64::MIN;
     for step in steps {
         match *step {
             Step::Record { value, time, gap } => {
@@ -62,7 +64,10 @@ fn forgotten(window: TimeWindow, lateness: i64) -> i64 {
 }
 
 fn aligned(size: i64, slide: i64, offset: i64, time: i64) -> Vec<TimeWindow> {
-    let (size, slide, offset, time) = (i128::from(size), i128::from(slide), i128::from(offset), i128::from(time));
+    let size = i128::from(size);
+    let slide = i128::from(slide);
+    let offset = i128::from(offset);
+    let time = i128::from(time);
     let around = (time - offset) / slide;
     let reach = size / slide + 2;
     let starts = (around - reach..=around + reach).map(|index| index * slide + offset);

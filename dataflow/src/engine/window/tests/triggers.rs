@@ -24,7 +24,8 @@ fn delta(threshold: f64) -> AnyTrigger<i64> {
 fn count_windows_are_chunks_of_the_stream() {
     for seed in 0..50 {
         let mut numbers = Numbers(seed);
-        let (count, length) = (numbers.between(1, 9), numbers.between(0, 60));
+        let count = numbers.between(1, 9);
+        let length = numbers.between(0, 60);
         let mut driver = Driver::new(Windowing::count(u64::try_from(count).unwrap()).unwrap());
         (0..length).for_each(|value| assert_eq!(driver.add(value, i64::MIN), Added::Kept));
         driver.watermark(i64::MAX);
@@ -63,7 +64,8 @@ fn sliding_count_windows_look_back_as_far_as_their_evictor_keeps() {
     for (size, slide) in [(5i64, 2i64), (2, 5), (3, 3), (4, 1)] {
         let windowing = Windowing::count_sliding(slide.unsigned_abs()).unwrap();
         let evictor = AnyEvictor::count(usize::try_from(size).unwrap(), Order::Before).unwrap();
-        let (mut keeper, mut keys) = (Keeper { evictor, fired: Vec::new() }, KeyWindows::default());
+        let mut keeper = Keeper { evictor, fired: Vec::new() };
+        let mut keys = KeyWindows::default();
         let now = Now { watermark: i64::MIN, processing_time: 0 };
         (0..30).for_each(|value| assert_eq!(windowing.add(&mut keys, value, 0, now, &mut keeper), Added::Kept));
         let ends = (1..=30).filter(|end| end % slide == 0);

@@ -30,7 +30,8 @@ struct Bench {
 
 impl Bench {
     fn new() -> Self {
-        let (state, folder) = (TestStore::of_groups(GROUPS), TempDir::new().unwrap());
+        let state = TestStore::of_groups(GROUPS);
+        let folder = TempDir::new().unwrap();
         let storage = CheckpointStorage::open(&folder.path().display().to_string()).unwrap();
         let storage = storage.job("0190f3a1b2c37d4e8f00112233445566".parse().unwrap());
         Self { table: state.table("texts"), state, storage, folder }
@@ -115,7 +116,8 @@ fn a_checkpoint_writes_the_files_that_the_one_before_does_not_have() {
     assert!(tables(&first).is_subset(&tables(&second)), "no table that was there is written again");
     assert!(tables(&second).difference(&tables(&first)).all(|path| path.starts_with("2/")));
     // Both are whole.
-    let (before, after) = (bench.restored_from_files(first), bench.restored_from_files(second));
+    let before = bench.restored_from_files(first);
+    let after = bench.restored_from_files(second);
     assert_eq!((before.len(), after.len()), (20_000, 20_000));
     let changed: Vec<u64> = before.iter().filter(|(key, text)| after[key] != **text).map(|(key, _)| *key).collect();
     assert_eq!(changed, (0..KEYS).step_by(100).collect::<Vec<_>>());

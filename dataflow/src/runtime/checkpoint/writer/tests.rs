@@ -31,7 +31,8 @@ impl Subtask {
 
     /// The same, with a state of any type.
     fn checkpoint_of(mut self, id: u64, state: impl Data) -> Self {
-        let (attempt, checkpoint) = (self.attempt, CheckpointId(id));
+        let attempt = self.attempt;
+        let checkpoint = CheckpointId(id);
         let kind = CheckpointKind::Periodic;
         self.messages.push(Message::Trigger { checkpoint, kind, attempts: vec![attempt] });
         let parts = vec![StatePart {
@@ -154,7 +155,8 @@ fn no_checkpoint_waits_for_the_text_that_a_sub_task_leaves_at_its_end() {
 #[test]
 fn the_text_for_a_savepoint_is_copied_as_long_as_somebody_waits_for_it() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (path, copies) = (folder.path().join("staged"), folder.path().join("copies").display().to_string());
+    let path = folder.path().join("staged");
+    let copies = folder.path().join("copies").display().to_string();
     std::fs::write(&path, "text").expect("a file");
     let Subtask { attempt, .. } = Subtask::new();
     let storage = CheckpointStorage::open(&copies).expect("a storage").job(attempt.job);

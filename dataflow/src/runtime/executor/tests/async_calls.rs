@@ -68,11 +68,13 @@ where
     if exchanged {
         let target = builder.add_vertex(1);
         builder.exchange(source, numbers, target, crate::flow::UnkeyedPartitioning::Rebalance);
-        let (first, second) = (operator_of(&mut builder, target, "Async"), operator_of(&mut builder, target, "Tell"));
+        let first = operator_of(&mut builder, target, "Async");
+        let second = operator_of(&mut builder, target, "Tell");
         let input = crate::pipe::Input::new();
         builder.end_in_sink(target, Map::new(AsyncFlatMap::new(input, call, first), tell, second), DiscardSink);
     } else {
-        let (first, second) = (operator_of(&mut builder, source, "Async"), operator_of(&mut builder, source, "Tell"));
+        let first = operator_of(&mut builder, source, "Async");
+        let second = operator_of(&mut builder, source, "Tell");
         builder.end_in_sink(source, Map::new(AsyncFlatMap::new(numbers, call, first), tell, second), DiscardSink);
     }
     builder.build(RuntimeMode::Automatic).unwrap()
@@ -144,7 +146,8 @@ fn stuck(begun: Arc<AtomicU64>, dropped: Arc<AtomicU64>) -> Flow {
 #[test]
 fn a_task_whose_calls_are_all_taken_is_cancelled_and_they_are_dropped() {
     for drop_executor in [false, true] {
-        let (begun, dropped) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+        let begun = Arc::new(AtomicU64::new(0));
+        let dropped = Arc::new(AtomicU64::new(0));
         let flow = stuck(Arc::clone(&begun), Arc::clone(&dropped));
         let deployment = deployment(&flow, AttemptNumber(0));
         let (mut executor, events) = executor(flow);

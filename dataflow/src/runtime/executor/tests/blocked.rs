@@ -117,7 +117,8 @@ impl ProcessFunction<u64> for Floods {
 fn flooded(begun: Sender<()>, release: Receiver<()>) -> Flow {
     let tag = OutputTag::new("flood");
     let mut builder = FlowBuilder::new(Counters::default());
-    let (vertex, reader) = (builder.add_vertex(1), builder.add_vertex(1));
+    let vertex = builder.add_vertex(1);
+    let reader = builder.add_vertex(1);
     builder.add_operator(vertex, "Source", Vec::new());
     let numbers = FromSource::new(SequenceSource::new(0, Some(1), None));
     let operator = builder.add_operator(vertex, "Flood", Vec::new());
@@ -136,7 +137,8 @@ fn flooded(begun: Sender<()>, release: Receiver<()>) -> Flow {
 
 #[test]
 fn a_function_that_floods_a_side_output_is_cancelled_though_it_goes_on_emitting() {
-    let ((begun_tx, begun), (release_tx, release)) = (bounded(1), bounded::<()>(1));
+    let (begun_tx, begun) = bounded(1);
+    let (release_tx, release) = bounded::<()>(1);
     let flow = flooded(begun_tx, release);
     let deployment = deployment(&flow, AttemptNumber(0));
     let (mut executor, events) = executor(flow);

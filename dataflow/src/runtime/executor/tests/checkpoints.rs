@@ -304,7 +304,9 @@ fn in_flight(job: &Job, states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> u
 
 fn with_failures(job: &Job) -> Outcome {
     let mut in_flight_count = 0;
-    let (mut restore, mut id, mut last_length) = (None, 0, 0);
+    let mut restore = None;
+    let mut id = 0;
+    let mut last_length = 0;
     let mut attempt = 0;
     loop {
         let (mut executor, events, deployment) = job.start(attempt, restore.clone());

@@ -92,7 +92,8 @@ fn a_window_that_has_fired_does_not_fire_again_for_a_record_that_comes_late_afte
     let folder = tempfile::tempdir().unwrap();
     let directory = folder.path().join("checkpoints").display().to_string();
     let settings = CheckpointSettings { directory, ..CheckpointSettings::default() };
-    let (released, fired) = (Arc::<AtomicBool>::default(), Arc::<Mutex<Vec<Timestamp>>>::default());
+    let released = Arc::<AtomicBool>::default();
+    let fired = Arc::<Mutex<Vec<Timestamp>>>::default();
     let restore = {
         let flow = windows(&released, &fired);
         let deployment = deployment(&flow, AttemptNumber(0));

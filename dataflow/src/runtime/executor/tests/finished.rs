@@ -113,9 +113,11 @@ fn end<P: Pipe<Out = u64>>(builder: &mut FlowBuilder, vertex: VertexIndex, numbe
 fn gone_on_with(chained: Chained) -> Count {
     let folder = tempfile::tempdir().unwrap();
     let settings = settings(folder.path());
-    let (released, count) = (Arc::<AtomicBool>::default(), Count::default());
+    let released = Arc::<AtomicBool>::default();
+    let count = Count::default();
     let flow = counting(&released, &count, Chained::Yes);
-    let (graph, first) = (flow.graph().clone(), deployment(&flow, AttemptNumber(0)));
+    let graph = flow.graph().clone();
+    let first = deployment(&flow, AttemptNumber(0));
     let (executor, events) = executor(flow);
     let mut executor = executor.with_checkpoints(Some(&settings));
     executor.deploy(&first);

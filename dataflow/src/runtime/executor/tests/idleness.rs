@@ -175,9 +175,12 @@ impl PlainReader<u64> for BeforeAndBehind {
 
 #[test]
 fn a_stream_whose_records_wait_for_a_barrier_is_not_idle() {
-    let (source, seen, clock) = (BeforeAndBehind::default(), Seen::default(), Arc::<AtomicI64>::default());
+    let source = BeforeAndBehind::default();
+    let seen = Seen::default();
+    let clock = Arc::<AtomicI64>::default();
     let mut builder = FlowBuilder::new(Counters::default());
-    let (vertex, consumer) = (builder.add_vertex(2), builder.add_vertex(1));
+    let vertex = builder.add_vertex(2);
+    let consumer = builder.add_vertex(1);
     builder.add_operator(vertex, "Source", Vec::new());
     let key = ComputedKey::new(|number: &u64| *number);
     builder.exchange_hashed(vertex, FromSource::new(Plain(source.clone())), key, consumer);
@@ -319,7 +322,8 @@ impl ProcessFunction<Timestamp> for Slow {
 
 #[test]
 fn a_split_that_waits_for_its_turn_is_not_idle() {
-    let (source, slow) = (InTurn::default(), Slow::default());
+    let source = InTurn::default();
+    let slow = Slow::default();
     let slow = Slow { enough: Arc::clone(&source.enough), ..slow };
     let mut builder = FlowBuilder::new(Counters::default());
     let times = WithTimes::new(

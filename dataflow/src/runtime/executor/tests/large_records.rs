@@ -40,7 +40,8 @@ fn run(flow: Flow) -> Result<u64, Failure> {
     for (scheduled, id) in deployment.schedule.attempts.values_mut().zip(ids) {
         scheduled.slot.task_manager = id;
     }
-    let (flow, (events_tx, events)) = (Arc::new(flow), bounded(1000));
+    let flow = Arc::new(flow);
+    let (events_tx, events) = bounded(1000);
     let cluster = "0190f3a1b2c37d4e8f00112233445567".parse().unwrap();
     let networks = ids.map(|task_manager| {
         let identity = Identity { cluster, job: job(), attempt: AttemptNumber(0), task_manager };

@@ -138,7 +138,8 @@ pub(super) fn copy(
             .collect(),
     };
     let vertices = graph.vertices.iter().map(vertex).collect();
-    let (checkpoint, completed) = (CheckpointId(1), Timestamp(1));
+    let checkpoint = CheckpointId(1);
+    let completed = Timestamp(1);
     let savepoint = Savepoint { job: job(), name: String::new(), checkpoint, completed, vertices };
     let path = folder.join(kind).display().to_string();
     let checkpoints = CheckpointStorage::open(&settings(folder).directory).unwrap().job(job());

@@ -131,7 +131,8 @@ fn wait_for(count: &AtomicU64, enough: u64) {
 #[test]
 fn a_checkpoint_makes_no_record_late_whose_split_waits() {
     let folder = tempfile::tempdir().unwrap();
-    let (source, late) = (OneByOne::default(), Late::default());
+    let source = OneByOne::default();
+    let late = Late::default();
     let mut builder = FlowBuilder::new(Counters::default());
     let times = WithTimes::new(|time: &Timestamp| *time, Ascending, WatermarkClock::default());
     let (vertex, _, records) = add_source(&mut builder, ("Source", Vec::new()), 1, source.clone(), times);

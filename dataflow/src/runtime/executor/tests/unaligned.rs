@@ -117,9 +117,12 @@ struct Taken {
 fn checkpoint_of_full_channels(kind: CheckpointKind, unaligned_after: Option<Duration>) -> Taken {
     let folder = tempfile::tempdir().unwrap();
     let directory = folder.path().display().to_string();
-    let ((release, released), (at_barrier_tx, at_barrier)) = (bounded::<()>(0), bounded(1));
-    let (emitted, stuck_at) = (Arc::<AtomicU64>::default(), Arc::<AtomicU64>::default());
-    let (counted, seen) = (Arc::clone(&emitted), Arc::clone(&stuck_at));
+    let (release, released) = bounded::<()>(0);
+    let (at_barrier_tx, at_barrier) = bounded(1);
+    let emitted = Arc::<AtomicU64>::default();
+    let stuck_at = Arc::<AtomicU64>::default();
+    let counted = Arc::clone(&emitted);
+    let seen = Arc::clone(&stuck_at);
     let flow = stuck(Stuck { emitted: counted, stuck_at: seen, released, at_barrier: at_barrier_tx });
     let deployment = deployment(&flow, AttemptNumber(0));
     let mode = CheckpointingMode::ExactlyOnce;
@@ -132,7 +135,8 @@ fn checkpoint_of_full_channels(kind: CheckpointKind, unaligned_after: Option<Dur
         std::thread::yield_now();
     }
     let before = emitted.load(Ordering::Relaxed);
-    let (action, checkpoint) = (CheckpointAction::Trigger(kind), CheckpointId(1));
+    let action = CheckpointAction::Trigger(kind);
+    let checkpoint = CheckpointId(1);
     executor.checkpoint(&CheckpointCommand { action, checkpoint, attempts: deployment.start.clone() });
     drop(release);
     let mut sink = None;
@@ -157,7 +161,8 @@ fn checkpoint_of_full_channels(kind: CheckpointKind, unaligned_after: Option<Dur
 
 #[test]
 fn an_aligned_checkpoint_waits_until_all_that_was_under_way_is_processed() {
-    let (periodic, savepoint) = (CheckpointKind::Periodic, CheckpointKind::Savepoint);
+    let periodic = CheckpointKind::Periodic;
+    let savepoint = CheckpointKind::Savepoint;
     // An early snapshot would be allowed, but not so soon; and never of a savepoint.
     let late = Some(Duration::from_secs(100_000));
     for (kind, unaligned_after) in [(periodic, None), (periodic, late), (savepoint, Some(Duration::ZERO))] {

@@ -50,7 +50,8 @@ fn two_executors_exchange_records_over_the_agents_ports() {
         agent.say(Command::Deploy(deployment(flow.graph(), &addresses, index).into()));
         agents.push((agent, served));
     }
-    let (mut ended, mut records) = (BTreeSet::new(), Vec::new());
+    let mut ended = BTreeSet::new();
+    let mut records = Vec::new();
     for (agent, _) in &agents {
         let (ends, collected) = agent.hear_ends(4);
         assert!(ends.values().all(|end| matches!(end, TerminalState::Finished { .. })), "{ends:?}");

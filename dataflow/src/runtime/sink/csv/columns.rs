@@ -76,7 +76,8 @@ impl Columns {
 
     /// Whether the next field belongs below the next name.
     pub(super) fn check_field(&mut self) -> Result<(), Error> {
-        let (found, wanted) = (self.place.name(), self.names.get(self.count));
+        let found = self.place.name();
+        let wanted = self.names.get(self.count);
         if wanted.is_none_or(|wanted| wanted != found) {
             return Err(other(Some(found), wanted));
         }

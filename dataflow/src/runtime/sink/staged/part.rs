@@ -133,10 +133,12 @@ impl FurtherText {
 
     /// How much of a file is left out.
     fn heading_length(&mut self, file: &File) -> io::Result<u64> {
-        let (mut file, mut length) = (BufReader::new(file), 0);
+        let mut file = BufReader::new(file);
+        let mut length = 0;
         while self.is_in_heading {
             let piece = file.fill_buf()?;
-            let (read, left) = (piece.len(), self.of(piece).len());
+            let read = piece.len();
+            let left = self.of(piece).len();
             if read == 0 {
                 break;
             }

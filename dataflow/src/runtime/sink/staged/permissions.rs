@@ -77,8 +77,10 @@ mod tests {
     #[test]
     fn what_takes_a_place_can_be_read_by_those_who_could_read_there_before() {
         let folder = tempfile::tempdir().unwrap();
-        let (file, output) = (folder.path().join("file"), folder.path().join("output"));
-        let (new_folder, new_file) = (folder.path().join("new"), folder.path().join("new/1"));
+        let file = folder.path().join("file");
+        let output = folder.path().join("output");
+        let new_folder = folder.path().join("new");
+        let new_file = folder.path().join("new/1");
         fs::create_dir_all(&output).unwrap();
         fs::create_dir_all(&new_folder).unwrap();
         for path in [&file, &output.join("1"), &new_file] {

@@ -44,7 +44,8 @@ pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>) -> io::Resu
         return Err(io::Error::new(io::ErrorKind::InvalidInput, GONE));
     }
     let (sender, pieces) = bounded(PIECES_MAX);
-    let (name, path) = (format!("reads {}", path.display()), path.to_owned());
+    let name = format!("reads {}", path.display());
+    let path = path.to_owned();
     spawn(TaskKind::Connection, &name, move || {
         let read = File::open(path).and_then(|file| super::decode(file, encoding)).and_then(|text| pass(text, &sender));
         // Nobody listens when the task has ended.

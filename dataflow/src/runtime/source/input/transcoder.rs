@@ -37,7 +37,8 @@ impl<R: Read> Read for Transcoder<R> {
         };
         while !self.is_done {
             if self.begin == self.end && !self.has_ended {
-                (self.begin, self.end) = (0, self.bytes.read(&mut self.raw)?);
+                self.end = self.bytes.read(&mut self.raw)?;
+                self.begin = 0;
                 self.has_ended = self.end == 0;
             }
             let raw = &self.raw[self.begin..self.end];

@@ -182,7 +182,8 @@ impl KeyedCoProcessFunction<u64, Event, Text> for Totals {
         context: &mut KeyedContext<'_, u64>,
         out: &mut Collector<Self::Out>,
     ) -> Result<(), UserError> {
-        let (values, lengths) = (self.values.clear(context), self.lengths.clear(context));
+        let values = self.values.clear(context);
+        let lengths = self.lengths.clear(context);
         out.emit((*context.key(), values.unwrap_or_default(), lengths.unwrap_or_default()));
         Ok(())
     }

@@ -90,7 +90,8 @@ pub(super) const ROWS: &[Row] = &[
                 let windowed = events.stream().key_by(|event| event.key).window(windows);
                 windowed.trigger(trigger.purging()).process(Numbers).uid(uid)
             };
-            let (short, long) = (Windows::tumbling(ms(500)), Windows::tumbling(ms(AGES)).in_processing_time());
+            let short = Windows::tumbling(ms(500));
+            let long = Windows::tumbling(ms(AGES)).in_processing_time();
             let at_the_end = fired("event-time", short, Trigger::event_time());
             let again = fired("continuous-event-time", short, Trigger::continuous_event_time(ms(100)));
             let by_event_time = at_the_end.union(again);

@@ -237,7 +237,8 @@ fn output_is_removed_again_when_a_task_manager_that_was_given_up_comes_back() {
 fn what_is_staged_while_the_end_is_being_decided_is_removed_before_the_job_is_released() {
     let mut harness = Harness::running();
     let job = harness.spec.id;
-    let (body, response) = (CommandBody::CancelJob { job }, Response::Done);
+    let body = CommandBody::CancelJob { job };
+    let response = Response::Done;
     harness.step(JobMasterEvent::Applied { body, stamp: Timestamp(9), response: response.clone() });
     for vertex in [0, 1] {
         harness.change(vertex, 0, ExecutionState::Terminal(TerminalState::Canceled));

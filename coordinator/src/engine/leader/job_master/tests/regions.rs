@@ -79,7 +79,8 @@ fn a_region_that_fails_while_another_waits_is_replaced_with_it() {
 #[test]
 fn a_crash_that_ends_several_regions_one_after_the_other_is_one_failure() {
     let mut spec = pipelines();
-    let (interval, delay) = (Duration::from_secs(60), Duration::from_secs(1));
+    let interval = Duration::from_secs(60);
+    let delay = Duration::from_secs(1);
     spec.settings.restart = RestartStrategy::FailureRate { failures_max: 1, interval, delay };
     let mut harness = Harness::run(spec);
     harness.fail(0, 1, FailureKind::ExecutorLost);

@@ -141,7 +141,8 @@ fn slots_that_are_lost_are_not_held_again_when_a_drain_is_taken_back_before_the_
     harness.drain(1, true);
     harness.drain(1, false);
     let mut replica = harness.master.job().clone();
-    let (job, kind) = (harness.spec.id, FailureKind::TaskManagerLost);
+    let job = harness.spec.id;
+    let kind = FailureKind::TaskManagerLost;
     let failed = replica.spec.graph.execution_vertices().filter(|vertex| vertex.subtask.0 == 1).collect();
     let body = CommandBody::FailOver { job, failed, cause: failure(kind) };
     let response = replica.apply(&body, Timestamp(9));
