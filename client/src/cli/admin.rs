@@ -1,7 +1,7 @@
 //! `tidemill admin backup`, `restore` and `recover`.
 //!
-//! The latter two work on a data directory while no coordinator runs on it; `tidemill-coordinator`, which knows its
-//! form, does the work.
+//! `restore` and `recover` work on the data directory of a stopped coordinator. They delegate to
+//! `tidemill-coordinator`, which owns the storage format.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -16,17 +16,17 @@ use super::jobs::print;
 use super::local_cluster::Programs;
 use super::members::client;
 
-/// Commands for the worst day.
+/// Backup and disaster recovery commands.
 #[derive(Debug, Subcommand)]
 pub(super) enum AdminCommand {
-    /// Write everything that the cluster knows, artifacts included, to a file.
+    /// Write the cluster state, including artifacts, to a file.
     #[command(after_help = "\
 The file appears when it is whole; it carries a checksum. Checkpoints and output lie elsewhere and are not in it.
 
 Example:
   tidemill admin backup /backup/tidemill-$(date +%F)")]
     Backup(BackupCommand),
-    /// Begin a new cluster from a backup, in the empty data directory of a coordinator that does not run.
+    /// Create a new cluster from a backup, in the empty data directory of a stopped coordinator.
     #[command(after_help = "\
 Says what is lost and what may be repeated, and asks for a sentence to be typed (or passed as --confirm). The new \
 cluster has an id of its own: old coordinators and task managers that were not restarted are refused.
@@ -34,7 +34,7 @@ cluster has an id of its own: old coordinators and task managers that were not r
 Example:
   tidemill admin restore /backup/tidemill-2026-01-31 --dir /var/lib/tidemill --name c1 --raft c1:6124 --client c1:6123")]
     Restore(RestoreCommand),
-    /// Begin a new cluster from one survivor, when most coordinators are gone for good.
+    /// Create a new cluster from one surviving coordinator after a permanent loss of quorum.
     #[command(after_help = "\
 Only when no majority can ever come back: with a majority, start the others, or use `tidemill cluster replace`. Run it \
 on the data directory of the survivor whose log ends last (compare what it prints without --force-new-cluster on each), \
@@ -46,7 +46,7 @@ Example:
     Recover(RecoverCommand),
 }
 
-/// `admin backup`.
+/// Arguments of `admin backup`.
 #[derive(Debug, Args)]
 pub(super) struct BackupCommand {
     #[command(flatten)]
@@ -59,44 +59,43 @@ pub(super) struct BackupCommand {
     pub(super) json: bool,
 }
 
-/// `admin restore`.
+/// Arguments of `admin restore`.
 #[derive(Debug, Args)]
 pub(super) struct RestoreCommand {
-    /// The backup.
+    /// Backup file.
     #[arg(value_name = "FILE")]
     pub(super) file: PathBuf,
-    /// The coordinator's data directory, empty.
+    /// The coordinator's data directory, which must be empty.
     #[arg(long, value_name = "DIR")]
     pub(super) dir: PathBuf,
-    /// Its `coordinator.name`.
+    /// The coordinator's name (`coordinator.name`).
     #[arg(long)]
     pub(super) name: String,
-    /// Where the other coordinators will reach it.
+    /// Address advertised to other coordinators.
     #[arg(long, value_name = "HOST:PORT")]
     pub(super) raft: String,
-    /// Where clients and task managers will reach it.
+    /// Address advertised to clients and task managers.
     #[arg(long, value_name = "HOST:PORT")]
     pub(super) client: String,
-    /// The sentence, instead of typing it.
+    /// Confirmation phrase; skips the prompt.
     #[arg(long, value_name = "TEXT")]
     pub(super) confirm: Option<String>,
 }
 
-/// `admin recover`.
+/// Arguments of `admin recover`.
 #[derive(Debug, Args)]
 pub(super) struct RecoverCommand {
-    /// The survivor's data directory.
+    /// Data directory of the surviving coordinator.
     #[arg(long, value_name = "DIR")]
     pub(super) dir: PathBuf,
-    /// Really do it; without it, only say what would happen.
+    /// Perform the recovery; without this flag the command is a dry run.
     #[arg(long)]
     pub(super) force_new_cluster: bool,
-    /// The sentence, instead of typing it.
+    /// Confirmation phrase; skips the prompt.
     #[arg(long, value_name = "TEXT")]
     pub(super) confirm: Option<String>,
 }
 
-/// Writes a backup.
 pub(super) async fn backup(before_command: Option<Vec<String>>, command: BackupCommand) -> Result<ExitCode, Error> {
     let summary = client(command.target, before_command)?.backup(&command.file).await?;
     let file = command.file.display();
@@ -122,7 +121,7 @@ pub(super) async fn backup(before_command: Option<Vec<String>>, command: BackupC
     })
 }
 
-/// Has the coordinator's program restore a backup.
+/// Runs `tidemill-coordinator restore`.
 pub(super) fn restore(command: RestoreCommand) -> Result<ExitCode, Error> {
     let RestoreCommand { file, dir, name, raft, client, confirm } = command;
     let mut arguments: Vec<OsString> = vec!["restore".into(), file.into(), "--dir".into(), dir.into()];
@@ -132,7 +131,7 @@ pub(super) fn restore(command: RestoreCommand) -> Result<ExitCode, Error> {
     run_coordinator(arguments, confirm)
 }
 
-/// Has the coordinator's program begin a new cluster from a survivor.
+/// Runs `tidemill-coordinator recover`.
 pub(super) fn recover(command: RecoverCommand) -> Result<ExitCode, Error> {
     let mut arguments: Vec<OsString> = vec!["recover".into(), "--dir".into(), command.dir.into()];
     if command.force_new_cluster {

@@ -1,4 +1,4 @@
-//! The grammar of the command line.
+//! Commands and arguments of the command line.
 
 use std::ffi::OsString;
 use std::num::NonZeroU32;
@@ -18,9 +18,9 @@ use super::sinks::SinksCommand;
 use super::task_manager_arguments::TaskManagerCommand;
 use crate::job_client::Consistency;
 
-/// The environment variable that names the coordinators.
+/// Environment variable with the coordinators' addresses.
 pub(super) const COORDINATORS_VARIABLE: &str = "TIDEMILL_COORDINATORS";
-/// Where a coordinator with default settings listens.
+/// Client address of a coordinator with default settings.
 const DEFAULT_COORDINATOR: &str = "127.0.0.1:6123";
 
 const EXAMPLES: &str = "\
@@ -38,59 +38,59 @@ Exit codes:
   2  the command line is wrong
   3  the cluster cannot be reached, or has no leader: try again";
 
-/// Runs and watches jobs on a Tidemill cluster, and clusters on this machine.
+/// Runs and monitors jobs on a Tidemill cluster, and manages local clusters.
 #[derive(Debug, Parser)]
 #[command(name = "tidemill", version, after_help = EXAMPLES, propagate_version = true, arg_required_else_help = true)]
 pub(super) struct Arguments {
-    /// Client addresses of the coordinators; any that answers is enough to find the leader [default:
+    /// Client addresses of the coordinators; one reachable address is enough to find the leader [default:
     /// $TIDEMILL_COORDINATORS, else 127.0.0.1:6123].
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', id = "all_coordinators")]
     pub(super) coordinators: Option<Vec<String>>,
-    /// What to do.
+    /// Command to run.
     #[command(subcommand)]
     pub(super) command: Command,
 }
 
-/// The commands.
+/// Top-level commands.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Make a new crate with a small job, its test and a README.
+    /// Create a crate with a small job, its test and a README.
     New(NewCommand),
-    /// Start, stop, initialize and look at clusters.
+    /// Start, stop, initialize and inspect clusters.
     #[command(subcommand, arg_required_else_help = true)]
     Cluster(ClusterCommand),
-    /// Back a cluster up, restore it, or recover one whose quorum is gone for good.
+    /// Back up or restore a cluster, or recover from a permanent loss of quorum.
     #[command(subcommand, arg_required_else_help = true)]
     Admin(AdminCommand),
-    /// List task managers, and have one left by what runs there before it is stopped.
+    /// List task managers, or drain one before stopping it.
     #[command(subcommand, arg_required_else_help = true)]
     Taskmanager(TaskManagerCommand),
-    /// Run a job program on the cluster and follow it to its end.
+    /// Run a job program on the cluster and wait for the job to end.
     Run(RunCommand),
     /// Print the plan of a job program without running it.
     Info(InfoCommand),
-    /// List the jobs of the cluster, ended ones included.
+    /// List the cluster's jobs, including ended jobs.
     List(ListCommand),
     /// Show a job: its status, history, sub-tasks and where they run.
     Status(StatusCommand),
-    /// Wait for the end of a job; the exit code says whether it has finished.
+    /// Wait for a job to end; exit code 0 means that it finished.
     Wait(WaitCommand),
-    /// Show what the processes of a job wrote, also after its end.
+    /// Show the logs of a running or ended job.
     Logs(LogsCommand),
-    /// Take a savepoint of a job, a folder that another job can start from, or show what is in one.
+    /// Take or inspect a savepoint: a folder that another job can start from.
     Savepoint(SavepointCommand),
-    /// Show a job's checkpoints: which are kept, what is under way, why the last one failed, each sub-task's part.
+    /// Show a job's retained and pending checkpoints, the last failure, and sub-task statistics.
     Checkpoints(CheckpointsCommand),
-    /// Show what sinks have written and not yet published.
+    /// Show uncommitted sink output.
     #[command(subcommand, arg_required_else_help = true)]
     Sinks(SinksCommand),
-    /// Stop a job at a savepoint from which another can go on, or as if its sources had ended.
+    /// Stop a job with a savepoint, or drain it as if its sources had ended.
     Stop(StopJobCommand),
     /// Cancel a job; its unfinished output is removed.
     Cancel(CancelCommand),
 }
 
-/// Which cluster.
+/// Selects a cluster by address.
 #[derive(Debug, Args)]
 pub(super) struct ClusterArguments {
     /// Client addresses of the coordinators [default: $TIDEMILL_COORDINATORS, else 127.0.0.1:6123].
@@ -99,13 +99,13 @@ pub(super) struct ClusterArguments {
 }
 
 impl ClusterArguments {
-    /// The coordinators: the command's own, those given before the command, the environment's, or the default.
+    /// Resolves the addresses. Precedence: the command's option, the global option, the environment, the default.
     pub(super) fn resolve(self, before_command: Option<Vec<String>>) -> Result<Vec<String>, Error> {
         let variable = std::env::var(COORDINATORS_VARIABLE).ok();
         choose_coordinators(self.coordinators.or(before_command), variable.as_deref())
     }
 
-    /// The same, with the command's own by reference.
+    /// Resolves the addresses like `resolve`, without consuming `self`.
     pub(super) fn resolve_ref(&self, before_command: Option<Vec<String>>) -> Result<Vec<String>, Error> {
         Self { coordinators: self.coordinators.clone() }.resolve(before_command)
     }
@@ -128,10 +128,10 @@ fn is_address(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
 }
 
-/// Commands about clusters.
+/// Cluster management commands.
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Start a cluster of processes on this machine, or start a stopped one again.
+    /// Start a cluster of processes on this machine, or restart a stopped cluster.
     #[command(after_help = "\
 Everything lies in DIR: cluster.toml (ports, pids), a folder for each process, logs/. A stopped cluster starts again \
 from its data, on the same ports, with all its jobs.
@@ -142,15 +142,15 @@ Examples:
     Start(StartCommand),
     /// Show coordinators, task managers, slots and takeovers.
     #[command(after_help = "\
-Exit code 0 means that the cluster has a leader, 3 that it has none or nobody answers.
+Exit code 0 means that the cluster has a leader, 3 that it has none or is unreachable.
 
 Examples:
   tidemill cluster status --coordinators a:6123,b:6123,c:6123
   tidemill cluster status --dir /tmp/tide --json")]
     Status(ClusterStatusCommand),
-    /// Stop a cluster that `cluster start` started; its data and jobs stay.
+    /// Stop a cluster started by `cluster start`; its data and jobs are retained.
     Stop(StopCommand),
-    /// List the coordinators: who votes, who leads, who lags.
+    /// List the coordinators with their roles and replication lag.
     #[command(after_help = "\
 ROLE is leader, voter or learner (one that receives the log and is not counted yet). LAG is how many entries of the \
 leader's log a coordinator has not applied.
@@ -158,7 +158,7 @@ leader's log a coordinator has not applied.
 Example:
   tidemill cluster members --coordinators a:6123,b:6123,c:6123")]
     Members(MembersCommand),
-    /// Make a waiting coordinator a member.
+    /// Add a waiting coordinator to the cluster.
     #[command(after_help = "\
 Start the coordinator with an empty data directory and a name of its own; it waits. It gets a node id that no other ever \
 had, receives the log and every artifact as a learner, and only then votes. The command returns when it does; when it is \
@@ -168,7 +168,7 @@ Example:
   tidemill-coordinator -D coordinator.name=c4 -D coordinator.dir=/var/lib/tidemill -D coordinator.host=c4 ...
   tidemill cluster add c4:6124")]
     Add(AddCommand),
-    /// Remove a coordinator; the leader hands leadership over first.
+    /// Remove a coordinator; a leader transfers leadership first.
     #[command(after_help = "\
 Refused when those that stay would have no quorum that answers. The removed process goes on and is ignored: stop it, and \
 empty its directory before it is used again.
@@ -176,7 +176,7 @@ empty its directory before it is used again.
 Example:
   tidemill cluster remove c4")]
     Remove(RemoveCommand),
-    /// Put a waiting coordinator in another one's place, in one step: for a machine or a disk that is lost.
+    /// Replace a member with a waiting coordinator in one step, after losing a machine or disk.
     #[command(after_help = "\
 The new one may have the old one's name and addresses, but starts with an empty data directory and gets a node id of its \
 own: the old one's votes are not forgotten, they are retired.
@@ -184,16 +184,16 @@ own: the old one's votes are not forgotten, they are retired.
 Example:
   tidemill cluster replace c2 c2:6124")]
     Replace(ReplaceCommand),
-    /// Hand leadership to another coordinator; running jobs notice nothing.
+    /// Transfer leadership to another coordinator; running jobs are unaffected.
     #[command(
         name = "transfer-leader",
         after_help = "\
 Examples:
-  tidemill cluster transfer-leader          (to whoever is furthest)
+  tidemill cluster transfer-leader          (to the most up-to-date voter)
   tidemill cluster transfer-leader c2"
     )]
     TransferLeader(TransferLeaderCommand),
-    /// Make a cluster of coordinators that wait for it; once in its life.
+    /// Initialize a new cluster from waiting coordinators; needed only once.
     #[command(after_help = "\
 Every coordinator must be running and be configured with the same `coordinator.join` list. Repeating the command on \
 the same coordinators is harmless.
@@ -203,16 +203,16 @@ Example:
     Init(InitCommand),
 }
 
-/// `cluster start`.
+/// Arguments of `cluster start`.
 #[derive(Debug, Args)]
 pub(super) struct StartCommand {
-    /// How many coordinators; 3 survive the loss of one, 5 of two [default: 3].
+    /// Number of coordinators; 3 tolerate one failure, 5 tolerate two [default: 3].
     #[arg(long, value_name = "N")]
     pub(super) coordinators: Option<NonZeroU32>,
-    /// How many task managers [default: 2].
+    /// Number of task managers [default: 2].
     #[arg(long, value_name = "N")]
     pub(super) taskmanagers: Option<u32>,
-    /// How many task slots each task manager has [default: 2].
+    /// Number of task slots per task manager [default: 2].
     #[arg(long, value_name = "N")]
     pub(super) slots: Option<NonZeroU32>,
     /// The cluster's folder.
@@ -229,7 +229,7 @@ pub(super) struct StartCommand {
     pub(super) json: bool,
 }
 
-/// `cluster status`.
+/// Arguments of `cluster status`.
 #[derive(Debug, Args)]
 pub(super) struct ClusterStatusCommand {
     #[command(flatten)]
@@ -242,7 +242,7 @@ pub(super) struct ClusterStatusCommand {
     pub(super) json: bool,
 }
 
-/// `cluster stop`.
+/// Arguments of `cluster stop`.
 #[derive(Debug, Args)]
 pub(super) struct StopCommand {
     /// The cluster's folder.
@@ -253,7 +253,7 @@ pub(super) struct StopCommand {
     pub(super) json: bool,
 }
 
-/// Which cluster, by its coordinators or as a folder on this machine.
+/// Selects a cluster by address or by local folder.
 #[derive(Debug, Args)]
 pub(super) struct TargetArguments {
     #[command(flatten)]
@@ -263,14 +263,14 @@ pub(super) struct TargetArguments {
     pub(super) dir: Option<PathBuf>,
 }
 
-/// How consistent a read shall be.
+/// Read consistency options.
 #[derive(Debug, Args)]
 pub(super) struct ReadArguments {
-    /// What the answer must know: everything acknowledged before (linearizable), the same by the leader's lease
-    /// (lease), or just what the coordinator that answers has (stale).
+    /// Read consistency: linearizable sees all acknowledged writes, lease does so using the leader's lease, stale reads
+    /// one coordinator's local state.
     #[arg(long, value_name = "linearizable|lease|stale", default_value_t)]
     consistency: Consistency,
-    /// Short for --consistency stale: works without a leader, and says how old the answer may be.
+    /// Short for --consistency stale: works without a leader and reports the possible staleness.
     #[arg(long, conflicts_with = "consistency")]
     stale: bool,
 }
@@ -281,7 +281,7 @@ impl ReadArguments {
     }
 }
 
-/// `cluster init`.
+/// Arguments of `cluster init`.
 #[derive(Debug, Args)]
 pub(super) struct InitCommand {
     #[command(flatten)]
@@ -291,7 +291,7 @@ pub(super) struct InitCommand {
     pub(super) json: bool,
 }
 
-/// `run`.
+/// Arguments of `run`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The program is an ordinary executable that links the `tidemill` crate; it is uploaded as it is. Its exit code is this \
@@ -318,7 +318,7 @@ pub(super) struct RunCommand {
     /// Start from this savepoint: its folder, as a URL or an absolute path.
     #[arg(short = 's', long = "from-savepoint", value_name = "PATH")]
     pub(super) savepoint: Option<String>,
-    /// Leave state behind whose operator the program does not have.
+    /// Skip savepoint state of operators that the program no longer has.
     #[arg(long, requires = "savepoint")]
     pub(super) allow_non_restored_state: bool,
     /// The program's own arguments.
@@ -326,7 +326,7 @@ pub(super) struct RunCommand {
     pub(super) arguments: Vec<OsString>,
 }
 
-/// `info`.
+/// Arguments of `info`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  tidemill info ./word_count -- input.txt counts.csv")]
 pub(super) struct InfoCommand {

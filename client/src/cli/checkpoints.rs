@@ -1,4 +1,4 @@
-//! `tidemill checkpoints`, and what `status` says of them.
+//! `tidemill checkpoints`, and the checkpoint summary in `status`.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -17,17 +17,17 @@ use super::text::{duration, freshness, moment, size, table};
 use crate::clock;
 use crate::job_client::{CheckpointActivity, CheckpointOverview, JobDetails, WHY_NO_CHECKPOINTS};
 
-/// A newest checkpoint that is older than so many intervals is overdue.
+/// Age of the newest checkpoint, in intervals, above which checkpointing is overdue.
 const INTERVALS_OVERDUE: u32 = 3;
 
-/// `checkpoints`.
+/// Arguments of `checkpoints`.
 #[derive(Debug, Args)]
 pub(super) struct CheckpointsCommand {
     #[command(flatten)]
     cluster: ClusterArguments,
     #[command(flatten)]
     read: ReadArguments,
-    /// The job: its name, its id or the beginning of it.
+    /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
     job: JobName,
     /// Print JSON.
@@ -47,7 +47,7 @@ pub(super) async fn run(given: Option<Vec<String>>, command: CheckpointsCommand)
     })
 }
 
-/// Whether the job could go on now after a failure, and from where, in words.
+/// Describes where the job would recover from after a failure. Returns `None` if checkpointing is disabled.
 pub(super) fn recovery(job: &JobDetails, now: Timestamp) -> Option<String> {
     let details = job.checkpoints.as_ref()?;
     let Some(newest) = details.retained.last() else {
@@ -67,13 +67,12 @@ fn is_overdue(details: &CheckpointOverview, now: Timestamp) -> bool {
     newest_age(details, now).is_none_or(|age| age > details.interval.saturating_mul(INTERVALS_OVERDUE))
 }
 
-/// By the cluster's time. Coordinators of an earlier release leave that to this machine's clock.
+/// Returns the newest checkpoint's age by cluster time. Uses the local clock if an older coordinator omits the age.
 fn newest_age(details: &CheckpointOverview, now: Timestamp) -> Option<Duration> {
     let newest = details.retained.last()?;
     Some(details.newest_age.unwrap_or_else(|| now.since(newest.completed)))
 }
 
-/// For people.
 pub(super) fn text(job: &JobDetails, now: Timestamp) -> String {
     let Some(details) = &job.checkpoints else {
         let took = if job.status.is_terminal() { "took" } else { "takes" };
@@ -133,7 +132,7 @@ fn activity_text(job: &JobDetails, activity: &CheckpointActivity) -> String {
     text
 }
 
-/// The operators that a checkpoint waited for, each once.
+/// Lists the distinct operators that delayed a checkpoint.
 fn held_up(job: &JobDetails, vertices: &[ExecutionVertexId]) -> String {
     let mut names: Vec<String> = vertices.iter().map(|vertex| operators(job, *vertex)).collect();
     names.sort();
@@ -145,7 +144,7 @@ fn operators(job: &JobDetails, vertex: ExecutionVertexId) -> String {
     job.graph.vertex(vertex.vertex).map_or_else(|| vertex.vertex.to_string(), JobVertex::name)
 }
 
-/// For scripts.
+/// Builds the `--json` output.
 pub(super) fn value(job: &JobDetails, now: Timestamp) -> Value {
     let Some(details) = &job.checkpoints else { return json!({ "job": job.id.to_string(), "checkpointing": false }) };
     let retained = details.retained.iter().map(|checkpoint| {

@@ -13,13 +13,12 @@ use super::local_cluster::{Layout, LocalCluster, LocalClusterSpec, Programs};
 use super::{json, members, text};
 use crate::job_client::{self, ClusterStatus, JobClient};
 
-/// How many named leaders are asked one after the other: a removed coordinator may name one that leads no more.
+/// Maximum number of leader hints to follow. A removed coordinator may name a former leader.
 const FOLLOWED_MAX: usize = 3;
 
-/// What each coordinator said, by address.
+/// Status response of each coordinator, by address.
 pub(super) type Answers = Vec<(String, Result<ClusterStatus, job_client::Error>)>;
 
-/// Runs a command about clusters.
 pub(super) async fn run(before_command: Option<Vec<String>>, command: ClusterCommand) -> Result<ExitCode, Error> {
     match command {
         ClusterCommand::Start(command) => start(command).await,
@@ -69,7 +68,7 @@ async fn status(before_command: Option<Vec<String>>, command: ClusterStatusComma
     Ok(verdict(&answers))
 }
 
-/// What the coordinators say; when none of them leads, also what the one says whom they follow.
+/// Queries each coordinator's status. Follows leader hints if the leader is not among them.
 pub(super) async fn ask(coordinators: Vec<String>) -> Answers {
     let mut answers = JobClient::new(coordinators).cluster_status().await;
     for _ in 0..FOLLOWED_MAX {
@@ -84,13 +83,13 @@ pub(super) async fn ask(coordinators: Vec<String>) -> Answers {
     answers
 }
 
-/// What the leader said; of two that believe they lead, the later one is right.
+/// Returns the leader's status. If several coordinators claim leadership, the highest epoch wins.
 pub(super) fn leading(answers: &Answers) -> Option<&ClusterStatus> {
     let statuses = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
     statuses.filter(|status| status.from_leader()).max_by_key(|status| status.epoch)
 }
 
-/// 0 with a leader, 1 when the cluster was never made, 3 when nobody leads or answers.
+/// Returns the exit code: 0 with a leader, 1 if uninitialized, 3 if leaderless or unreachable.
 pub(super) fn verdict(answers: &Answers) -> ExitCode {
     let uninitialized = |(_, answer): &(_, Result<_, _>)| *answer == Err(job_client::Error::NotInitialized);
     if leading(answers).is_some() {
@@ -103,7 +102,7 @@ pub(super) fn verdict(answers: &Answers) -> ExitCode {
 }
 
 async fn stop(command: StopCommand) -> Result<ExitCode, Error> {
-    // Stopping needs no programs: the binaries may have been moved away since.
+    // Stopping does not need the binaries, which may have moved.
     let programs = Programs { coordinator: "".into(), task_manager: "".into() };
     let stopped = LocalCluster::open(&command.dir, programs)?.stop().await?;
     let names: Vec<String> = stopped.iter().map(ToString::to_string).collect();
@@ -135,7 +134,7 @@ async fn init(before_command: Option<Vec<String>>, command: InitCommand) -> Resu
     print(&format!("cluster {cluster} is initialized{already}\n{}", alone.unwrap_or_default()))
 }
 
-/// The clusters that answered, each with the addresses that did, when they are several.
+/// Returns an alarm if the responses come from more than one cluster.
 pub(super) fn several_clusters(answers: &Answers) -> Option<String> {
     let mut clusters: BTreeMap<ClusterId, Vec<&str>> = BTreeMap::new();
     for (address, answer) in answers {
@@ -155,7 +154,7 @@ pub(super) fn several_clusters(answers: &Answers) -> Option<String> {
     })
 }
 
-/// The local cluster of a folder.
+/// Loads the layout of the local cluster in `dir`.
 pub(super) fn load(dir: &Path) -> Result<Layout, Error> {
     let programs = Programs { coordinator: "".into(), task_manager: "".into() };
     Ok(LocalCluster::open(dir, programs).map(|cluster| cluster.layout().clone())?)

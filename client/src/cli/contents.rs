@@ -11,7 +11,6 @@ use super::error::Error;
 use super::jobs::print;
 use crate::job_client::savepoint_folder;
 
-/// One operator.
 struct Operator {
     uid: String,
     name: String,
@@ -20,16 +19,15 @@ struct Operator {
     states: Vec<State>,
 }
 
-/// One of its states.
 struct State {
     name: String,
-    /// None: the form that it is kept in does not say.
+    /// Number of entries; `None` if the storage format has no count.
     entries: Option<u64>,
     types: Vec<String>,
     kept_as: Option<String>,
 }
 
-/// Shows what is in a savepoint.
+/// Prints the contents of a savepoint.
 pub(super) async fn show(path: &str, as_json: bool) -> Result<ExitCode, Error> {
     let folder = savepoint_folder(path)?;
     let savepoint = folder.read_savepoint().await?;
@@ -61,7 +59,7 @@ fn entries(content: &ContentIndex) -> Option<u64> {
     match content {
         ContentIndex::Keyed(groups) => Some(groups.iter().map(|group| group.keys).sum()),
         ContentIndex::Value(_) | ContentIndex::File(_) => Some(1),
-        // A periodic checkpoint that was made a savepoint: RocksDB's files do not say how many there are.
+        // A savepoint made from a periodic checkpoint holds RocksDB files, which give no entry count.
         ContentIndex::Stored(_) | ContentIndex::Store(_) => None,
     }
 }
@@ -75,7 +73,6 @@ fn state((index, entries): &(StateIndex, Option<u64>)) -> State {
     }
 }
 
-/// For people.
 fn text(savepoint: &Savepoint, operators: &[Operator]) -> String {
     let Savepoint { job, name, checkpoint, .. } = savepoint;
     let mut text = format!("checkpoint {checkpoint} of job {job} ({name:?})\n");
@@ -93,7 +90,7 @@ fn text(savepoint: &Savepoint, operators: &[Operator]) -> String {
     text
 }
 
-/// For scripts.
+/// Builds the `--json` output.
 fn value(savepoint: &Savepoint, operators: &[Operator]) -> String {
     let state = |state: &State| json!({ "name": state.name, "entries": state.entries, "types": state.types, "kept_as": state.kept_as });
     let operator = |operator: &Operator| -> Value {

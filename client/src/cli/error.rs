@@ -1,4 +1,4 @@
-//! How a command fails, and what its exit code then is.
+//! Command errors and their exit codes.
 
 use std::process::ExitCode;
 
@@ -7,90 +7,69 @@ use tidemill_model::id::JobId;
 use super::{local_cluster, new};
 use crate::job_client;
 
-/// The thing asked for failed.
+/// Exit code: the operation failed.
 pub(super) const FAILED: u8 = 1;
-/// The command line was wrong.
+/// Exit code: the command line is invalid.
 const USAGE: u8 = 2;
-/// The cluster cannot be reached, or has no leader.
+/// Exit code: the cluster is unreachable or has no leader.
 pub(super) const NO_CLUSTER: u8 = 3;
 
-/// Why a command failed.
+/// Failure of a command.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    /// The cluster could not be asked, or refused.
+    /// The cluster was unavailable or refused the request.
     #[error(transparent)]
     Client(#[from] job_client::Error),
-    /// There is no savepoint.
     #[error(transparent)]
     Savepoint(Box<job_client::SavepointError>),
-    /// There is nothing to fall back to.
     #[error(transparent)]
     FallBack(Box<job_client::FallBackError>),
-    /// It is not known what sinks have open.
     #[error(transparent)]
     PendingSinks(Box<job_client::PendingSinksError>),
     /// A savepoint cannot be read.
     #[error(transparent)]
     Storage(Box<tidemill_storage::Error>),
-    /// A table of contents in a savepoint cannot be read.
+    /// A snapshot index in a savepoint cannot be decoded.
     #[error(transparent)]
     Snapshot(#[from] tidemill_dataflow::engine::snapshot::Error),
-    /// Nobody knows the job.
     #[error("find job {given:?}: no job has this name or an id that begins so; `tidemill list` shows them")]
-    NoJob {
-        /// What was given.
-        given: String,
-    },
-    /// It may be one of several.
+    NoJob { given: String },
+    /// The job name or id prefix is ambiguous.
     #[error("find job {given:?}: it may be any of {jobs}; give more of the id")]
     SeveralJobs {
-        /// What was given.
         given: String,
-        /// Their ids and states.
+        /// Ids and statuses of the matching jobs.
         jobs: String,
     },
-    /// There is nothing to show.
     #[error(
         "read logs of job {job}: {}; a process that has written nothing has none, and after taskmanager.logs.max-age \
          after its end they are gone",
         if *others == 0 { "there are none".to_owned() } else { format!("none of {others} fits --attempt and --taskmanager") }
     )]
     NoLogs {
-        /// The job.
         job: JobId,
-        /// How many it has that were not asked for.
+        /// Number of logs excluded by the filters.
         others: usize,
     },
     /// Arguments are missing.
     #[error("{0}")]
     Usage(&'static str),
-    /// The local cluster does not do what it was told.
     #[error(transparent)]
     LocalCluster(#[from] local_cluster::Error),
-    /// There is no new crate.
+    /// `tidemill new` failed.
     #[error(transparent)]
     New(#[from] new::Error),
-    /// A program was not started.
+    /// A program failed to start or was killed by a signal.
     #[error("run program {program}: {reason}")]
-    Program {
-        /// As it was given.
-        program: String,
-        /// Why.
-        reason: String,
-    },
+    Program { program: String, reason: String },
     /// An address is not `host:port`.
     #[error("read coordinators: {address:?} is not host:port; give a list such as --coordinators a:6123,b:6123,c:6123")]
-    Address {
-        /// The text.
-        address: String,
-    },
-    /// The command line's own runtime did not start.
+    Address { address: String },
+    /// The tokio runtime or its signal handler failed to start.
     #[error("start client: {0}")]
     Runtime(#[source] std::io::Error),
-    /// The result was not written.
     #[error("write to standard output: {0}")]
     Output(#[from] std::io::Error),
-    /// The operator's answer was not read.
     #[error("read confirmation: {0}")]
     Input(#[source] std::io::Error),
 }
@@ -120,7 +99,6 @@ impl From<tidemill_storage::Error> for Error {
 }
 
 impl Error {
-    /// What the shell shall see.
     pub(super) fn exit_code(&self) -> ExitCode {
         match self {
             Self::Client(error) | Self::LocalCluster(local_cluster::Error::Client(error)) if error.retryable() => {

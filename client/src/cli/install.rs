@@ -1,20 +1,20 @@
-//! The command that installs a cluster's programs, in the release of this program and beside it.
+//! Suggested commands for installing servers of the same release next to this program.
 
 use std::path::{Path, PathBuf};
 
 use super::source::Source;
 
-/// What is left to say when nobody knows where this release came from.
+/// Fallback command when the source of this release is unknown.
 const UNKNOWN: &str = "make install    (in a checkout of Tidemill)";
 
-/// A program of a cluster.
+/// A server binary.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Server {
-    /// The program, and the crate that has it.
+    /// Name of both the binary and its crate.
     pub(super) name: &'static str,
     /// The crate's folder in a checkout.
     folder: &'static str,
-    /// What Cargo has to be told for the program to be built.
+    /// Cargo flags required to build the binary.
     features: &'static str,
 }
 
@@ -22,7 +22,7 @@ pub(super) const COORDINATOR: Server =
     Server { name: "tidemill-coordinator", folder: "coordinator", features: " --features raft" };
 pub(super) const TASK_MANAGER: Server = Server { name: "tidemill-taskmanager", folder: "taskmanager", features: "" };
 
-/// The commands, one a line, that put these programs into `folder`, where this program looks for them.
+/// Returns the commands that install `servers` into `folder`, one per line.
 pub(super) fn commands(servers: &[Server], folder: &Path) -> String {
     let source = Source::of_this_program();
     let usual = usual_root();
@@ -31,7 +31,7 @@ pub(super) fn commands(servers: &[Server], folder: &Path) -> String {
     commands.map_or_else(|| UNKNOWN.to_owned(), |commands| commands.join("\n  "))
 }
 
-/// The command for one program; none: the source does not have it.
+/// Returns the command for one server, or `None` if the source lacks that server.
 fn command(source: &Source, server: Server, into: &Path, usual_root: Option<&Path>) -> Option<String> {
     let Server { name, folder, features } = server;
     let option = |name: &str, value: Option<&str>| {
@@ -44,7 +44,7 @@ fn command(source: &Source, server: Server, into: &Path, usual_root: Option<&Pat
         Source::Git { url, revision } => {
             format!("{}{} {name}", option("git", Some(url)), option("rev", revision.as_deref()))
         }
-        // `cargo install` takes a version without a sign for that very one.
+        // `cargo install` treats a version without an operator as exact.
         Source::Registry { version, index } => {
             let version = option("version", Some(version.trim_start_matches('=')));
             format!(" {name}{version}{}", option("index", index.as_deref()))
@@ -56,7 +56,7 @@ fn command(source: &Source, server: Server, into: &Path, usual_root: Option<&Pat
                 return None;
             }
             if !is_installed {
-                // This program was built and not installed, and so are the servers beside it.
+                // This program runs from a build folder, so build the servers there too.
                 let profile = if into.ends_with("release") { " --release" } else { "" };
                 return Some(format!("cargo build{profile}{}{features}", option("manifest-path", manifest.to_str())));
             }
@@ -66,13 +66,13 @@ fn command(source: &Source, server: Server, into: &Path, usual_root: Option<&Pat
     Some(format!("cargo install{what}{features}{root}"))
 }
 
-/// The folder below which `cargo install` puts programs when it is not told another.
+/// Returns the default root of `cargo install`.
 fn usual_root() -> Option<PathBuf> {
     let named = ["CARGO_INSTALL_ROOT", "CARGO_HOME"].into_iter().find_map(std::env::var_os);
     named.map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".cargo")))
 }
 
-/// A word as shells take it.
+/// Quotes `text` for a shell if necessary.
 fn shell_word(text: &str) -> String {
     let is_plain = |character: char| character.is_ascii_alphanumeric() || "/.:@%+,_-".contains(character);
     if text.chars().all(is_plain) { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }

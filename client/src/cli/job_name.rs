@@ -1,4 +1,4 @@
-//! How the user of a command names a job.
+//! Job lookup by name, id or id prefix.
 
 use std::str::FromStr;
 
@@ -7,7 +7,7 @@ use tidemill_model::id::JobId;
 use super::error::Error;
 use crate::job_client::{Consistency, JobClient, JobSummary};
 
-/// A job's id, the beginning of one, or a job's name.
+/// A job's name, id or id prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct JobName(String);
 
@@ -20,12 +20,12 @@ impl FromStr for JobName {
 }
 
 impl JobName {
-    /// Which job that is; a whole id is not looked up.
+    /// Resolves the job id. A complete id needs no request.
     pub(super) async fn find(&self, client: &JobClient) -> Result<JobId, Error> {
         self.find_as(client, Consistency::Linearizable).await
     }
 
-    /// The same, with a list of jobs that may be as old as this allows.
+    /// Resolves the job id with the given read consistency.
     pub(super) async fn find_as(&self, client: &JobClient, consistency: Consistency) -> Result<JobId, Error> {
         match self.0.trim().parse() {
             Ok(id) => Ok(id),
@@ -34,8 +34,8 @@ impl JobName {
     }
 }
 
-/// Of several jobs with one name, the one that has not ended; an id's beginning has to be that of one job only, since it is
-/// easily mistyped.
+/// Selects the matching job, preferring an active job among equal names. An id prefix is easily mistyped, so it must be
+/// unique.
 fn choose(given: &str, jobs: &[JobSummary]) -> Result<JobId, Error> {
     let named: Vec<&JobSummary> = jobs.iter().filter(|job| job.name == given).collect();
     let active: Vec<&JobSummary> = named.iter().copied().filter(|job| !job.status.is_terminal()).collect();

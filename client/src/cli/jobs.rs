@@ -15,17 +15,17 @@ use super::{json, text};
 use crate::clock;
 use crate::job_client::{Consistency, JobClient};
 
-/// How long a person is kept waiting for a cluster that does not answer; an election takes well under a second.
+/// Timeout of interactive commands. An election takes well under a second.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
-/// `list`.
+/// Arguments of `list`.
 #[derive(Debug, Args)]
 pub(super) struct ListCommand {
     #[command(flatten)]
     pub(super) cluster: ClusterArguments,
     #[command(flatten)]
     pub(super) read: ReadArguments,
-    /// Leave out jobs that have ended.
+    /// Omit jobs that have ended.
     #[arg(long)]
     active: bool,
     /// Print JSON.
@@ -33,14 +33,14 @@ pub(super) struct ListCommand {
     json: bool,
 }
 
-/// `status`.
+/// Arguments of `status`.
 #[derive(Debug, Args)]
 pub(super) struct StatusCommand {
     #[command(flatten)]
     cluster: ClusterArguments,
     #[command(flatten)]
     read: ReadArguments,
-    /// The job: its name, its id or the beginning of it.
+    /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
     job: JobName,
     /// Print JSON.
@@ -48,7 +48,7 @@ pub(super) struct StatusCommand {
     json: bool,
 }
 
-/// `wait`.
+/// Arguments of `wait`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Exit code 0 means that the job has finished, 1 that it has failed or was cancelled. Changes of the leader go unnoticed.
@@ -59,7 +59,7 @@ Example:
 pub(super) struct WaitCommand {
     #[command(flatten)]
     cluster: ClusterArguments,
-    /// The job: its name, its id or the beginning of it.
+    /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
     job: JobName,
     /// Print JSON, as `status` does.
@@ -67,12 +67,12 @@ pub(super) struct WaitCommand {
     json: bool,
 }
 
-/// `cancel`.
+/// Arguments of `cancel`.
 #[derive(Debug, Args)]
 pub(super) struct CancelCommand {
     #[command(flatten)]
     cluster: ClusterArguments,
-    /// The job: its name, its id or the beginning of it.
+    /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
     job: JobName,
     /// Wait until the job has ended.
@@ -92,7 +92,6 @@ pub(super) async fn list(given: Option<Vec<String>>, command: ListCommand) -> Re
     print(&if json { json::jobs(&jobs) } else { text::jobs(&jobs.value) + &text::freshness(&jobs.freshness) })
 }
 
-/// Shows one job.
 pub(super) async fn status(given: Option<Vec<String>>, command: StatusCommand) -> Result<ExitCode, Error> {
     let StatusCommand { cluster, read, job, json } = command;
     let client = client(cluster.resolve(given)?);
@@ -102,7 +101,6 @@ pub(super) async fn status(given: Option<Vec<String>>, command: StatusCommand) -
     print(&if json { json::job(&job) } else { text() })
 }
 
-/// Follows one job to its end.
 pub(super) async fn wait(given: Option<Vec<String>>, command: WaitCommand) -> Result<ExitCode, Error> {
     let WaitCommand { cluster, job, json } = command;
     let client = client(cluster.resolve(given)?);
@@ -116,7 +114,6 @@ pub(super) async fn wait(given: Option<Vec<String>>, command: WaitCommand) -> Re
     Ok(if matches!(end, JobStatus::Finished(_)) { ExitCode::SUCCESS } else { FAILED.into() })
 }
 
-/// Cancels one job.
 pub(super) async fn cancel(given: Option<Vec<String>>, command: CancelCommand) -> Result<ExitCode, Error> {
     let CancelCommand { cluster, job, wait, json } = command;
     let client = client(cluster.resolve(given)?);
@@ -128,11 +125,11 @@ pub(super) async fn cancel(given: Option<Vec<String>>, command: CancelCommand) -
     }
     let end = client.watch_job(job, |_| ()).await?.status;
     print(&if json { json::ended(job, &end) } else { ended(job, &end) })?;
-    // A job may finish or fail while the cancellation is on its way.
+    // The job may finish or fail before the cancellation takes effect.
     Ok(if end == JobStatus::Canceled { ExitCode::SUCCESS } else { FAILED.into() })
 }
 
-/// How a job has ended, for people.
+/// Formats a job's terminal status.
 pub(super) fn ended(job: JobId, end: &JobStatus) -> String {
     let reason = json::status_failure(end).map_or_else(String::new, |failure| format!(": {failure}"));
     format!("job {job} has ended: {end}{reason}\n")
@@ -142,12 +139,12 @@ pub(super) fn client(coordinators: Vec<String>) -> JobClient {
     JobClient::new(coordinators).with_timeout(PATIENCE)
 }
 
-/// Writes a result; a reader that has seen enough, such as `head`, is no failure.
+/// Writes a result to standard output. A closed pipe, as with `head`, is not an error.
 pub(super) fn print(text: &str) -> Result<ExitCode, Error> {
     write(text).map(|_| ExitCode::SUCCESS)
 }
 
-/// Writes a part of a result; whether its reader wants more.
+/// Writes part of a result. Returns `false` if the reader has closed the pipe.
 pub(super) fn write(text: &str) -> Result<bool, Error> {
     let text = text::visible_lines(text);
     let mut output = std::io::stdout().lock();

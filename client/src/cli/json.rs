@@ -1,4 +1,4 @@
-//! What `--json` prints: a form of its own, so that scripts survive changes of the model.
+//! The `--json` output, whose schema is separate from the model so that model changes cannot break scripts.
 
 use std::path::Path;
 
@@ -14,7 +14,6 @@ use crate::job_client::{
     MembershipChanged, NodeStatus, Read, TakenSavepoint, TaskManagerStatus,
 };
 
-/// The list of jobs.
 pub(super) fn jobs(jobs: &Read<Vec<JobSummary>>) -> String {
     let job = |job: &JobSummary| {
         json!({
@@ -27,7 +26,6 @@ pub(super) fn jobs(jobs: &Read<Vec<JobSummary>>) -> String {
     line(&json!({ "jobs": jobs.value.iter().map(job).collect::<Vec<_>>(), "read": freshness(&jobs.freshness) }))
 }
 
-/// One job.
 pub(super) fn job(read: &Read<JobDetails>) -> String {
     let job = &read.value;
     let history = job.history.iter().map(
@@ -72,22 +70,19 @@ pub(super) fn job(read: &Read<JobDetails>) -> String {
     }))
 }
 
-/// A job that ends as soon as it can.
 pub(super) fn cancelling(job: JobId) -> String {
     line(&json!({ "id": job.to_string(), "status": JobStatus::Cancelling.name() }))
 }
 
-/// How a job has ended.
 pub(super) fn ended(job: JobId, end: &JobStatus) -> String {
     line(&json!({ "id": job.to_string(), "status": end.name(), "failure": status_failure(end).map(failure) }))
 }
 
-/// A savepoint that was taken.
 pub(super) fn savepoint(job: JobId, taken: &TakenSavepoint) -> String {
     line(&json!({ "id": job.to_string(), "path": taken.path, "checkpoint": taken.savepoint.checkpoint.0 }))
 }
 
-/// What the processes of a job wrote, and which task managers did not say it.
+/// Formats a job's logs and the task managers whose logs are unavailable.
 pub(super) fn logs(job: JobId, read: &[(KeptLog, LogText)], unavailable: &[(TaskManagerName, String)]) -> String {
     let log = |(kept, read): &(KeptLog, LogText)| {
         json!({
@@ -115,7 +110,6 @@ fn freshness(freshness: &Freshness) -> Value {
     })
 }
 
-/// The coordinators.
 pub(super) fn members(members: &[MemberStatus]) -> String {
     let member = |member: &MemberStatus| {
         let own = member.own.as_ref();
@@ -137,7 +131,6 @@ pub(super) fn members(members: &[MemberStatus]) -> String {
     line(&json!({ "members": members.iter().map(member).collect::<Vec<_>>() }))
 }
 
-/// What a change of membership came to.
 pub(super) fn membership(changed: &MembershipChanged) -> String {
     let node = |node: &NodeStatus| json!({ "node": node.id.0, "name": node.name, "role": role(node) });
     line(&json!({
@@ -147,7 +140,6 @@ pub(super) fn membership(changed: &MembershipChanged) -> String {
     }))
 }
 
-/// What a coordinator is.
 pub(super) fn role(node: &NodeStatus) -> &'static str {
     match (node.leader, node.voter) {
         (true, _) => "leader",
@@ -160,7 +152,7 @@ fn millis(duration: std::time::Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A cluster that was started on this machine.
+/// Formats the result of `cluster start`.
 pub(super) fn started(layout: &Layout, dir: &Path) -> String {
     let process = |name: ProcessName| json!({ "name": name.to_string(), "pid": layout.process(name).map(|at| at.pid) });
     line(&json!({
@@ -170,17 +162,17 @@ pub(super) fn started(layout: &Layout, dir: &Path) -> String {
     }))
 }
 
-/// The processes that were stopped.
+/// Formats the result of `cluster stop`.
 pub(super) fn stopped(names: &[String]) -> String {
     line(&json!({ "stopped": names }))
 }
 
-/// A cluster that was made, now or before.
+/// Formats the result of `cluster init`.
 pub(super) fn initialized(cluster: ClusterId, existed: bool) -> String {
     line(&json!({ "cluster": cluster.to_string(), "existed": existed }))
 }
 
-/// One cluster, coordinator by coordinator.
+/// Formats the result of `cluster status`.
 pub(super) fn cluster(answers: &Answers) -> String {
     let leader = leading(answers);
     let coordinators = answers.iter().map(|(address, answer)| match answer {
@@ -208,18 +200,17 @@ fn coordinator(address: &str, status: &ClusterStatus) -> Value {
         "leader": status.from_leader(),
         "epoch": status.epoch.map(|epoch| epoch.0),
         "applied_index": status.applied_index,
-        // A number of 64 bits does not survive every JSON reader.
+        // Some JSON parsers lose precision on 64-bit integers.
         "state_checksum": format!("{:016x}", status.state_checksum),
         "alarms": status.alarms,
     })
 }
 
-/// The task managers.
 pub(super) fn task_manager_list(managers: &[TaskManagerStatus]) -> String {
     line(&json!({ "task_managers": task_managers(managers) }))
 }
 
-/// Whether a task manager drains.
+/// Formats the result of `taskmanager drain` or `undrain`.
 pub(super) fn draining(set: &DrainingSet) -> String {
     line(&json!({ "id": set.id.to_string(), "name": set.name.0 }))
 }
@@ -277,7 +268,7 @@ fn failure(failure: &Failure) -> Value {
     })
 }
 
-/// The failure that ends a job.
+/// Returns the failure of a failing or failed job.
 pub(super) fn status_failure(status: &JobStatus) -> Option<&Failure> {
     match status {
         JobStatus::Failing(failure) | JobStatus::Failed(failure) => Some(failure),

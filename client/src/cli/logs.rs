@@ -12,7 +12,7 @@ use super::jobs::{client, print, write};
 use super::{json, text};
 use crate::job_client::{JobLogs, KeptLog};
 
-/// `logs`.
+/// Arguments of `logs`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Logs stay on the task managers when an attempt is replaced and when the job ends, within the limits of \
@@ -25,16 +25,16 @@ Examples:
 pub(super) struct LogsCommand {
     #[command(flatten)]
     cluster: ClusterArguments,
-    /// The job: its name, its id or the beginning of it.
+    /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
     job: JobName,
-    /// Only those of this attempt number.
+    /// Show only logs of this attempt number.
     #[arg(long, value_name = "N")]
     attempt: Option<u32>,
-    /// Only those of the task manager with this name.
+    /// Show only logs from this task manager.
     #[arg(long, value_name = "NAME")]
     taskmanager: Option<String>,
-    /// Only the last lines of each.
+    /// Show only the last lines of each log.
     #[arg(long, value_name = "LINES")]
     tail: Option<usize>,
     /// Print JSON.
@@ -47,7 +47,7 @@ impl LogsCommand {
         self.taskmanager.as_ref().is_none_or(|wanted| *wanted == task_manager.0)
     }
 
-    /// What was asked for, in the order in which it came about.
+    /// Filters the logs and sorts them, oldest attempt first.
     fn choose(&self, mut logs: Vec<KeptLog>) -> Vec<KeptLog> {
         let attempt = self.attempt.map(AttemptNumber);
         logs.retain(|kept| self.wants(&kept.task_manager) && attempt.is_none_or(|wanted| wanted == kept.log.attempt));
@@ -56,7 +56,6 @@ impl LogsCommand {
     }
 }
 
-/// Shows what the processes of a job wrote.
 pub(super) async fn run(given: Option<Vec<String>>, command: LogsCommand) -> Result<ExitCode, Error> {
     let client = client(command.cluster.resolve_ref(given)?);
     let job = command.job.find(&client).await?;

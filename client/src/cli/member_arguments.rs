@@ -1,10 +1,10 @@
-//! The grammar of the commands about who the coordinators are.
+//! Arguments of the membership commands.
 
 use clap::Args;
 
 use super::arguments::TargetArguments;
 
-/// `cluster members`.
+/// Arguments of `cluster members`.
 #[derive(Debug, Args)]
 pub(super) struct MembersCommand {
     #[command(flatten)]
@@ -14,7 +14,7 @@ pub(super) struct MembersCommand {
     pub(super) json: bool,
 }
 
-/// `cluster add`.
+/// Arguments of `cluster add`.
 #[derive(Debug, Args)]
 pub(super) struct AddCommand {
     #[command(flatten)]
@@ -27,12 +27,12 @@ pub(super) struct AddCommand {
     pub(super) json: bool,
 }
 
-/// `cluster remove`.
+/// Arguments of `cluster remove`.
 #[derive(Debug, Args)]
 pub(super) struct RemoveCommand {
     #[command(flatten)]
     pub(super) target: TargetArguments,
-    /// Its name or node id, as `tidemill cluster members` shows them.
+    /// Name or node id of the coordinator, as shown by `tidemill cluster members`.
     #[arg(value_name = "MEMBER")]
     pub(super) member: String,
     /// Print JSON.
@@ -40,12 +40,12 @@ pub(super) struct RemoveCommand {
     pub(super) json: bool,
 }
 
-/// `cluster replace`.
+/// Arguments of `cluster replace`.
 #[derive(Debug, Args)]
 pub(super) struct ReplaceCommand {
     #[command(flatten)]
     pub(super) target: TargetArguments,
-    /// The name or node id of the one to replace.
+    /// Name or node id of the coordinator to replace.
     #[arg(value_name = "MEMBER")]
     pub(super) member: String,
     /// The Raft address of the waiting coordinator.
@@ -56,12 +56,12 @@ pub(super) struct ReplaceCommand {
     pub(super) json: bool,
 }
 
-/// `cluster transfer-leader`.
+/// Arguments of `cluster transfer-leader`.
 #[derive(Debug, Args)]
 pub(super) struct TransferLeaderCommand {
     #[command(flatten)]
     pub(super) target: TargetArguments,
-    /// The name or node id of the one that shall lead [default: whoever is furthest].
+    /// Name or node id of the new leader [default: the most up-to-date voter].
     #[arg(value_name = "MEMBER")]
     pub(super) member: Option<String>,
     /// Print JSON.

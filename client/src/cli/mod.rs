@@ -1,4 +1,4 @@
-//! The `tidemill` command line: what it understands, and how its commands end.
+//! The `tidemill` command line: argument parsing and command dispatch.
 
 mod admin;
 mod arguments;
@@ -38,7 +38,7 @@ use self::error::Error;
 pub fn main() -> ExitCode {
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
-        // Help and versions come as errors too; clap knows where to print what.
+        // clap also reports `--help` and `--version` as errors, and chooses the output stream.
         Err(error) => error.exit(),
     };
     match run(arguments) {

@@ -1,6 +1,6 @@
-//! `tidemill new`: a crate with a job, its test and a README, to begin one's own with.
+//! `tidemill new`: creates a starter crate with a job, its test and a README.
 //!
-//! `cargo new` makes the crate, so that names, repositories and workspaces are as everywhere else in Rust.
+//! Delegates to `cargo new`, so Cargo's usual rules for names, repositories and workspaces apply.
 
 #[cfg(test)]
 mod tests;
@@ -15,13 +15,13 @@ use clap::Args;
 use super::jobs::print;
 use super::source::Source;
 
-/// Crates that the job uses: a crate of the same name could not.
+/// Dependencies of the template. The new crate cannot share a name with them.
 const USED: [&str; 2] = ["serde", "tidemill"];
 const MAIN: &str = include_str!("new/template/main.rs");
 const SALES: &str = include_str!("new/template/sales.rs");
 const README: &str = include_str!("new/template/README.md");
 const PROFILE: &str = "\
-# Small programs build and start faster. Panics name the lines of this crate all the same.
+# Small programs build and start faster. Backtraces still show line numbers for this crate.
 [profile.dev]
 debug = \"line-tables-only\"
 [profile.dev.package.\"*\"]
@@ -35,10 +35,10 @@ debug = false
 ";
 const SAME_RELEASE: &str = "# The release of the `tidemill` command and of the clusters that it starts.\n";
 const ONLY_HERE: &str = "\
-# A folder of this machine. Where others build this, too: { git = \"URL\", rev = \"COMMIT\" }, or a version.
+# Local path. To build on other machines, use { git = \"URL\", rev = \"COMMIT\" }, or a version.
 ";
 
-/// `new`.
+/// Arguments of `new`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The crate uses the release of Tidemill that this command is of, and so that of the clusters which it starts.
@@ -48,61 +48,45 @@ Examples:
   tidemill new .                                    (in the folder of a new repository)
   tidemill new my-job --tidemill https://example.com/tidemill.git#v0.1.0")]
 pub(super) struct NewCommand {
-    /// The crate's folder, which must be new or empty; `.` may hold other things.
+    /// The crate's folder, which must be new or empty; `.` may contain other files.
     #[arg(value_name = "PATH")]
     path: PathBuf,
-    /// The crate's name [default: the folder's].
+    /// The crate's name [default: the folder's name].
     #[arg(long)]
     name: Option<String>,
-    /// Where the crate `tidemill` comes from: a version, the URL of a git repository (with #COMMIT or #TAG), or a folder
-    /// [default: where this command comes from].
+    /// Source of the `tidemill` dependency: a version, a git URL (with #COMMIT or #TAG), or a folder [default: the
+    /// source of this command].
     #[arg(long, value_name = "VERSION|URL|FOLDER")]
     tidemill: Option<String>,
 }
 
-/// Why there is no new crate.
+/// Failure to create the crate.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    /// The operating system refused something.
     #[error("{action} {}: {source}", path.display())]
     Io {
-        /// A verb.
+        /// Failed operation, as a verb.
         action: &'static str,
-        /// The file or folder.
         path: PathBuf,
-        /// The reason.
         #[source]
         source: io::Error,
     },
-    /// The folder holds something.
     #[error("create {}: it exists and is not empty; choose another name, or run `tidemill new .` in it", path.display())]
-    NotEmpty {
-        /// The folder.
-        path: PathBuf,
-    },
-    /// There is a program already.
+    NotEmpty { path: PathBuf },
+    /// The folder already contains a crate.
     #[error("create a job in {}: {file} is there, and is left as it is; choose another folder", path.display())]
     Exists {
-        /// The folder.
         path: PathBuf,
-        /// What would be overwritten.
+        /// File that would be overwritten.
         file: &'static str,
     },
-    /// A crate cannot have the name of one that it uses.
+    /// The crate's name conflicts with a dependency.
     #[error("create crate {name:?}: the job uses a crate of this name; choose another one with --name")]
-    Used {
-        /// The name.
-        name: String,
-    },
-    /// `--tidemill` names nothing.
+    Used { name: String },
+    /// The value of `--tidemill` is invalid.
     #[error("find the crate tidemill in {given:?}: {reason}")]
-    Source {
-        /// As it was given.
-        given: String,
-        /// What is wrong.
-        reason: String,
-    },
-    /// It is not known where the crate can be had.
+    Source { given: String, reason: String },
+    /// The source of the `tidemill` crate is unknown.
     #[error(
         "find the crate tidemill: neither what this command was installed from nor the folder it was built in ({}) is \
          known any more; name a version, a git repository or a folder with --tidemill",
@@ -112,17 +96,12 @@ pub(super) enum Error {
     /// Cargo cannot be started.
     #[error("run cargo: {0}; jobs are built with it: install Rust, see https://rustup.rs")]
     NoCargo(#[source] io::Error),
-    /// Cargo refused.
+    /// Cargo exited with an error.
     #[error("create {}: {reason}", path.display())]
-    Cargo {
-        /// The folder.
-        path: PathBuf,
-        /// What Cargo said.
-        reason: String,
-    },
+    Cargo { path: PathBuf, reason: String },
 }
 
-/// Makes the crate, and says what to do with it.
+/// Creates the crate and prints the next steps.
 pub(super) fn run(command: &NewCommand) -> Result<ExitCode, super::error::Error> {
     let here = std::env::current_dir().map_err(io_error("find", "."))?;
     print(&create(command, &here)?)
@@ -152,7 +131,7 @@ fn create(command: &NewCommand, here: &Path) -> Result<String, Error> {
     Ok(told(&command.path, &source))
 }
 
-/// Whether a job can be put into a folder that exists.
+/// Checks that the crate can be created in an existing folder.
 fn check_existing(path: &Path, here: &Path) -> Result<(), Error> {
     let mut entries = fs::read_dir(path).map_err(io_error("read", path))?;
     if path != here && entries.next().is_some() {
@@ -164,7 +143,7 @@ fn check_existing(path: &Path, here: &Path) -> Result<(), Error> {
     }
 }
 
-/// Runs Cargo and returns what it prints.
+/// Runs Cargo and returns its standard output.
 fn cargo(command: &mut Command, path: &Path) -> Result<String, Error> {
     let Output { status, stdout, stderr } = command.output().map_err(Error::NoCargo)?;
     let errors = String::from_utf8_lossy(&stderr);
@@ -172,17 +151,17 @@ fn cargo(command: &mut Command, path: &Path) -> Result<String, Error> {
         let reason = errors.trim().trim_start_matches("error: ").to_owned();
         return Err(Error::Cargo { path: path.to_owned(), reason });
     }
-    // Warnings, such as one about a workspace around the crate.
+    // Forward warnings, for example about an enclosing workspace.
     eprint!("{errors}");
     Ok(String::from_utf8_lossy(&stdout).trim().to_owned())
 }
 
-/// Makes a job of what `cargo new` has made.
+/// Writes the job template into the crate that Cargo created.
 fn fill(path: &Path, name: &str, source: &Source) -> Result<(), Error> {
     let manifest = path.join("Cargo.toml");
     let mut text = fs::read_to_string(&manifest).map_err(io_error("read", &manifest))?;
     text = text.replace("[dependencies]\n", &format!("[dependencies]\n{}", dependencies(source)));
-    // Cargo reads profiles only where the workspace begins, which is here unless the crate has become a member of one.
+    // Cargo reads profiles only from the workspace root, so omit them for a workspace member.
     let locate = ["locate-project", "--workspace", "--message-format", "plain"];
     let workspace = cargo(Command::new("cargo").args(locate).current_dir(path), path)?;
     if Path::new(&workspace) == manifest {
@@ -195,13 +174,13 @@ fn fill(path: &Path, name: &str, source: &Source) -> Result<(), Error> {
     let read_me = path.join("README.md");
     match File::create_new(&read_me) {
         Ok(mut file) => file.write_all(README.replace("{name}", name).as_bytes()).map_err(io_error("write", read_me)),
-        // The repository has one, which stays.
+        // Keep the repository's existing README.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         Err(error) => Err(io_error("create", read_me)(error)),
     }
 }
 
-/// The lines of the manifest that name what the job uses.
+/// Returns the manifest's dependency lines.
 fn dependencies(source: &Source) -> String {
     let quoted = |text: &str| toml::Value::String(text.to_owned()).to_string();
     let (comment, tidemill) = match source {
@@ -218,7 +197,7 @@ fn dependencies(source: &Source) -> String {
     format!("serde = {{ version = \"1\", features = [\"derive\"] }}\n{comment}tidemill = {tidemill}\n")
 }
 
-/// What the command prints when all is done.
+/// Formats the success message.
 fn told(path: &Path, source: &Source) -> String {
     let path = path.display();
     format!(

@@ -1,4 +1,4 @@
-//! `tidemill run` and `tidemill info`: they become the job program, which knows how to do the rest.
+//! `tidemill run` and `tidemill info`, which exec the job program.
 
 use std::ffi::OsString;
 use std::num::NonZeroU32;
@@ -16,11 +16,11 @@ use super::error::Error;
 use crate::job_client::{DEFAULT_TIMEOUT, JobClient};
 use crate::notice::find_leader;
 
-/// Runs a job program as a client of the cluster; returns only when it could not be started, or there is no leader: the
-/// program's own exit code could not tell that from a job that failed.
+/// Execs a job program as a client of the cluster. Returns only on error. Checks for a leader first, because the
+/// program's exit code cannot distinguish a missing leader from a failed job.
 pub(super) fn run(before_command: Option<Vec<String>>, command: &RunCommand) -> Result<ExitCode, Error> {
     let coordinators = command.cluster.resolve_ref(before_command)?;
-    // The program refuses wrong settings itself.
+    // The program reports invalid settings itself.
     let configured = Configuration::parse(Scope::Job, [], &command.settings);
     let timeout = configured.map_or(DEFAULT_TIMEOUT, |configured| configured.get(&CLIENT_TIMEOUT));
     let client = JobClient::new(coordinators).with_timeout(timeout);
@@ -31,9 +31,9 @@ pub(super) fn run(before_command: Option<Vec<String>>, command: &RunCommand) -> 
     become_program(&command.program, client.coordinators(), &run_arguments(command))
 }
 
-/// Lets a job program print its plan; returns only when it could not be started.
+/// Execs a job program to print its plan. Returns only on error.
 ///
-/// It is told of the coordinators, which it does not ask, so that the plan is the one that `run` would submit.
+/// Passes the coordinators so that the plan matches what `run` would submit. The program does not contact them.
 pub(super) fn info(before_command: Option<Vec<String>>, command: &InfoCommand) -> Result<ExitCode, Error> {
     let coordinators = command.cluster.resolve_ref(before_command)?;
     become_program(&command.program, &coordinators, &info_arguments(command))
@@ -59,14 +59,14 @@ pub(super) fn info_arguments(command: &InfoCommand) -> Vec<OsString> {
     with_program_arguments(own, &command.arguments)
 }
 
-/// What every job program takes out of its arguments; they are recorded with the job, so executors see them too.
+/// Builds the arguments that every job program accepts. They are recorded with the job, so executors see them too.
 fn job_arguments(parallelism: Option<NonZeroU32>, settings: &[String]) -> Vec<OsString> {
     let parallelism = parallelism.into_iter().flat_map(|count| ["--parallelism".into(), count.to_string().into()]);
     let settings = settings.iter().flat_map(|setting| ["-D".into(), setting.into()]);
     parallelism.chain(settings).collect()
 }
 
-/// The double dash keeps a program's own `-p` from being taken for ours.
+/// Appends the program's arguments after `--`, so Tidemill does not parse the program's own `-p`.
 fn with_program_arguments(mut own: Vec<OsString>, arguments: &[OsString]) -> Vec<OsString> {
     if !arguments.is_empty() {
         own.push("--".into());
@@ -88,7 +88,7 @@ fn become_program(program: &Path, coordinators: &[String], arguments: &[OsString
     Err(Error::Program { program: program.display().to_string(), reason })
 }
 
-/// A bare name means the file here when there is one, as people expect who have just built it.
+/// Resolves a bare name in the current folder before `$PATH`, so a freshly built program is found.
 fn here_or_in_path(program: &Path) -> PathBuf {
     let is_bare = program.parent() == Some(Path::new(""));
     if is_bare && program.is_file() { Path::new(".").join(program) } else { program.to_owned() }

@@ -1,4 +1,4 @@
-//! `tidemill savepoint` and `stop`: take savepoints, make one of an older checkpoint, and show what is in one.
+//! `tidemill savepoint` and `stop`: take and inspect savepoints, and fall back to older checkpoints.
 
 use std::io;
 use std::pin::pin;
@@ -15,7 +15,7 @@ use super::jobs::{client, ended, print};
 use super::{contents, json};
 use crate::job_client::{JobClient, TakenSavepoint};
 
-/// `savepoint`.
+/// Arguments of `savepoint`.
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -27,10 +27,10 @@ pub(super) struct SavepointCommand {
     other: Option<SavepointSubcommand>,
     #[command(flatten)]
     cluster: ClusterArguments,
-    /// The job: its name, its id or the beginning of it.
+    /// Job name, id or id prefix.
     #[arg(value_name = "JOB", required = true)]
     job: Option<JobName>,
-    /// The folder that becomes the savepoint, as a URL or an absolute path.
+    /// Target folder of the savepoint, as a URL or an absolute path.
     #[arg(value_name = "DIR", required = true)]
     directory: Option<String>,
     /// Print JSON.
@@ -42,7 +42,7 @@ pub(super) struct SavepointCommand {
 pub(super) enum SavepointSubcommand {
     /// Show the operators and states in a savepoint.
     Inspect(InspectCommand),
-    /// Make a savepoint of an older checkpoint of a job that has ended, when the newest is damaged.
+    /// Create a savepoint from an older checkpoint of an ended job, when the newest checkpoint is damaged.
     #[command(after_help = "\
 A job whose checkpoint cannot be read fails, with the file's name, and keeps what checkpoints it has (`tidemill \
 checkpoints JOB`; execution.checkpointing.num-retained says how many there are). To go on from an older one is for you to \
@@ -54,7 +54,7 @@ Example:
     FallBack(FallBackCommand),
 }
 
-/// `savepoint inspect`.
+/// Arguments of `savepoint inspect`.
 #[derive(Debug, Args)]
 pub(super) struct InspectCommand {
     /// The savepoint's folder, as a URL or an absolute path.
@@ -65,26 +65,25 @@ pub(super) struct InspectCommand {
     json: bool,
 }
 
-/// `savepoint fall-back`.
+/// Arguments of `savepoint fall-back`.
 #[derive(Debug, Args)]
 pub(super) struct FallBackCommand {
     #[command(flatten)]
     cluster: ClusterArguments,
-    /// The job: its name, its id or the beginning of it.
+    /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
     job: JobName,
-    /// One of its retained checkpoints, as `tidemill checkpoints` shows them.
+    /// Id of a retained checkpoint, as shown by `tidemill checkpoints`.
     #[arg(value_name = "CHECKPOINT")]
     checkpoint: u64,
-    /// The folder that becomes the savepoint, as a URL or an absolute path.
+    /// Target folder of the savepoint, as a URL or an absolute path.
     #[arg(value_name = "DIR")]
     directory: String,
-    /// The sentence, instead of typing it.
+    /// Confirmation phrase; skips the prompt.
     #[arg(long, value_name = "SENTENCE")]
     confirm: Option<String>,
 }
 
-/// Carries the command out.
 pub(super) async fn run(given: Option<Vec<String>>, command: SavepointCommand) -> Result<ExitCode, Error> {
     match command.other {
         Some(SavepointSubcommand::Inspect(InspectCommand { path, json })) => return contents::show(&path, json).await,
@@ -100,7 +99,7 @@ pub(super) async fn run(given: Option<Vec<String>>, command: SavepointCommand) -
     print(&told(job, &taken, command.json))
 }
 
-/// Does what a job has to run for, and says meanwhile what keeps the job from it.
+/// Awaits `work`, which needs a running job. Meanwhile prints any reason why the job is waiting.
 async fn telling<T>(client: &JobClient, job: JobId, work: impl Future<Output = T>) -> T {
     let mut told = None;
     let waits = client.watch_job(job, |details| {
@@ -115,7 +114,7 @@ async fn telling<T>(client: &JobClient, job: JobId, work: impl Future<Output = T
     tokio::select! {
         biased;
         value = &mut work => value,
-        // An error here is the work's as well, which tells it.
+        // `work` encounters and reports the same error.
         _ = waits => work.await,
     }
 }
@@ -128,7 +127,7 @@ fn text(job: JobId, TakenSavepoint { savepoint, path }: &TakenSavepoint) -> Stri
     format!("savepoint {path} is checkpoint {} of job {job}\n", savepoint.checkpoint)
 }
 
-/// Says what is repeated, and makes the savepoint when that is confirmed.
+/// Warns about duplicate output and creates the savepoint after confirmation.
 async fn fall_back(given: Option<Vec<String>>, command: FallBackCommand) -> Result<ExitCode, Error> {
     let FallBackCommand { cluster, job, checkpoint, directory, confirm } = command;
     let client = client(cluster.resolve(given)?);
@@ -148,7 +147,7 @@ async fn fall_back(given: Option<Vec<String>>, command: FallBackCommand) -> Resu
     print(&format!("\n{}", text(job, &taken)))
 }
 
-/// `stop`.
+/// Arguments of `stop`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Without --drain the job ends CANCELED at a savepoint that is taken for it: what its sinks have written up to there is \
@@ -162,13 +161,13 @@ Examples:
 pub(super) struct StopJobCommand {
     #[command(flatten)]
     cluster: ClusterArguments,
-    /// The job: its name, its id or the beginning of it.
+    /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
     job: JobName,
-    /// The folder that becomes the savepoint, as a URL or an absolute path.
+    /// Target folder of the savepoint, as a URL or an absolute path.
     #[arg(value_name = "DIR", conflicts_with = "drain")]
     directory: Option<String>,
-    /// End the job as if its sources had no more input; there is nothing to go on from then.
+    /// End the job as if its sources had no more input; the job cannot be resumed.
     #[arg(long)]
     drain: bool,
     /// Print JSON.
@@ -176,7 +175,7 @@ pub(super) struct StopJobCommand {
     json: bool,
 }
 
-/// Stops a job without losing what it has done.
+/// Suspends or drains a job without losing its progress.
 pub(super) async fn stop(given: Option<Vec<String>>, command: StopJobCommand) -> Result<ExitCode, Error> {
     let StopJobCommand { cluster, job, directory, drain, json } = command;
     let client = client(cluster.resolve(given)?);

@@ -1,4 +1,4 @@
-//! `tidemill sinks pending`: what sinks have written and not yet published.
+//! `tidemill sinks pending`: shows uncommitted sink transactions.
 
 use std::process::ExitCode;
 
@@ -13,7 +13,7 @@ use super::jobs::{client, print};
 use super::text::table;
 use crate::job_client::{NewestCommit, PendingSink, PendingSinks};
 
-/// `sinks`.
+/// Arguments of `sinks`.
 #[derive(Debug, Subcommand)]
 pub(super) enum SinksCommand {
     /// Show the transactions of a job's sinks that are prepared and not known to be committed.
@@ -23,16 +23,16 @@ the newest completed checkpoint knows: what waits for it until all sinks have co
 what waits for the end of the job. What was written since is in transactions that only the tasks know; a failure takes \
 them back, and writes them again.
 
-Nobody has to do anything about a transaction that is shown: whoever runs next commits it, also after failures.")]
+A listed transaction needs no action: the current or next attempt commits it, even after failures.")]
     Pending(PendingCommand),
 }
 
-/// `sinks pending`.
+/// Arguments of `sinks pending`.
 #[derive(Debug, Args)]
 pub(super) struct PendingCommand {
     #[command(flatten)]
     cluster: ClusterArguments,
-    /// The job: its name, its id or the beginning of it.
+    /// Job name, id or id prefix.
     #[arg(value_name = "JOB")]
     job: JobName,
     /// Print JSON.
@@ -40,7 +40,6 @@ pub(super) struct PendingCommand {
     json: bool,
 }
 
-/// Carries the command out.
 pub(super) async fn run(given: Option<Vec<String>>, command: SinksCommand) -> Result<ExitCode, Error> {
     let SinksCommand::Pending(PendingCommand { cluster, job, json }) = command;
     let client = client(cluster.resolve(given)?);
@@ -48,7 +47,6 @@ pub(super) async fn run(given: Option<Vec<String>>, command: SinksCommand) -> Re
     print(&if json { format!("{}\n", value(&pending)) } else { text(&pending) })
 }
 
-/// For people.
 fn text(pending: &PendingSinks) -> String {
     let PendingSinks { job, status, newest, transactions } = pending;
     let mut text = match newest {
@@ -84,7 +82,7 @@ fn text(pending: &PendingSinks) -> String {
     text
 }
 
-/// For scripts.
+/// Builds the `--json` output.
 fn value(pending: &PendingSinks) -> Value {
     let transaction = |pending: &PendingSink| {
         json!({

@@ -1,29 +1,27 @@
-//! Where Tidemill's crates can be had in the release of this program: jobs and servers are taken from there, too.
+//! Locates the source of this release, so that jobs and servers can use the same crates.
 
 use std::fmt;
 use std::path::{Component, Path, PathBuf};
 
-/// The file in which `cargo install` notes what it has installed below a folder, and from where.
+/// File in which `cargo install` records installed packages and their sources.
 const INSTALLED: &str = ".crates.toml";
-/// What `cargo install` calls the public registry.
+/// Index URL that `cargo install` records for crates.io.
 const PUBLIC_INDEX: &str = "https://github.com/rust-lang/crates.io-index";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Where the crate `tidemill` comes from, and with it the servers' crates.
+/// Source of the `tidemill` crate and the server crates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Source {
-    /// A git repository.
     Git {
-        /// As Cargo takes it.
+        /// URL in Cargo's syntax.
         url: String,
-        /// A commit or a tag; none: the newest commit.
+        /// Commit or tag; `None` means the newest commit.
         revision: Option<String>,
     },
-    /// A registry of crates.
     Registry {
-        /// What Cargo is to look for.
+        /// Cargo version requirement.
         version: String,
-        /// The URL of its index; none: crates.io.
+        /// Index URL; `None` means crates.io.
         index: Option<String>,
     },
     /// The crate's own folder on this machine.
@@ -43,14 +41,15 @@ impl fmt::Display for Source {
 }
 
 impl Source {
-    /// What this program was installed from, or the checkout that it was built in; none: neither is there any more.
+    /// Returns this program's install source, or else the checkout it was built in. Returns `None` if neither is
+    /// available.
     pub(super) fn of_this_program() -> Option<Self> {
         let program = std::env::current_exe().ok()?;
         let installed = install_root(&program).and_then(|root| std::fs::read_to_string(root.join(INSTALLED)).ok());
         installed.and_then(|text| installed_from(&text)).or_else(|| checkout(Path::new(env!("CARGO_MANIFEST_DIR"))))
     }
 
-    /// What a user named: a URL, with `#` and a commit or tag or without, a version, or a folder.
+    /// Parses a version, a folder, or a git URL with an optional `#COMMIT` or `#TAG`.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         if text.contains("://") {
             let (url, revision) = text.split_once('#').map_or((text, None), |(url, revision)| (url, Some(revision)));
@@ -68,13 +67,13 @@ impl Source {
     }
 }
 
-/// The folder below which `cargo install` and `make install` put programs, if this is one of them.
+/// Returns the root used by `cargo install` or `make install`, or `None` if `program` is outside a `bin` folder.
 fn install_root(program: &Path) -> Option<&Path> {
     let folder = program.parent()?;
     folder.file_name().filter(|name| *name == "bin").and_then(|_| folder.parent())
 }
 
-/// The source of this release by Cargo's list, where a line reads `"NAME VERSION (SOURCE)" = ["PROGRAM"]`.
+/// Finds this release's source in Cargo's list, whose lines read `"NAME VERSION (SOURCE)" = ["PROGRAM"]`.
 fn installed_from(list: &str) -> Option<Source> {
     let list: toml::Table = toml::from_str(list).ok()?;
     let source = list.get("v1")?.as_table()?.keys().find_map(|package| {
@@ -82,7 +81,7 @@ fn installed_from(list: &str) -> Option<Source> {
     })?;
     if let Some(url) = source.strip_prefix("git+") {
         let (url, commit) = url.split_once('#')?;
-        // What was asked for is of no interest any more: the commit is what it was.
+        // Drop the requested branch or tag; the resolved commit identifies the release.
         let url = url.split_once('?').map_or(url, |(url, _)| url);
         return Some(Source::Git { url: url.to_owned(), revision: Some(commit.to_owned()) });
     }
@@ -95,7 +94,7 @@ fn installed_from(list: &str) -> Option<Source> {
     Some(Source::Registry { version: format!("={VERSION}"), index: index.map(str::to_owned) })
 }
 
-/// The folder that this program was built in, unless it is gone, or a copy of Cargo's own, which it removes in time.
+/// Returns the checkout as a source. Returns `None` if it is missing or in Cargo's cache, which Cargo prunes.
 fn checkout(folder: &Path) -> Option<Source> {
     let names: Vec<_> = folder.components().map(Component::as_os_str).collect();
     let is_copy = names.windows(2).any(|pair| pair == ["git", "checkouts"] || pair == ["registry", "src"]);

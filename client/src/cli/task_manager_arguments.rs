@@ -1,15 +1,15 @@
-//! The grammar of the commands about task managers.
+//! Arguments of the task manager commands.
 
 use clap::{Args, Subcommand};
 
 use super::arguments::TargetArguments;
 
-/// `taskmanager`.
+/// Arguments of `taskmanager`.
 #[derive(Debug, Subcommand)]
 pub(super) enum TaskManagerCommand {
-    /// List the task managers: their slots, whether they drain, and the jobs that have slots there.
+    /// List the task managers with their slots, drain status and jobs.
     List(ListCommand),
-    /// Have a task manager left by everything that runs there, before it is stopped.
+    /// Move all work off a task manager before stopping it.
     #[command(after_help = "\
 It gets nothing new. A job that runs there asks for slots on other task managers and runs on until it has all of them; \
 then what is tied to the sub-tasks there is started anew, from the last completed checkpoint (a job without checkpoints: \
@@ -23,11 +23,11 @@ Examples:
   tidemill taskmanager drain worker-3:6121 --wait    (then stop it)
   tidemill taskmanager undrain worker-3:6121")]
     Drain(DrainCommand),
-    /// Let a task manager be used again; what has moved stays where it is.
+    /// Allow new work on a task manager again; relocated tasks do not move back.
     Undrain(UndrainCommand),
 }
 
-/// `taskmanager list`.
+/// Arguments of `taskmanager list`.
 #[derive(Debug, Args)]
 pub(super) struct ListCommand {
     #[command(flatten)]
@@ -37,15 +37,15 @@ pub(super) struct ListCommand {
     pub(super) json: bool,
 }
 
-/// `taskmanager drain`.
+/// Arguments of `taskmanager drain`.
 #[derive(Debug, Args)]
 pub(super) struct DrainCommand {
     #[command(flatten)]
     pub(super) target: TargetArguments,
-    /// Its id or its name, as `tidemill taskmanager list` shows them.
+    /// Id or name of the task manager, as shown by `tidemill taskmanager list`.
     #[arg(value_name = "TASKMANAGER")]
     pub(super) task_manager: String,
-    /// Return when no job has a slot there any more.
+    /// Wait until no job holds a slot on the task manager.
     #[arg(long)]
     pub(super) wait: bool,
     /// Print JSON.
@@ -53,12 +53,12 @@ pub(super) struct DrainCommand {
     pub(super) json: bool,
 }
 
-/// `taskmanager undrain`.
+/// Arguments of `taskmanager undrain`.
 #[derive(Debug, Args)]
 pub(super) struct UndrainCommand {
     #[command(flatten)]
     pub(super) target: TargetArguments,
-    /// Its id or its name; its id also when it is not here.
+    /// Id or name of the task manager; a disconnected task manager requires the id.
     #[arg(value_name = "TASKMANAGER")]
     pub(super) task_manager: String,
     /// Print JSON.

@@ -10,10 +10,9 @@ use super::task_manager_arguments::{DrainCommand, ListCommand, TaskManagerComman
 use super::{json, text};
 use crate::job_client::{DrainingSet, JobClient, TaskManagerStatus};
 
-/// How often `drain --wait` looks.
+/// Polling interval of `drain --wait`.
 const LOOK: Duration = Duration::from_millis(300);
 
-/// Carries one of the commands out.
 pub(super) async fn run(before_command: Option<Vec<String>>, command: TaskManagerCommand) -> Result<ExitCode, Error> {
     match command {
         TaskManagerCommand::List(ListCommand { target, json }) => {
@@ -35,7 +34,7 @@ pub(super) async fn run(before_command: Option<Vec<String>>, command: TaskManage
     }
 }
 
-/// Until no job holds a slot there, or it is gone; says on standard error what it waits for.
+/// Waits until the task manager is drained or gone. Reports progress on standard error.
 async fn wait_until_left(client: &JobClient, set: &DrainingSet) -> Result<(), Error> {
     let mut told = String::new();
     while let Some(waits) = still_used(&client.task_managers().await?, set) {
@@ -48,7 +47,8 @@ async fn wait_until_left(client: &JobClient, set: &DrainingSet) -> Result<(), Er
     Ok(())
 }
 
-/// Which jobs hold slots of a draining task manager, and what room there is for them elsewhere; none: it is left.
+/// Describes a draining task manager's remaining jobs and the free slots elsewhere. Returns `None` once it is drained
+/// or gone.
 fn still_used(managers: &[TaskManagerStatus], set: &DrainingSet) -> Option<String> {
     let manager = managers.iter().find(|manager| manager.id == set.id && !manager.jobs.is_empty())?;
     let jobs: Vec<String> = manager.jobs.iter().map(ToString::to_string).collect();

@@ -1,4 +1,4 @@
-//! The grammar, the exit codes and the printed forms of the command line.
+//! Tests of argument parsing, exit codes and output formats.
 
 use std::ffi::OsString;
 
@@ -220,15 +220,15 @@ async fn the_status_of_a_cluster_includes_a_leader_that_was_not_given() {
     let answers = ask(addresses[..2].to_vec()).await;
     assert_eq!(answers.iter().map(|(address, _)| address).collect::<Vec<_>>(), addresses.iter().collect::<Vec<_>>());
     assert_eq!(format!("{:?}", verdict(&answers)), format!("{:?}", std::process::ExitCode::SUCCESS));
-    assert_eq!(ask(addresses[2..].to_vec()).await.len(), 1, "with a leader nobody else is asked");
+    assert_eq!(ask(addresses[2..].to_vec()).await.len(), 1, "with a leader no other coordinator is asked");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_leader_no_program_is_run_and_the_exit_code_says_why() {
-    let standins = Standins::start(1, Leadership::Nobody).await;
+    let standins = Standins::start(1, Leadership::NoLeader).await;
     let line = format!("tidemill run --coordinators {} -D client.timeout=1ms /bin/true", standins.addresses()[0]);
     let Command::Run(run) = parse(&line).unwrap().command else { panic!("another command") };
-    // The command has a runtime of its own.
+    // The command starts its own runtime, so it needs a separate thread.
     let error = std::thread::spawn(move || program::run(None, &run)).join().unwrap().unwrap_err();
     assert_eq!(format!("{:?}", error.exit_code()), format!("{:?}", std::process::ExitCode::from(3)), "{error}");
 }

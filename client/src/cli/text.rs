@@ -1,4 +1,4 @@
-//! What commands print for people.
+//! Human-readable command output.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -21,7 +21,6 @@ pub(super) use crate::visible::{visible, visible_lines};
 
 const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
-/// The list of jobs.
 pub(super) fn jobs(jobs: &[JobSummary]) -> String {
     if jobs.is_empty() {
         return "no jobs\n".to_owned();
@@ -31,7 +30,7 @@ pub(super) fn jobs(jobs: &[JobSummary]) -> String {
     table(&["JOB", "STATUS", "SUBMITTED (UTC)", "NAME"], jobs.iter().map(row))
 }
 
-/// What a stale or a lease read rests on; nothing for a linearizable one.
+/// Describes the origin of a stale or lease read. Returns an empty string for a linearizable read.
 pub(super) fn freshness(freshness: &Freshness) -> String {
     let node = freshness.node;
     let index = freshness.applied_index;
@@ -48,7 +47,6 @@ pub(super) fn freshness(freshness: &Freshness) -> String {
     }
 }
 
-/// The coordinators.
 pub(super) fn members(members: &[MemberStatus]) -> String {
     let row = |member: &MemberStatus| {
         let own = member.own.as_ref().ok();
@@ -75,7 +73,6 @@ pub(super) fn members(members: &[MemberStatus]) -> String {
     text
 }
 
-/// One job.
 pub(super) fn job(job: &JobDetails, now: Timestamp) -> String {
     let mut text = format!("Job {} {:?}\n", job.id, job.name);
     let mut field = |name: &str, value: String| writeln!(text, "{name:<12}{value}").expect("a String takes all text");
@@ -107,7 +104,7 @@ pub(super) fn job(job: &JobDetails, now: Timestamp) -> String {
     if let Some(recovery) = checkpoints::recovery(job, now).filter(|_| !job.status.is_terminal()) {
         field("Recovery", recovery);
     }
-    // Observed, not replicated: with the executors the figures go.
+    // Record counts are not replicated, so they are lost when the executors exit.
     if !job.status.is_terminal() {
         field("Records", format!("{} in, {} out", job.records_in, job.records_out));
     }
@@ -132,7 +129,7 @@ pub(super) fn job(job: &JobDetails, now: Timestamp) -> String {
     text + &table(&["VERTEX", "SUB-TASK", "ATTEMPT", "STATE", "TASK MANAGER", "SLOT", "PID"], attempts)
 }
 
-/// One log, under a line that says whose it is.
+/// Formats a log under a header with its task manager, attempt and stream.
 pub(super) fn log(kept: &KeptLog, read: &LogText) -> String {
     let KeptLog { task_manager, log } = kept;
     let mut text = format!("==> {task_manager}, attempt {}, {} <==\n", log.attempt, log.stream);
@@ -145,7 +142,7 @@ pub(super) fn log(kept: &KeptLog, read: &LogText) -> String {
     text
 }
 
-/// One cluster; for a local one its processes as well.
+/// Formats the cluster status, including the processes of a local cluster.
 pub(super) fn cluster(answers: &Answers, layout: Option<&Layout>) -> String {
     let leader = leading(answers);
     let mut text = match leader {
@@ -181,7 +178,7 @@ pub(super) fn cluster(answers: &Answers, layout: Option<&Layout>) -> String {
     text
 }
 
-/// Why nobody leads.
+/// Explains why no leader was found.
 fn leaderless(answers: &Answers) -> &'static str {
     if answers.iter().any(|(_, answer)| answer.is_ok()) {
         "The cluster has no leader at the moment"
@@ -192,7 +189,7 @@ fn leaderless(answers: &Answers) -> &'static str {
     }
 }
 
-/// What `cluster start` prints.
+/// Formats the result of `cluster start`.
 pub(super) fn started(layout: &Layout, dir: &Path) -> String {
     let process = |name: ProcessName| {
         let pid = layout.process(name).map_or_else(dash, |process| process.pid.to_string());
@@ -265,7 +262,6 @@ fn leader_knowledge(status: &ClusterStatus) -> String {
     text
 }
 
-/// The task managers, and who has slots there.
 pub(super) fn task_managers(managers: &[TaskManagerStatus]) -> String {
     if managers.is_empty() {
         return "no task managers\n".to_owned();
@@ -289,9 +285,9 @@ fn draining(manager: &TaskManagerStatus) -> &'static str {
     if manager.draining { "yes" } else { "no" }
 }
 
-/// Columns as wide as their widest cell, two blanks apart.
+/// Formats a table with aligned columns, two spaces apart.
 pub(super) fn table<const N: usize>(header: &[&str; N], rows: impl Iterator<Item = Vec<String>>) -> String {
-    // A cell is one line, whatever a user has called a job.
+    // Escape user-supplied names so that each cell stays on one line.
     let rows = rows.map(|row| row.iter().map(|cell| visible(cell)).collect());
     let rows: Vec<Vec<String>> = std::iter::once(header.map(str::to_owned).to_vec()).chain(rows).collect();
     let width = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
@@ -306,7 +302,7 @@ pub(super) fn table<const N: usize>(header: &[&str; N], rows: impl Iterator<Item
     text
 }
 
-/// A point in time in UTC, to the millisecond.
+/// Formats a timestamp in UTC, with millisecond precision.
 pub(super) fn moment(time: Timestamp) -> String {
     let seconds = time.0 / 1000;
     let millis = time.0 % 1000;
@@ -319,7 +315,7 @@ pub(super) fn moment(time: Timestamp) -> String {
     format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{millis:03}")
 }
 
-/// Year, month and day of a day since 1970-01-01, counted in years that begin in March.
+/// Converts days since 1970-01-01 to year, month and day. The calculation uses years that begin in March.
 fn civil(days: u64) -> (u64, u64, u64) {
     let days = days + 719_468;
     let era = days / 146_097;
@@ -332,7 +328,7 @@ fn civil(days: u64) -> (u64, u64, u64) {
     (era * 400 + year_of_era + u64::from(month <= 2), month, day)
 }
 
-/// A duration in the two units that matter.
+/// Formats a duration in at most two units.
 pub(super) fn duration(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let millis = duration.subsec_millis();
@@ -345,7 +341,7 @@ pub(super) fn duration(duration: Duration) -> String {
     }
 }
 
-/// A size in bytes in the largest unit that it fills.
+/// Formats a size in B, KiB or MiB, rounded down.
 pub(super) fn size(bytes: u64) -> String {
     match bytes {
         0..1024 => format!("{bytes} B"),

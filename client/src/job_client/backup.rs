@@ -1,4 +1,4 @@
-//! A backup of the whole cluster, into a file.
+//! Download of a cluster backup to a file.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -12,30 +12,30 @@ use super::connections::Stub;
 use super::leader_search::Audience;
 use super::{Error, JobClient};
 
-/// What the end of the file is long: the digest of what is before.
+/// Length of the file's trailer, a digest of the preceding bytes.
 const DIGEST_BYTES: usize = 32;
 
-/// What a backup holds.
+/// Summary of a completed backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupSummary {
     /// The cluster.
     pub cluster: ClusterId,
-    /// Up to where its log is contained.
+    /// Last log index included.
     pub log_index: u64,
-    /// How many jobs it knows.
+    /// Number of jobs.
     pub jobs: u32,
-    /// How many blobs it has.
+    /// Number of blobs.
     pub blobs: u32,
-    /// How long the file is.
+    /// File size.
     pub bytes: u64,
 }
 
 impl JobClient {
-    /// Writes everything that the cluster knows, and its blobs, to a file; it appears when it is whole and checked.
+    /// Writes the cluster's state and blobs to a file. The file appears only when complete and verified.
     ///
     /// # Errors
     ///
-    /// [`Error::File`] when the file exists, cannot be written or was damaged on the way.
+    /// [`Error::File`] when the file exists, cannot be written or was damaged in transit.
     pub async fn backup(&self, path: &Path) -> Result<BackupSummary, Error> {
         if path.exists() {
             let exists = "it exists, and may be the only good backup; name another file, or delete it first";
@@ -58,7 +58,7 @@ impl JobClient {
     }
 }
 
-/// A file that is not there before it is whole.
+/// A temporary file that is renamed into place when complete.
 struct Partial {
     path: PathBuf,
     partial: PathBuf,
@@ -97,7 +97,7 @@ impl Partial {
         self.file.get_ref().sync_all()?;
         fs::rename(&self.partial, &self.path)?;
         let path = std::mem::take(&mut self.path);
-        // Without this a loss of power may take the name.
+        // Sync the folder so that the rename survives a power loss.
         let folder = path.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
         File::open(folder)?.sync_all()?;
         Ok(self.bytes)
@@ -106,7 +106,7 @@ impl Partial {
 
 impl Drop for Partial {
     fn drop(&mut self) {
-        // The empty path stands for a file that is in its place.
+        // An empty path means that `finish` has renamed the file.
         if self.path != Path::new("") {
             drop(fs::remove_file(&self.partial));
         }

@@ -15,10 +15,9 @@ use super::known_hashes::{FileIdentity, KnownHashes};
 use super::leader_search::Audience;
 use super::{ANSWER_TIMEOUT, Error, JobClient};
 
-/// The size of a piece: well below the message limit, large enough that a piece costs little.
+/// Chunk size: well below the message limit, but large enough to amortize per-message overhead.
 const CHUNK_BYTES: usize = 1024 * 1024;
 
-/// Where an upload's bytes come from.
 #[derive(Debug, Clone)]
 enum Source {
     Memory(Bytes),
@@ -26,7 +25,7 @@ enum Source {
 }
 
 impl JobClient {
-    /// Uploads bytes, unless the cluster has them; they are on a majority of coordinators' disks afterwards.
+    /// Uploads bytes, unless the cluster has them. On success, a majority of coordinators has the blob on disk.
     ///
     /// # Errors
     ///
@@ -39,12 +38,12 @@ impl JobClient {
     ///
     /// # Errors
     ///
-    /// [`Error::File`] when it cannot be read.
+    /// [`Error::File`] when the file cannot be read.
     pub async fn put_blob_file(&self, path: &Path) -> Result<BlobId, Error> {
         let failed = |error| unreadable(path, &error);
         let known = KnownHashes::of_user();
         let file = FileIdentity::of(path).map_err(failed)?;
-        // What is remembered only saves the work when the cluster has the file: what is uploaded is hashed.
+        // Trust a cached hash only if the cluster has the blob. Always hash a file before uploading it.
         if let Some(id) = known.find(&file)
             && self.has_blob(id).await?
         {
@@ -59,7 +58,7 @@ impl JobClient {
     ///
     /// # Errors
     ///
-    /// [`Error::NotFound`] when no coordinator has it.
+    /// [`Error::NotFound`] when no coordinator has the blob.
     pub async fn get_blob(&self, id: BlobId) -> Result<Bytes, Error> {
         let call = |stub: Stub| download(stub, id);
         self.ask(Audience::Anyone, None, call).await
@@ -74,7 +73,7 @@ impl JobClient {
         if self.has_blob(id).await? {
             return Ok(id);
         }
-        // An unreadable file ends its stream early and would look like a fault of the transport.
+        // An unreadable file would truncate the stream and look like a transport failure.
         if let Source::File(path) = &source {
             File::open(path).map_err(|error| unreadable(path, &error))?;
         }
@@ -87,7 +86,7 @@ impl JobClient {
     }
 }
 
-/// The pieces of an upload, the first with the id; ends early when a file cannot be read, which the hash then shows.
+/// Chunks of an upload; the first carries the id. A read error truncates the upload, which then fails the hash check.
 struct Chunks {
     id: Option<BlobId>,
     rest: Rest,

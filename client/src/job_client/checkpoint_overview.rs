@@ -1,4 +1,4 @@
-//! What coordinators tell about a job's checkpoints, in the model's types.
+//! Checkpoint status reported by coordinators, converted to model types.
 
 use std::time::Duration;
 
@@ -6,82 +6,82 @@ use tidemill_model::id::{CheckpointId, ExecutionVertexId};
 use tidemill_model::time::Timestamp;
 use tidemill_proto::{convert, pb};
 
-/// The checkpoints of a job that takes some.
+/// Checkpoint status of a job with checkpointing enabled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckpointOverview {
     /// The time from one trigger to the next.
     pub interval: Duration,
-    /// Where they are kept.
+    /// Checkpoint storage location.
     pub directory: String,
-    /// Those that a restart may use, oldest first.
+    /// Checkpoints available for recovery, oldest first.
     pub retained: Vec<RetainedCheckpoint>,
-    /// How long ago the newest of them was completed, whatever wall clocks say; none: there is none, or the coordinator is of
-    /// an earlier release.
+    /// Time since the newest checkpoint completed, independent of wall clocks. `None` without a completed checkpoint,
+    /// or from a coordinator of an earlier release.
     pub newest_age: Option<Duration>,
-    /// What the leader observes; none: it did not answer, or the job has ended.
+    /// Activity observed by the leader; `None` if the leader did not respond or the job has ended.
     pub activity: Option<CheckpointActivity>,
 }
 
-/// A completed checkpoint that is kept.
+/// A completed checkpoint available for recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetainedCheckpoint {
-    /// Which.
+    /// Checkpoint id.
     pub id: CheckpointId,
-    /// When it was triggered.
+    /// Trigger time.
     pub triggered: Timestamp,
-    /// When it was completed.
+    /// Completion time.
     pub completed: Timestamp,
-    /// How many bytes of state it stands for.
+    /// Size of the referenced state.
     pub size_bytes: u64,
-    /// Whether every attempt that took part has confirmed that it heard of its completion.
+    /// Whether every participating attempt has confirmed the completion notification.
     pub notified: bool,
 }
 
-/// What happens to checkpoints, as the leader sees it.
+/// Checkpoint activity observed by the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckpointActivity {
-    /// How many came to nothing, whoever led.
+    /// Number of failed checkpoints, across all leaders.
     pub failed: u64,
-    /// The newest of those since the leader began.
+    /// Latest failure under the current leader, if any.
     pub last_failure: Option<CheckpointFailure>,
-    /// Those that are under way, oldest first.
+    /// Checkpoints in progress, oldest first.
     pub pending: Vec<PendingCheckpoint>,
-    /// The newest completed one.
+    /// Newest completed checkpoint, if any.
     pub newest: Option<CheckpointId>,
-    /// Each sub-task's part of it.
+    /// Sub-task statistics of the newest completed checkpoint.
     pub newest_subtasks: Vec<SubtaskSnapshot>,
 }
 
-/// A checkpoint that came to nothing.
+/// A failed checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckpointFailure {
-    /// Which.
+    /// Checkpoint id.
     pub id: CheckpointId,
-    /// Why, in words.
+    /// Human-readable cause.
     pub reason: String,
-    /// Who held it up.
+    /// Sub-tasks that delayed the checkpoint.
     pub held_up_by: Vec<ExecutionVertexId>,
 }
 
-/// A checkpoint that is under way.
+/// A checkpoint in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingCheckpoint {
-    /// Which.
+    /// Checkpoint id.
     pub id: CheckpointId,
-    /// How long ago it was triggered.
+    /// Time since the trigger.
     pub age: Duration,
-    /// Who has not acknowledged it.
+    /// Sub-tasks that have not acknowledged the checkpoint.
     pub missing: Vec<ExecutionVertexId>,
 }
 
 /// One sub-task's part of a completed checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SubtaskSnapshot {
-    /// Whose.
+    /// Sub-task that took the snapshot.
     pub vertex: ExecutionVertexId,
-    /// From the trigger to its acknowledgement.
+    /// Time from the trigger to the sub-task's acknowledgement.
     pub duration: Duration,
-    /// How many bytes of state it stands for.
+    /// Size of the referenced state.
     pub size_bytes: u64,
 }
 

@@ -1,4 +1,4 @@
-//! How a cluster is made, and what its coordinators say of it.
+//! Cluster initialization and status queries.
 
 use futures::stream::{FuturesUnordered, StreamExt};
 use tidemill_model::id::ClusterId;
@@ -9,11 +9,11 @@ use super::leader_search::{Audience, LeaderSearch, Refusal};
 use super::{ANSWER_TIMEOUT, ATTACH_PAUSE_MAX, ClusterStatus, Error, JobClient, pause};
 use crate::clock;
 
-/// How many leaders that were not given are asked in one round: a removed coordinator may name one that leads no more.
+/// Maximum number of unlisted leaders to query per round. A removed coordinator may name a former leader.
 const NAMED_MAX: usize = 3;
 
 impl JobClient {
-    /// What each coordinator says of the cluster, asked at the same time and only once.
+    /// Queries every coordinator's status concurrently, without retries.
     pub async fn cluster_status(&self) -> Vec<(String, Result<ClusterStatus, Error>)> {
         let ask = |address: &String| {
             let address = address.clone();
@@ -25,7 +25,7 @@ impl JobClient {
         futures::future::join_all(self.coordinators.iter().map(ask)).await
     }
 
-    /// What the leader says of the cluster, found as in every other call.
+    /// Finds the leader and returns its view of the cluster.
     ///
     /// # Errors
     ///
@@ -65,10 +65,10 @@ impl JobClient {
         }
     }
 
-    /// Makes the cluster, once in its life; asking again answers the same id.
+    /// Initializes the cluster. Repeating the call returns the same id.
     ///
-    /// Only the first of the given coordinators is asked, so that an answer that was lost never leads to two clusters. It
-    /// refuses to make one of fewer coordinators than are given.
+    /// Contacts only the first coordinator, so a lost response cannot create two clusters. That coordinator refuses to
+    /// form a cluster with fewer members than the client has addresses.
     ///
     /// # Errors
     ///
@@ -84,7 +84,7 @@ impl JobClient {
             .map_err(|error| self.malformed(&error))
     }
 
-    /// What one coordinator says.
+    /// Queries one coordinator's status, without retries.
     pub(super) async fn status_of(&self, address: &str) -> Result<ClusterStatus, Error> {
         let call = |mut stub: Stub| async move { stub.cluster_status(pb::ClusterStatusRequest::default()).await };
         match self.try_one(Audience::Leader, address, Some(ANSWER_TIMEOUT), &call).await {

@@ -1,4 +1,4 @@
-//! One lazy channel per coordinator, and what a failed call means for the search.
+//! Lazy channels to coordinators, and classification of failed calls.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -12,35 +12,35 @@ use tonic::transport::{Channel, Endpoint};
 use super::error::Error;
 use super::leader_search::{Audience, Refusal};
 
-/// A live host on any sane network accepts within this; a dead one must not hold up the search.
+/// Long enough for a live host, but short enough that a dead host does not stall the leader search.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Pings find a half-open connection, or a stopped process, within two of these.
+/// Ping interval and timeout. A half-open connection or paused process is detected within twice this time.
 const KEEP_ALIVE: Duration = Duration::from_millis(1500);
-/// How many addresses are remembered: leaders are named by coordinators, so the list must not grow without bound.
+/// Bound on the channel cache, because leader hints can keep adding addresses.
 const CHANNELS_MAX: usize = 64;
-/// The longest answer: the details of a job with thousands of sub-tasks.
+/// Fits the largest response: the details of a job with thousands of sub-tasks.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// What a coordinator's stub is called here.
+/// gRPC client for a coordinator.
 pub(crate) type Stub = pb::client_client::ClientClient<InterceptedService<Channel, NameVersion>>;
 
-/// What a failed call means.
+/// Classification of a failed call.
 #[derive(Debug)]
 pub(crate) enum Verdict {
-    /// Ask somebody else.
+    /// Try another coordinator.
     Next(Refusal),
-    /// Asking somebody else would not help.
+    /// Trying another coordinator would not help.
     Final(Error),
 }
 
-/// The channels.
+/// Cache of channels, by address.
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     channels: Mutex<BTreeMap<String, Channel>>,
 }
 
 impl Connections {
-    /// The stub of the coordinator at `address`; connects at the first call.
+    /// Returns a stub for `address`, which connects on the first call.
     pub(crate) fn stub(&self, address: &str) -> Result<Stub, Refusal> {
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(channel) = channels.get(address) {
@@ -67,7 +67,7 @@ fn stub_over(channel: Channel) -> Stub {
     Stub::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// Reads a refusal; statuses without our detail come from the transport.
+/// Classifies a failed call. A status without Tidemill's error detail comes from the transport.
 pub(crate) fn judge(audience: Audience, coordinator: &str, status: &tonic::Status) -> Verdict {
     let message = status.message().to_owned();
     let Some(detail) = convert::error_detail(status) else {
@@ -76,7 +76,7 @@ pub(crate) fn judge(audience: Audience, coordinator: &str, status: &tonic::Statu
     match detail.kind() {
         pb::ErrorKind::User => Verdict::Final(Error::Refused(message)),
         pb::ErrorKind::NotLeader => Verdict::Next(Refusal::NotLeader { leader: detail.leader }),
-        // Calls are idempotent: whatever came of this one, it is asked again.
+        // Calls are idempotent, so retrying after an unknown outcome is safe.
         pb::ErrorKind::NoLeader | pb::ErrorKind::UnknownOutcome => Verdict::Next(Refusal::NoLeader(message)),
         pb::ErrorKind::NotInitialized => Verdict::Next(Refusal::NotInitialized),
         pb::ErrorKind::NotFound => match audience {
@@ -119,7 +119,7 @@ fn judge_transport(coordinator: &str, status: &tonic::Status) -> Verdict {
     }
 }
 
-/// The innermost cause: "tcp connect error" alone helps nobody.
+/// Returns the root cause, because "tcp connect error" alone is uninformative.
 fn reason(status: &tonic::Status) -> String {
     let mut innermost = status.message().to_owned();
     let mut source = std::error::Error::source(status);

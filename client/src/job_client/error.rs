@@ -1,6 +1,6 @@
-//! What can go wrong between a client and its coordinators.
+//! Errors of requests to coordinators.
 
-/// Why a call failed; each variant says who must react.
+/// Failure of a call to the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// No coordinator answered.
@@ -12,10 +12,10 @@ pub enum Error {
     AllUnreachable {
         /// The addresses that were tried.
         coordinators: Vec<String>,
-        /// The last reason.
+        /// Last connection error.
         last: String,
     },
-    /// Coordinators answered, but none of them leads.
+    /// Coordinators responded, but none is the leader.
     #[error(
         "find the leading coordinator among {}: there is none at the moment ({last}); try again, and check that a \
          majority of the coordinators runs",
@@ -24,38 +24,38 @@ pub enum Error {
     NoLeader {
         /// The addresses that were tried.
         coordinators: Vec<String>,
-        /// The last reason.
+        /// Last refusal.
         last: String,
     },
-    /// The coordinators wait for their first `cluster init`.
+    /// The coordinators are waiting for `cluster init`.
     #[error("use cluster: it is not initialized; run `tidemill cluster init` once")]
     NotInitialized,
-    /// The thing that was named does not exist.
+    /// The requested resource does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// The request was wrong; sending it again will not help.
+    /// The request is invalid; retrying will not help.
     #[error("{0}")]
     Refused(String),
-    /// A file of the client's could not be read or written.
+    /// A local file could not be read or written.
     #[error("use file {path}: {reason}")]
     File {
-        /// The file.
+        /// File path.
         path: String,
-        /// The reason, mostly the operating system's.
+        /// Cause, usually an operating system error.
         reason: String,
     },
-    /// A defect, or an external fault of a coordinator.
+    /// A bug, or a fault in a coordinator's environment.
     #[error("ask coordinator {coordinator}: {message}; its log says more")]
     Internal {
-        /// Which one.
+        /// Address of the coordinator.
         coordinator: String,
-        /// What it said.
+        /// Error message.
         message: String,
     },
 }
 
 impl Error {
-    /// Whether the same call may succeed later.
+    /// Returns whether the same call may succeed later.
     #[must_use]
     pub fn retryable(&self) -> bool {
         match self {

@@ -1,4 +1,4 @@
-//! An older checkpoint of a job that has ended, made a savepoint: what an operator falls back to when the newest is damaged.
+//! Creates a savepoint from an older checkpoint of an ended job, for use when the newest checkpoint is damaged.
 
 use std::fmt;
 
@@ -8,40 +8,40 @@ use tidemill_storage::CheckpointStorage;
 
 use super::{Error, JobClient, JobSavepoint, SavepointError, TakenSavepoint};
 
-/// What it would mean to go on from an older checkpoint; [`JobClient::fall_back`] carries it out.
+/// Plan for resuming from an older checkpoint, executed by [`JobClient::fall_back`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FallBack {
     /// The job, which has ended.
     pub job: JobId,
     /// The older checkpoint.
     pub checkpoint: CheckpointId,
-    /// When it was completed.
+    /// Completion time of the checkpoint.
     pub completed: Timestamp,
-    /// The later ones that are retained: with them, too, sinks have committed output that comes again.
+    /// Later retained checkpoints. Output that sinks committed with them will be duplicated.
     pub later: Vec<CheckpointId>,
     from: JobSavepoint,
 }
 
-/// Why there is nothing to fall back to.
+/// Failure to fall back to an older checkpoint.
 #[derive(Debug, thiserror::Error)]
 pub enum FallBackError {
-    /// The cluster could not be asked, or does not retain the checkpoint.
+    /// The cluster is unavailable or does not retain the checkpoint.
     #[error(transparent)]
     Client(#[from] Error),
-    /// The job has not ended: beside another one that starts from its checkpoint, each would repeat the other.
+    /// The job has not ended. A second job started from its checkpoint would duplicate its output.
     #[error("fall back to checkpoint {checkpoint} of job {job}: the job is {status}; cancel it first")]
     Running {
         /// The job.
         job: JobId,
         /// The checkpoint.
         checkpoint: CheckpointId,
-        /// What it does.
+        /// Current job status.
         status: String,
     },
-    /// The operator did not type what was asked for.
+    /// The confirmation phrase did not match.
     #[error("fall back: not confirmed; nothing was written. To go on, type or pass --confirm {phrase:?}")]
     NotConfirmed {
-        /// What to type.
+        /// Expected phrase.
         phrase: String,
     },
     /// The savepoint was not written.
@@ -49,13 +49,13 @@ pub enum FallBackError {
     Savepoint {
         /// The checkpoint.
         checkpoint: CheckpointId,
-        /// Why not.
+        /// Underlying error.
         source: SavepointError,
     },
 }
 
 impl FallBack {
-    /// What has to be typed to have it carried out.
+    /// Returns the phrase that confirms this plan.
     #[must_use]
     pub fn phrase(&self) -> String {
         format!("repeat what followed checkpoint {}", self.checkpoint)
@@ -63,7 +63,7 @@ impl FallBack {
 }
 
 impl fmt::Display for FallBack {
-    /// What may repeat, for an operator.
+    /// Explains which output may be duplicated.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { job, checkpoint, later, .. } = self;
         let later: Vec<String> = later.iter().map(ToString::to_string).collect();
@@ -82,7 +82,7 @@ impl fmt::Display for FallBack {
 }
 
 impl JobClient {
-    /// What it would mean to go on from a retained checkpoint of a job that has ended. Nothing is done yet.
+    /// Plans to resume an ended job from a retained checkpoint. Has no side effects.
     ///
     /// # Errors
     ///
@@ -99,12 +99,12 @@ impl JobClient {
         Ok(FallBack { job, checkpoint, completed: from.completed, later, from })
     }
 
-    /// Copies the older checkpoint to a folder, which is a savepoint then. Every byte is verified on the way. `typed` is
-    /// what an operator has typed who knows what may repeat: the plan's [`phrase`](FallBack::phrase).
+    /// Copies the older checkpoint to `folder` as a savepoint, verifying every byte. `typed` must match the plan's
+    /// [`phrase`](FallBack::phrase), which confirms that the user accepts duplicate output.
     ///
     /// # Errors
     ///
-    /// It is not confirmed, the checkpoint is damaged too, or the folder cannot be written.
+    /// The phrase does not match, this checkpoint is also damaged, or the folder cannot be written.
     pub async fn fall_back(&self, plan: &FallBack, folder: &str, typed: &str) -> Result<TakenSavepoint, FallBackError> {
         if typed.trim() != plan.phrase() {
             return Err(FallBackError::NotConfirmed { phrase: plan.phrase() });

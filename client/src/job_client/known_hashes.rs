@@ -1,8 +1,6 @@
-//! The hashes of programs that were submitted before, kept for their user: a program of a development build has a hundred
-//! megabytes and more, and hashing it takes seconds.
+//! Per-user cache of program hashes. A development build can exceed 100 MB and take seconds to hash.
 //!
-//! One line a file: its hash, and what tells it apart from any other content. A file that cannot be read or written costs
-//! the time that it would have saved, and nothing else.
+//! Each line holds a hash and a file identity. An unreadable or unwritable cache only causes rehashing.
 
 use std::env;
 use std::fmt;
@@ -15,19 +13,19 @@ use tidemill_model::id::BlobId;
 
 use crate::clock;
 
-/// How many are kept, the latest ones.
+/// Maximum number of entries; the oldest are evicted.
 const KEPT_MAX: usize = 64;
 
-/// How long ago a file must have changed: one that is written twice within a tick of its file system looks unchanged.
+/// Minimum file age for caching. A file written twice within one file system tick looks unchanged.
 const SETTLED_SECONDS: i64 = 2;
 
-/// What changes when a file's content does.
+/// Metadata that changes whenever a file's content changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FileIdentity {
     device: u64,
     inode: u64,
     length: u64,
-    /// Seconds and nanoseconds. The second pair cannot be set by a program.
+    /// Seconds and nanoseconds, as in `changed`. Programs can set `modified`, but not `changed`.
     modified: (i64, i64),
     changed: (i64, i64),
 }
@@ -52,9 +50,8 @@ impl fmt::Display for FileIdentity {
     }
 }
 
-/// The file that remembers them.
 pub(super) struct KnownHashes {
-    /// None: this user has no folder for such things.
+    /// Cache file; `None` if the user has no cache folder.
     path: Option<PathBuf>,
 }
 
@@ -77,7 +74,7 @@ impl KnownHashes {
         known.find(|(_, known)| *known == file)?.0.parse().ok()
     }
 
-    /// Remembers the hash of what is at `path`, if that is still the file that it was before it was hashed.
+    /// Caches the hash, unless the file changed recently or during hashing.
     pub(super) fn remember(&self, file: &FileIdentity, path: &Path, hash: BlobId) {
         let now = i64::try_from(clock::wall().0 / 1000).unwrap_or(i64::MAX);
         let settled = file.changed.0.saturating_add(SETTLED_SECONDS) <= now;
@@ -91,7 +88,7 @@ impl KnownHashes {
         }
     }
 
-    /// Renamed into place, so that programs that are submitted at once read whole lines.
+    /// Replaces the cache atomically, so concurrent submissions read complete lines.
     fn write(&self, lines: &[String]) -> io::Result<()> {
         let Some(path) = &self.path else { return Ok(()) };
         path.parent().map_or(Ok(()), fs::create_dir_all)?;

@@ -1,52 +1,51 @@
-//! Which coordinator to ask next: a pure state machine over the refusals of those that were asked.
+//! Pure state machine that chooses the next coordinator to try, based on earlier refusals.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::error::Error;
 
-/// The longest first pause between two rounds; doubles with each round.
+/// Initial upper bound on the backoff between rounds; doubles each round.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
-/// The longest pause: an election takes 100 to 300 ms, so a longer one would only add delay.
+/// Maximum backoff. An election takes 100 to 300 ms, so a longer backoff would only add delay.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
-/// How often one round follows a named leader: two followers that name each other must not spin.
+/// Prevents a busy loop when two followers redirect to each other.
 const REDIRECTS_PER_ROUND: u32 = 3;
 
-/// Who can answer a call.
+/// Coordinators that can serve a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Audience {
     /// Only the leader.
     Leader,
-    /// Every coordinator that reaches the leader.
+    /// Any coordinator that can reach the leader.
     Reader,
-    /// Whoever has the answer.
+    /// Any coordinator that has the data.
     Anyone,
 }
 
-/// Why one coordinator did not answer, though another may.
+/// Failure at one coordinator, after which another may still serve the call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// It follows, perhaps somebody it can name.
+    /// The coordinator is a follower.
     NotLeader {
-        /// The leader's address.
+        /// The leader's address; `None` if unknown.
         leader: Option<String>,
     },
-    /// It knows that nobody leads.
+    /// The coordinator reported no leader or an unknown outcome.
     NoLeader(String),
-    /// It belongs to no cluster yet.
+    /// The coordinator belongs to no cluster yet.
     NotInitialized,
-    /// It does not have the thing, but others may.
+    /// The coordinator lacks the resource, but others may have it.
     NotFound(String),
-    /// No answer.
     Unreachable(String),
 }
 
-/// What to do now.
+/// Next action of a search.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Ask this coordinator.
     Try(String),
-    /// Everybody was asked: give up if the deadline has passed, else wait up to this long.
+    /// The round is over. Give up if the deadline has passed; otherwise wait up to this long.
     Pause(Duration),
 }
 
@@ -54,7 +53,7 @@ pub(crate) enum Step {
 #[derive(Debug)]
 pub(crate) struct LeaderSearch {
     coordinators: Vec<String>,
-    /// Who is still to be asked in this round.
+    /// Coordinators still to try in this round.
     queue: VecDeque<String>,
     redirects: u32,
     pause_max: Duration,
@@ -63,7 +62,7 @@ pub(crate) struct LeaderSearch {
 }
 
 impl LeaderSearch {
-    /// A search that asks `preferred` first, then the others from the `start`-th on.
+    /// Creates a search that tries `preferred` first, then the others from index `start`.
     pub(crate) fn new(coordinators: Vec<String>, preferred: Option<String>, start: usize) -> Self {
         let count = coordinators.len().max(1);
         let mut queue: VecDeque<String> = coordinators.iter().cloned().collect();
@@ -75,7 +74,7 @@ impl LeaderSearch {
         search
     }
 
-    /// The next step; a pause begins a new round.
+    /// Returns the next step. A pause begins a new round.
     pub(crate) fn step(&mut self) -> Step {
         if let Some(address) = self.queue.pop_front() {
             return Step::Try(address);
@@ -87,7 +86,7 @@ impl LeaderSearch {
         Step::Pause(pause_max)
     }
 
-    /// Takes note of a refusal; an error when it is certain that no coordinator will answer otherwise.
+    /// Records a refusal. Fails if all coordinators are uninitialized or all lack the resource.
     pub(crate) fn refused(&mut self, by: &str, refusal: Refusal) -> Result<(), Error> {
         if let Refusal::NotLeader { leader: Some(leader) } = &refusal
             && leader != by
@@ -97,7 +96,7 @@ impl LeaderSearch {
             self.put_first(leader.clone());
         }
         self.refusals.insert(by.to_owned(), refusal);
-        // A single uninitialized coordinator may be a wiped replica of a living cluster.
+        // A single uninitialized coordinator may be a wiped replica of a running cluster.
         if self.all_said(|refusal| matches!(refusal, Refusal::NotInitialized)) {
             return Err(Error::NotInitialized);
         }
@@ -107,7 +106,7 @@ impl LeaderSearch {
         Ok(())
     }
 
-    /// The error that sums up what the coordinators said.
+    /// Summarizes the refusals as one error.
     pub(crate) fn give_up(&self) -> Error {
         let mut no_leader = None;
         let mut unreachable = None;
@@ -115,7 +114,7 @@ impl LeaderSearch {
         let mut not_initialized = false;
         for (address, refusal) in &self.refusals {
             match refusal {
-                Refusal::NotLeader { leader: None } => no_leader = Some(format!("{address} follows nobody")),
+                Refusal::NotLeader { leader: None } => no_leader = Some(format!("{address} knows no leader")),
                 Refusal::NotLeader { leader: Some(leader) } => {
                     no_leader = Some(format!("{address} names {leader}, which does not lead"));
                 }
@@ -168,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_remembered_leader_is_asked_first_and_nobody_twice_in_a_round() {
+    fn the_remembered_leader_is_asked_first_and_no_coordinator_twice_in_a_round() {
         let mut search = search(Some("b:1"));
         assert_eq!(["b:1", "a:1", "c:1"].map(str::to_owned), [(); 3].map(|()| tried(&mut search)));
         assert_eq!(search.step(), Step::Pause(FIRST_PAUSE));
@@ -217,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn giving_up_says_whether_anybody_answered() {
+    fn giving_up_says_whether_any_coordinator_answered() {
         let mut search = search(None);
         search.refused("a:1", unreachable()).unwrap();
         assert!(matches!(search.give_up(), Error::AllUnreachable { last, .. } if last == "a:1: connection refused"));

@@ -1,4 +1,4 @@
-//! What the processes of jobs wrote: task managers keep it, and the leader asks them for it.
+//! Access to job logs, which the leader fetches from task managers.
 
 use std::time::Duration;
 
@@ -11,41 +11,41 @@ use super::connections::Stub;
 use super::error::Error;
 use super::leader_search::Audience;
 
-/// How long the leader may take: it waits for task managers, though not for ever.
+/// Response timeout, which includes the leader's bounded wait for task managers.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// How much is read first to find the last lines of a log; four times as much as long as it is too little.
+/// Initial read size when tailing a log. Quadruples until enough lines are found.
 const LAST_BYTES: u64 = 64 << 10;
 
-/// What is kept of a job's logs.
+/// Retained logs of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobLogs {
     /// The logs, by task manager, the newest attempts first.
     pub logs: Vec<KeptLog>,
-    /// Task managers whose logs are not known, and why.
+    /// Task managers whose logs are unavailable, with the reason.
     pub unavailable: Vec<(TaskManagerName, String)>,
 }
 
-/// A log and where it is.
+/// A retained log and its location.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeptLog {
-    /// The task manager.
+    /// Task manager that stores the log.
     pub task_manager: TaskManagerName,
-    /// The log.
+    /// Attempt, stream and byte range of the log.
     pub log: JobLog,
 }
 
-/// What is in a log.
+/// Contents of a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogText {
-    /// How many bytes were written before and would belong to it, but have made room.
+    /// Number of requested bytes before `text` that were discarded to free space.
     pub missing_bytes: u64,
-    /// As the processes wrote it.
+    /// Raw process output.
     pub text: Vec<u8>,
 }
 
 impl JobClient {
-    /// Which logs there are of a job, also of its former attempts, and after its end for as long as the task managers keep
-    /// them (`taskmanager.logs.*`). A job that nobody knows has none.
+    /// Lists a job's logs, including earlier attempts. Task managers retain the logs of ended jobs according to
+    /// `taskmanager.logs.*`. An unknown job has no logs.
     ///
     /// ```no_run
     /// # async fn example(job: tidemill_model::id::JobId) -> Result<(), tidemill::job_client::Error> {
@@ -60,9 +60,9 @@ impl JobClient {
     ///
     /// # Errors
     ///
-    /// When no leader answers, or it is of a release that does not know logs.
+    /// When no leader responds, or the leader's release does not support logs.
     pub async fn list_logs(&self, job: JobId) -> Result<JobLogs, Error> {
-        // During an upgrade a coordinator that follows may not know the call yet, and could not name the leader.
+        // During an upgrade, a follower may not implement this call and so cannot redirect to the leader.
         let status = self.leader_status().await?;
         self.remember_leader(status.leader().map(|leader| leader.client_address.clone()));
         let call = |mut stub: Stub| {
@@ -82,7 +82,7 @@ impl JobClient {
         Ok(found)
     }
 
-    /// What is in a log, or in its last lines.
+    /// Reads the last lines of a log, or the whole log if `last_lines` is `None`.
     ///
     /// # Errors
     ///
@@ -104,7 +104,7 @@ impl JobClient {
         }
     }
 
-    /// What is in a log from a place on; it may be written meanwhile, but that has an end here.
+    /// Reads from offset `from` until the listed end is reached, so the read terminates even if the log grows.
     async fn read_from(&self, job: JobId, kept: &KeptLog, from: u64) -> Result<LogText, Error> {
         let JobLog { attempt, stream, end, .. } = kept.log;
         let mut offset = from;
@@ -136,7 +136,7 @@ impl JobClient {
     }
 }
 
-/// Where the last lines of a text begin; none when there are not more than so many.
+/// Returns the offset of the last `count` lines, or `None` if the text has at most `count` lines.
 fn beginning_of_last(text: &[u8], count: usize) -> Option<usize> {
     let Some(others) = count.checked_sub(1) else { return Some(text.len()) };
     let lines = text.strip_suffix(b"\n").unwrap_or(text);

@@ -1,4 +1,4 @@
-//! Who the coordinators are, and changes of it.
+//! Queries and changes of coordinator membership.
 
 use futures::future::join_all;
 use tidemill_model::id::NodeId;
@@ -11,30 +11,30 @@ use super::error::Error;
 use super::leader_search::Audience;
 use super::types::{ClusterStatus, NodeStatus};
 
-/// One coordinator as the leader lists it, and what it says itself.
+/// Status of a coordinator, as reported by the leader and by the coordinator itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// The leader's word.
+    /// Status reported by the leader.
     pub node: NodeStatus,
-    /// Its own, or why there is none.
+    /// Status reported by the coordinator itself, or the query's error.
     pub own: Result<ClusterStatus, Error>,
-    /// How many entries of the leader's log it has not applied; none when it does not answer.
+    /// Number of the leader's log entries not yet applied; `None` if the coordinator does not respond.
     pub lag: Option<u64>,
 }
 
-/// What a change of membership came to.
+/// Result of a membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MembershipChanged {
-    /// Who was added or removed, or leads now.
+    /// Coordinator that was added, removed or made leader.
     pub node: NodeId,
-    /// Its name.
+    /// Name of that coordinator.
     pub name: String,
-    /// The coordinators now.
+    /// Members after the change.
     pub nodes: Vec<NodeStatus>,
 }
 
 impl JobClient {
-    /// The coordinators as the leader lists them, each with its own word.
+    /// Lists the members known to the leader and queries each member's own status.
     ///
     /// # Errors
     ///
@@ -44,7 +44,7 @@ impl JobClient {
         let end = status.last_log_index;
         let members = status.nodes.into_iter().map(|node| async move {
             let own = self.status_of(&node.client_address).await;
-            // Another coordinator may have been given the address since.
+            // Another coordinator may have reused the address.
             let own = own.and_then(|own| if own.node == node.id { Ok(own) } else { Err(stranger(&node, &own)) });
             let lag = own.as_ref().ok().map(|own| end.saturating_sub(own.applied_index));
             MemberStatus { node, own, lag }
@@ -52,25 +52,25 @@ impl JobClient {
         Ok(join_all(members).await)
     }
 
-    /// Makes the waiting coordinator at a Raft address a voter; returns when it has the log and every blob.
+    /// Adds the waiting coordinator at `raft_address` as a voter. Returns when it has the log and every blob.
     ///
     /// # Errors
     ///
-    /// [`Error::Refused`] when it cannot be added; the message says why. Repeating the call is harmless.
+    /// [`Error::Refused`], with the reason, when the coordinator cannot be added. The call is safe to retry.
     pub async fn add_member(&self, raft_address: &str) -> Result<MembershipChanged, Error> {
         self.change_membership(Change::Add(raft_address.to_owned())).await
     }
 
-    /// Removes a coordinator, by name or node id; the leader hands leadership over first.
+    /// Removes a coordinator, by name or node id. A leader transfers leadership before its removal.
     ///
     /// # Errors
     ///
-    /// [`Error::Refused`] when nobody is called so, or the others would have no quorum.
+    /// [`Error::Refused`] when the member is unknown, or the remaining members would have no quorum.
     pub async fn remove_member(&self, member: &str) -> Result<MembershipChanged, Error> {
         self.change_membership(Change::Remove(member.to_owned())).await
     }
 
-    /// Puts the waiting coordinator at a Raft address in a member's place, in one step.
+    /// Replaces a member with the waiting coordinator at `raft_address`, in one step.
     ///
     /// # Errors
     ///
@@ -80,11 +80,11 @@ impl JobClient {
         self.change_membership(Change::Replace(replace)).await
     }
 
-    /// Hands leadership to a coordinator, by name or node id, or to whoever is furthest.
+    /// Transfers leadership to a coordinator, by name or node id. `None` selects the most up-to-date voter.
     ///
     /// # Errors
     ///
-    /// [`Error::Refused`] when it is not elected in time, or there is nobody.
+    /// [`Error::Refused`] when the target is not elected in time, or no other voter responds.
     pub async fn transfer_leader(&self, to: Option<&str>) -> Result<MembershipChanged, Error> {
         self.change_membership(Change::TransferLeader(to.unwrap_or_default().to_owned())).await
     }
@@ -95,7 +95,7 @@ impl JobClient {
             let request = request.clone();
             async move { stub.change_membership(request).await }
         };
-        // However long a new member needs: the leader gives up one that gets nowhere.
+        // No timeout: a new member may take long to catch up. The leader aborts if it makes no progress.
         let changed = self.ask(Audience::Leader, None, call).await?.into_inner();
         let nodes = changed.nodes.into_iter().map(NodeStatus::from).collect();
         Ok(MembershipChanged { node: NodeId(changed.node_id), name: changed.name, nodes })

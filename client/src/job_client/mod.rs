@@ -1,6 +1,6 @@
-//! The job client: finds the leading coordinator, follows it when it changes, and asks it things.
+//! The job client: sends requests to the coordinators and follows leader changes.
 //!
-//! Architecture invariant: this folder is the only place of the client that knows a network.
+//! Architecture invariant: this folder is the only part of the client that uses the network.
 
 mod backup;
 mod blobs;
@@ -51,23 +51,23 @@ pub use self::task_managers::DrainingSet;
 pub use self::types::{AttemptDetails, ClusterStatus, JobDetails, JobSummary, NodeStatus, Takeover, TaskManagerStatus};
 use crate::clock;
 
-/// How long a call looks for a coordinator that answers, unless told otherwise (`client.timeout`).
+/// Default time that a call spends searching for a responsive coordinator (`client.timeout`).
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long watching a job goes on without hearing from any coordinator.
+/// Time that a watch keeps retrying without a response from any coordinator.
 const WATCH_PATIENCE: Duration = Duration::from_secs(600);
-/// A watch as silent as this attaches again: a leader that was cut off from its peers does not know it at once.
+/// Idle time after which a watch reconnects. A partitioned leader does not notice the partition immediately.
 const WATCH_SILENCE_MAX: Duration = Duration::from_secs(10);
-/// How long one coordinator may take for a small answer before the next one is asked; calls are idempotent.
+/// Timeout for a small response before trying the next coordinator. Retrying is safe because calls are idempotent.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-/// The shortest pause between two rounds.
+/// Minimum backoff between rounds.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// The longest pause between two attachments of a watch.
+/// Maximum backoff before a watch reconnects.
 const ATTACH_PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// A client of one cluster; belongs to the tokio runtime that it is first used in.
+/// Client of one cluster, bound to the tokio runtime in which it is first used.
 ///
-/// Every call is idempotent and is repeated until a coordinator answers it or the time-out passes. A call that
-/// failed by [`Error::AllUnreachable`] or [`Error::NoLeader`] may have taken effect all the same.
+/// Every call is idempotent and is retried until a coordinator responds or the timeout expires. A call that fails with
+/// [`Error::AllUnreachable`] or [`Error::NoLeader`] may still have taken effect.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), tidemill::job_client::Error> {
@@ -83,36 +83,36 @@ pub struct JobClient {
     coordinators: Vec<String>,
     timeout: Duration,
     connections: Connections,
-    /// Who answered last as the leader.
+    /// Address to try first: the presumed leader, or `None` if unknown.
     leader: Mutex<Option<String>>,
 }
 
 impl JobClient {
-    /// A client of the cluster whose coordinators have these `host:port` client addresses; connects when first used.
+    /// Creates a client from the coordinators' `host:port` client addresses. Connects on first use.
     #[must_use]
     pub fn new(coordinators: Vec<String>) -> Self {
         let connections = Connections::default();
         Self { coordinators, timeout: DEFAULT_TIMEOUT, connections, leader: Mutex::new(None) }
     }
 
-    /// The same client with another time-out for each call.
+    /// Sets the timeout of each call.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// The coordinators' addresses.
+    /// Returns the coordinators' addresses.
     #[must_use]
     pub fn coordinators(&self) -> &[String] {
         &self.coordinators
     }
 
-    /// Submits a job; true when this made it, false when the same submission was there already.
+    /// Submits a job. Returns `false` if the same submission already exists.
     ///
     /// # Errors
     ///
-    /// [`Error::Refused`] when the spec is wrong, or the id is taken by another spec.
+    /// [`Error::Refused`] when the spec is invalid, or the id is taken by another spec.
     pub async fn submit_job(&self, spec: &JobSpec) -> Result<bool, Error> {
         let spec = pb::JobSpec::from(spec.clone());
         let call = |mut stub: Stub| {
@@ -122,7 +122,7 @@ impl JobClient {
         Ok(self.ask(Audience::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner().created)
     }
 
-    /// All that is known of a job now; [`read_job`](Self::read_job) asks for less.
+    /// Returns a job's details by a linearizable read. [`read_job`](Self::read_job) allows weaker consistency.
     ///
     /// # Errors
     ///
@@ -131,7 +131,7 @@ impl JobClient {
         self.read_job(job, Consistency::Linearizable).await.map(|read| read.value)
     }
 
-    /// The cluster's jobs, those in its history included.
+    /// Lists the cluster's jobs, including ended jobs in its history.
     ///
     /// # Errors
     ///
@@ -151,7 +151,7 @@ impl JobClient {
         Ok(())
     }
 
-    /// Follows a job to its end, over changes of the leader, and tells of each change.
+    /// Watches a job until it ends, across leader changes. Calls `on_change` for each update.
     ///
     /// # Errors
     ///
@@ -164,7 +164,7 @@ impl JobClient {
         .await
     }
 
-    /// Follows a job over changes of the leader until `enough` says so of what has changed; that is returned.
+    /// Watches a job across leader changes. Returns the first update for which `enough` is true.
     pub(crate) async fn watch_job_until(
         &self,
         job: JobId,
@@ -190,7 +190,7 @@ impl JobClient {
         }
     }
 
-    /// Asks until somebody answers.
+    /// Retries `call` across coordinators until it succeeds, fails permanently or times out.
     async fn ask<T, F, A>(&self, audience: Audience, answer_timeout: Option<Duration>, call: F) -> Result<T, Error>
     where
         F: Fn(Stub) -> A,
@@ -225,7 +225,7 @@ impl JobClient {
             match self.try_one(audience, &address, answer_timeout, &call).await {
                 Ok(value) => {
                     match audience {
-                        // One that follows names the leader when it is asked for what only the leader does.
+                        // Remembering a follower is harmless: it redirects leader-only calls.
                         Audience::Leader | Audience::Reader => self.remember_leader(Some(address)),
                         Audience::Anyone => {}
                     }
@@ -259,7 +259,7 @@ impl JobClient {
         answer.map_err(|status| judge(audience, address, &status))
     }
 
-    /// The next message of a watch, or none when the watch must attach again.
+    /// Returns the next message of a watch, or `None` if the watch must reconnect.
     async fn next_details(&self, stream: &mut tonic::Streaming<pb::JobDetails>) -> Result<Option<JobDetails>, Error> {
         let Ok(message) = tokio::time::timeout(WATCH_SILENCE_MAX, stream.message()).await else {
             return Ok(None);
@@ -294,7 +294,7 @@ impl JobClient {
         *self.leader.lock().unwrap_or_else(PoisonError::into_inner) = leader;
     }
 
-    /// An answer that the wire contract does not allow.
+    /// Builds the error for a response that violates the protocol.
     fn malformed(&self, error: &convert::Error) -> Error {
         let coordinator = self.remembered_leader().unwrap_or_else(|| self.coordinators.join(","));
         Error::Internal { coordinator, message: format!("its answer is malformed: {error}") }
@@ -309,7 +309,7 @@ fn job_request(job: JobId) -> pb::JobId {
     pb::JobId { id: convert::uuid_bytes(job.0) }
 }
 
-/// Waits for a random time between the shortest pause and `pause_max`, so that clients do not come in step.
+/// Sleeps for a random time between `PAUSE_MIN` and `pause_max`, so that clients do not retry in lockstep.
 async fn pause(pause_max: Duration) {
     let longer = pause_max.saturating_sub(PAUSE_MIN).mul_f64(fastrand::f64());
     tokio::time::sleep(PAUSE_MIN + longer).await;

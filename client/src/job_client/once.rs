@@ -1,4 +1,4 @@
-//! Calls that are sent once, to one coordinator, and never repeated: what became of each is told exactly.
+//! Calls to one coordinator without retries, which distinguish definite failures from unknown outcomes.
 
 use std::error::Error as _;
 use std::future::Future;
@@ -12,25 +12,25 @@ use super::connections::{Connections, Stub};
 use super::leader_search::Refusal;
 use super::{JobDetails, JobSummary, job_request, read_request};
 
-/// Why a call has no answer, and whether it may have taken effect.
+/// Failure of a call, classified by whether the call may have taken effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// Refused before anything was decided, or never sent: surely without effect.
+    /// The call was never sent or was rejected before processing. It had no effect.
     #[error("not done: {0}")]
     NotDone(String),
-    /// Decided, and refused by the decision: surely without effect.
+    /// The call was processed and refused. It had no effect.
     #[error("refused: {0}")]
     Refused(String),
-    /// There is no such thing.
+    /// The requested resource does not exist.
     #[error("not found: {0}")]
     NotFound(String),
-    /// The answer was lost: it may have taken effect, or still will.
+    /// The response was lost. The call may have taken effect, or may do so later.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
 }
 
 impl CallError {
-    /// Whether the call surely had no effect and never will.
+    /// Returns whether the call definitely had no effect and never will.
     #[must_use]
     pub fn surely_without_effect(&self) -> bool {
         match self {
@@ -40,10 +40,10 @@ impl CallError {
     }
 }
 
-/// An answer, and where in the log it was decided, or up to where the log was applied when it was read.
+/// A response and its position in the Raft log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answered<T> {
-    /// The place in the log.
+    /// Log index of a write, or the applied index of a read.
     pub log_index: u64,
     /// The answer.
     pub value: T,
@@ -56,29 +56,29 @@ pub enum ChaosOperation {
     Write(i64),
     /// Sets the register if it has the expected value.
     CompareAndSet {
-        /// What it must be; none: never written.
+        /// Expected value; `None` means never written.
         expect: Option<i64>,
-        /// To what.
+        /// New value.
         value: i64,
     },
     /// Adds to the end of the list.
     Append(i64),
-    /// Reads both.
+    /// Reads the register and the list.
     Read,
 }
 
-/// What an operation of the chaos harness answered.
+/// Result of a chaos operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChaosAnswer {
-    /// False when a swap found another value.
+    /// False when a compare-and-set found another value.
     pub done: bool,
-    /// The register, of reads and of swaps that failed.
+    /// Register value, returned by reads and failed compare-and-sets; `None` if never written.
     pub register: Option<i64>,
-    /// The list, of reads.
+    /// List contents, returned by reads.
     pub list: Vec<i64>,
 }
 
-/// A client of one coordinator that repeats nothing: for checkers of histories, which must know of every request.
+/// Client of one coordinator that never retries, for history checkers that must record every request.
 ///
 /// Programs use [`JobClient`](super::JobClient) instead.
 #[derive(Debug)]
@@ -89,13 +89,13 @@ pub struct OnceClient {
 }
 
 impl OnceClient {
-    /// A client of the coordinator with this `host:port` client address; connects when first used.
+    /// Creates a client from a coordinator's `host:port` client address. Connects on first use.
     #[must_use]
     pub fn new(address: String, timeout: Duration) -> Self {
         Self { address, timeout, connections: Connections::default() }
     }
 
-    /// Submits a job; true when this made it, false when the same submission was there already.
+    /// Submits a job. The value is `false` if the same submission already exists.
     ///
     /// # Errors
     ///
@@ -116,7 +116,7 @@ impl OnceClient {
         Ok(Answered { log_index: answer.log_index, value: () })
     }
 
-    /// All that the leader knows of a job.
+    /// Returns a job's details.
     ///
     /// # Errors
     ///
@@ -126,7 +126,7 @@ impl OnceClient {
         JobDetails::try_from(answer).map_err(|error| malformed(&error))
     }
 
-    /// The cluster's jobs.
+    /// Lists the cluster's jobs.
     ///
     /// # Errors
     ///
@@ -137,7 +137,7 @@ impl OnceClient {
         Ok(Answered { log_index: answer.log_index, value: jobs.map_err(|error| malformed(&error))? })
     }
 
-    /// One operation on a register or list; needs `coordinator.chaos-api`.
+    /// Performs an operation on a register or list. Requires `coordinator.chaos-api`.
     ///
     /// # Errors
     ///

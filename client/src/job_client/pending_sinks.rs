@@ -1,4 +1,4 @@
-//! What a job's sinks have prepared and not committed, as far as the cluster knows.
+//! Lookup of sink transactions that are prepared but not known to be committed.
 
 use tidemill_dataflow::engine::snapshot::{ContentIndex, FileIndex, SnapshotIndex};
 use tidemill_dataflow::runtime::sink::{PendingTransaction, pending_transactions};
@@ -9,46 +9,46 @@ use tidemill_storage::JobStorage;
 
 use super::{Error, JobClient, JobDetails, JobSavepoint, SavepointError};
 
-/// How often a checkpoint may be subsumed while it is read.
+/// Maximum number of reads, since a checkpoint may be subsumed during a read.
 const TRIES: u32 = 5;
 
-/// The transactions of a job's sinks that are open.
+/// Open sink transactions of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingSinks {
     /// The job.
     pub job: JobId,
-    /// Its status: sinks of a job that has ended have committed, unless it has failed and left a checkpoint.
+    /// Job status. An ended job has open transactions only if it failed and left a checkpoint.
     pub status: JobStatus,
-    /// The newest completed checkpoint; none: there is none.
+    /// Newest completed checkpoint; `None` if no checkpoint is retained.
     pub newest: Option<NewestCommit>,
-    /// Those that wait, by sub-task. What was written after the newest completed checkpoint is not among them.
+    /// Pending transactions, by sub-task. Excludes output written after the newest completed checkpoint.
     pub transactions: Vec<PendingSink>,
 }
 
-/// The newest completed checkpoint, from the sinks' point of view.
+/// Commit status of the newest completed checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NewestCommit {
-    /// Which.
+    /// Checkpoint id.
     pub checkpoint: CheckpointId,
-    /// Whether all that took part have confirmed that they have committed what waited for it.
+    /// Whether all participants have confirmed committing this checkpoint's transactions.
     pub confirmed: bool,
 }
 
-/// A transaction that waits.
+/// A sink's pending transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingSink {
-    /// Whose.
+    /// Sub-task that owns the transaction.
     pub vertex: ExecutionVertexId,
     /// The sink's uid.
     pub operator: String,
-    /// Which.
+    /// Description and commit condition of the transaction.
     pub transaction: PendingTransaction,
 }
 
-/// Why it is not known what is open.
+/// Failure to list open transactions.
 #[derive(Debug, thiserror::Error)]
 pub enum PendingSinksError {
-    /// The cluster could not be asked.
+    /// A request to the cluster failed.
     #[error(transparent)]
     Client(#[from] Error),
     /// The checkpoint's folder cannot be used.
@@ -59,24 +59,23 @@ pub enum PendingSinksError {
     Storage {
         /// The job.
         job: JobId,
-        /// Why not.
+        /// Underlying error.
         source: Box<tidemill_storage::Error>,
     },
-    /// What a sub-task left cannot be understood.
+    /// A sub-task's state cannot be decoded.
     #[error("look for open transactions of {vertex} of job {job}: {reason}; use a release that fits")]
     State {
         /// The job.
         job: JobId,
         /// The sub-task.
         vertex: ExecutionVertexId,
-        /// Why not.
+        /// Decoding error.
         reason: String,
     },
 }
 
 impl JobClient {
-    /// The transactions of a job's sinks that are open: those that the newest completed checkpoint knows, and that nobody
-    /// has confirmed to have committed.
+    /// Lists the sink transactions in the newest completed checkpoint whose commit is unconfirmed.
     ///
     /// # Errors
     ///
@@ -91,7 +90,7 @@ impl JobClient {
                 Ok(transactions) => return Ok(PendingSinks { job, status: details.status, newest, transactions }),
                 Err(error) => error,
             };
-            // A newer one may have taken its place, and its files are gone.
+            // A newer checkpoint may have subsumed this checkpoint and deleted its files.
             if tries == 0 || newest == self::newest(&self.get_job(job).await?) {
                 return Err(error);
             }
@@ -142,7 +141,7 @@ async fn of_subtask(
         let whole = usize::try_from(location.handle).ok().and_then(|handle| handles.get(handle));
         let value = whole.and_then(|whole| location.within(whole));
         let value = value.ok_or_else(|| garbled("its table of contents is damaged".to_owned()))?;
-        // The value alone: keyed state of any size may lie beside it.
+        // Read only the value: the same file may hold arbitrarily large keyed state.
         let value = storage.read(&value).await.map_err(unread)?;
         let transactions = pending_transactions(&state, &value).map_err(|error| garbled(error.to_string()))?;
         let of_sink = |transaction| PendingSink { vertex, operator: state.id.operator.clone(), transaction };

@@ -1,4 +1,4 @@
-//! Reads of jobs: how consistent they are, and what an answer rests on.
+//! Job queries with selectable read consistency.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,15 +13,16 @@ use super::leader_search::Audience;
 use super::types::{JobDetails, JobSummary};
 use super::{ANSWER_TIMEOUT, JobClient};
 
-/// How much a read must know.
+/// Consistency level of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Consistency {
-    /// Everything that was acknowledged anywhere before the call.
+    /// Sees every write acknowledged before the call.
     #[default]
     Linearizable,
-    /// The same, without asking the leader's quorum: right as long as the coordinators' clocks run about equally fast.
+    /// Like `Linearizable`, but skips the quorum check. Correct as long as the coordinators' clocks run at about the
+    /// same rate.
     Lease,
-    /// What the coordinator that answers has applied, however old that is; the only one that needs no leader.
+    /// Reads one coordinator's applied state, however old. Only this level works without a leader.
     Stale,
 }
 
@@ -63,31 +64,32 @@ impl Consistency {
     }
 }
 
-/// What an answer rests on.
+/// Origin and staleness of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Freshness {
-    /// How consistent it is.
+    /// Consistency level of the read.
     pub consistency: Consistency,
     /// The coordinator that answered.
     pub node: NodeId,
-    /// Up to which log index it had applied.
+    /// Last log index that the coordinator had applied.
     pub applied_index: u64,
-    /// How long ago it last heard of a leader, or as a leader of its quorum; none when it has not since its start.
+    /// Time since the coordinator last heard from a leader or, as leader, from a quorum. `None` means no contact since
+    /// startup.
     pub age: Option<Duration>,
 }
 
-/// An answer, and what it rests on.
+/// Result of a read, with its freshness.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Read<T> {
     /// The answer.
     pub value: T,
-    /// What it rests on.
+    /// Origin and staleness of the value.
     pub freshness: Freshness,
 }
 
 impl JobClient {
-    /// All that is known of a job, as consistently as asked for. A stale answer lacks what only the leader observes:
-    /// states of running attempts, records, processes.
+    /// Returns a job's details at the given consistency. A stale read omits the leader's observations: states of
+    /// running attempts, record counts and processes.
     ///
     /// ```no_run
     /// # async fn example(job: tidemill_model::id::JobId) -> Result<(), tidemill::job_client::Error> {
@@ -102,7 +104,7 @@ impl JobClient {
     ///
     /// # Errors
     ///
-    /// [`Error::NotFound`] when there is no such job, or a stale answer does not know of it.
+    /// [`Error::NotFound`] when there is no such job, or a stale read does not see it yet.
     pub async fn read_job(&self, job: JobId, consistency: Consistency) -> Result<Read<JobDetails>, Error> {
         let request = pb::ReadJobRequest { id: convert::uuid_bytes(job.0), consistency: consistency.wire() };
         let call = |mut stub: Stub| {
@@ -115,7 +117,7 @@ impl JobClient {
         Ok(Read { value, freshness })
     }
 
-    /// The cluster's jobs, those in its history included, as consistently as asked for.
+    /// Lists the cluster's jobs at the given consistency, including ended jobs in its history.
     ///
     /// # Errors
     ///

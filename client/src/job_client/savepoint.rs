@@ -1,4 +1,4 @@
-//! Savepoints of a running job, and of one that is suspended at one.
+//! Taking savepoints, and suspending or draining jobs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,45 +14,45 @@ use tidemill_storage::{CheckpointStorage, JobStorage};
 
 use super::{ANSWER_TIMEOUT, Audience, Consistency, Error, JobClient, JobDetails, Stub};
 
-/// How often it is looked whether there is a savepoint.
+/// Maximum polling interval while waiting for a savepoint.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Why a job takes no checkpoints, and what makes it take them: which of the two it was is not known any more.
+/// Explanation for a job without checkpoints. Lists both possible causes, because the actual cause is not recorded.
 pub(crate) const WHY_NO_CHECKPOINTS: &str = "it was submitted without execution.checkpointing.interval, or runs as a batch \
                                              job, which execution.runtime-mode=streaming prevents";
 
-/// A completed checkpoint of a job, of which a savepoint can be made.
+/// A completed checkpoint from which a savepoint can be created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobSavepoint {
     /// The job.
     pub job: JobId,
-    /// Its name.
+    /// Job name.
     pub name: String,
-    /// Its graph.
+    /// Job graph.
     pub graph: JobGraph,
-    /// The folder in which its checkpoints are kept; none: it takes none.
+    /// Checkpoint storage location; `None` if checkpointing is disabled.
     pub directory: Option<String>,
-    /// The checkpoint; none: none was completed.
+    /// The checkpoint; `None` if no matching checkpoint has completed.
     pub checkpoint: Option<RestoreFrom>,
-    /// When it was.
+    /// Completion time of the checkpoint.
     pub completed: Timestamp,
-    /// The checkpoint at which the job was suspended; none: it was not.
+    /// Checkpoint at which the job was suspended; `None` if not suspended.
     pub suspended_at: Option<CheckpointId>,
 }
 
-/// A savepoint that was taken.
+/// A completed savepoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TakenSavepoint {
-    /// What it says of itself.
+    /// Savepoint metadata.
     pub savepoint: Savepoint,
-    /// Its folder, as a URL or an absolute path: what `tidemill run -s` takes.
+    /// Savepoint folder, as a URL or an absolute path accepted by `tidemill run -s`.
     pub path: String,
 }
 
-/// Why there is no savepoint.
+/// Failure to take a savepoint or stop a job.
 #[derive(Debug, thiserror::Error)]
 pub enum SavepointError {
-    /// The cluster could not be asked.
+    /// A request to the cluster failed.
     #[error(transparent)]
     Client(#[from] Error),
     /// Files could not be read or written.
@@ -60,7 +60,7 @@ pub enum SavepointError {
     Storage {
         /// The job.
         job: JobId,
-        /// Why not.
+        /// Underlying error.
         source: Box<tidemill_storage::Error>,
     },
     /// The job takes no checkpoints.
@@ -72,26 +72,26 @@ pub enum SavepointError {
         /// The job.
         job: JobId,
     },
-    /// The job waits for its first slots.
+    /// The job is still waiting for its initial slots.
     #[error("save or stop job {job}: it has not started: {reason}; to end it, run `tidemill cancel {job}`")]
     NotStarted {
         /// The job.
         job: JobId,
-        /// What it waits for, and what to do.
+        /// Reason for waiting, with a suggested remedy.
         reason: String,
     },
-    /// The job has ended before there was one.
+    /// The job ended before a savepoint completed.
     #[error("take savepoint of job {job}: it has ended ({status}) before one was completed")]
     Ended {
         /// The job.
         job: JobId,
-        /// How.
+        /// Terminal job status.
         status: String,
     },
 }
 
 impl JobClient {
-    /// The newest checkpoint of a job that was taken as a savepoint.
+    /// Returns the job's newest checkpoint that was triggered as a savepoint.
     ///
     /// # Errors
     ///
@@ -100,7 +100,7 @@ impl JobClient {
         self.read_savepoint(job, None).await
     }
 
-    /// Any retained checkpoint of a job, as if a savepoint had been made of it.
+    /// Returns a retained checkpoint in the same form as a savepoint.
     ///
     /// # Errors
     ///
@@ -121,12 +121,12 @@ impl JobClient {
         JobSavepoint::try_from(details).map_err(|error| self.malformed(&error))
     }
 
-    /// Has a savepoint of a running job taken, and copies it to a folder: another job can start from it, also with another
-    /// parallelism, and it needs nothing else. The job runs on.
+    /// Triggers a savepoint and copies it to `folder` while the job keeps running. The copy is self-contained. Another
+    /// job can start from it, even with a different parallelism.
     ///
     /// # Errors
     ///
-    /// The job takes no checkpoints, has no slots yet or ends before, or the folder cannot be written.
+    /// The job takes no checkpoints, has no slots yet or ends first, or the folder cannot be written.
     pub async fn take_savepoint(&self, job: JobId, folder: &str) -> Result<TakenSavepoint, SavepointError> {
         self.refuse_unsavable(job).await?;
         let storage = |error| SavepointError::Storage { job, source: Box::new(error) };
@@ -136,7 +136,8 @@ impl JobClient {
         let before = self.get_savepoint(job).await?.checkpoint.map_or(CheckpointId(0), |before| before.checkpoint);
         let request = pb::TriggerSavepointRequest { job_id: convert::uuid_bytes(job.0), newer_than: Some(before.0) };
         let taken = loop {
-            // Asked again each time, since the wish is lost with a leader; one that is fulfilled has no effect any more.
+            // Resend on every poll, because a leader change loses the request. Resending a fulfilled request has no
+            // effect.
             let call = |mut stub: Stub| {
                 let request = request.clone();
                 async move { stub.trigger_savepoint(request).await }
@@ -152,13 +153,13 @@ impl JobClient {
         self.copy_savepoint(taken, &target, folder).await
     }
 
-    /// Has a job stopped without losing what it has done; answers when that wish is committed. It is carried out later, at
-    /// the latest when the job runs again after a failure.
+    /// Requests a stop that preserves the job's progress. Returns when the request is committed. The stop happens
+    /// asynchronously, at the latest after the job recovers from a failure.
     ///
     /// # Errors
     ///
-    /// [`Error::NotFound`] when there is no such job, [`Error::Refused`] when it is ending or, to be suspended, takes no
-    /// checkpoints.
+    /// [`Error::NotFound`] when there is no such job. [`Error::Refused`] when the job is already ending, or when
+    /// suspending a job without checkpoints.
     pub async fn stop_job(&self, job: JobId, how: StopMode) -> Result<(), Error> {
         let mode = match how {
             StopMode::Suspend => pb::stop_job_request::Mode::Suspend,
@@ -173,15 +174,15 @@ impl JobClient {
         Ok(())
     }
 
-    /// Suspends a job: it ends at a savepoint, up to which its sinks publish. The savepoint is copied to `folder`; without
-    /// one, the job's own folder in the checkpoint storage becomes the savepoint, and nothing is copied.
+    /// Stops a job at a savepoint, committing sink output up to that point. Copies the savepoint to `folder`. With
+    /// `None`, the job's checkpoint folder becomes the savepoint and nothing is copied.
     ///
     /// # Errors
     ///
-    /// The job takes no checkpoints, has no slots yet or ends otherwise, or the savepoint cannot be written. A job that is
-    /// suspended already is no error: the command can be repeated.
+    /// The job takes no checkpoints, has no slots yet or ends otherwise, or the savepoint cannot be written. An already
+    /// suspended job is not an error, so the call can be retried.
     pub async fn suspend_job(&self, job: JobId, folder: Option<&str>) -> Result<TakenSavepoint, SavepointError> {
-        // In this order: it may be suspended in between.
+        // The order matters: the job may become suspended between the two checks.
         if let Err(error) = self.refuse_unsavable(job).await
             && self.get_savepoint(job).await?.suspended_at.is_none()
         {
@@ -216,18 +217,18 @@ impl JobClient {
         }
     }
 
-    /// Ends a job as if its sources had no more input, and waits for that.
+    /// Ends a job as if its sources had no more input, and waits for its terminal status.
     ///
     /// # Errors
     ///
-    /// The job has no slots yet, or is ending otherwise.
+    /// The job has no slots yet, or is already ending for another reason.
     pub async fn drain_job(&self, job: JobId) -> Result<JobStatus, SavepointError> {
         not_started(&self.get_job(job).await?)?;
         self.stop_job(job, StopMode::Drain).await?;
         Ok(self.watch_job(job, |_| ()).await?.status)
     }
 
-    /// What a folder holds, if that is the savepoint at which the job was suspended: an earlier call has done all.
+    /// Returns the savepoint in `folder` if an earlier call already suspended the job into it.
     async fn suspended_into(
         &self,
         job: JobId,
@@ -238,7 +239,7 @@ impl JobClient {
         Ok(found.filter(|found| found.job == job && found.checkpoint == checkpoint))
     }
 
-    /// Refuses a job that will not come to a savepoint as it stands.
+    /// Fails if the job cannot take a savepoint in its current state.
     async fn refuse_unsavable(&self, job: JobId) -> Result<(), SavepointError> {
         let details = self.get_job(job).await?;
         if details.status.is_terminal() {
@@ -252,7 +253,7 @@ impl JobClient {
     }
 }
 
-/// Refuses a job that waits for its first slots: there is nothing to save, and nobody knows for how long.
+/// Fails if the job is waiting for its initial slots. Such a job has no state and may wait indefinitely.
 fn not_started(details: &JobDetails) -> Result<(), SavepointError> {
     match &details.waiting_reason {
         Some(reason) if details.status == JobStatus::Created => {
@@ -263,7 +264,7 @@ fn not_started(details: &JobDetails) -> Result<(), SavepointError> {
 }
 
 impl JobSavepoint {
-    /// The job's folder in the checkpoint storage.
+    /// Opens the job's folder in the checkpoint storage.
     pub(super) fn storage(&self) -> Result<JobStorage, SavepointError> {
         let job = self.job;
         let Some(directory) = &self.directory else { return Err(SavepointError::NoCheckpoints { job }) };
@@ -272,7 +273,7 @@ impl JobSavepoint {
         Ok(storage.job(job))
     }
 
-    /// Makes the job's own folder in the checkpoint storage the savepoint; nothing is copied.
+    /// Turns the job's checkpoint folder into a savepoint, without copying.
     ///
     /// # Errors
     ///
@@ -286,7 +287,7 @@ impl JobSavepoint {
         Ok(TakenSavepoint { savepoint, path: format!("{}/{job}", directory.trim_end_matches('/')) })
     }
 
-    /// Copies it to a folder, which is a savepoint then.
+    /// Copies the checkpoint to `folder` as a savepoint.
     pub(super) async fn copy_to(
         &self,
         target: &CheckpointStorage,
@@ -300,7 +301,7 @@ impl JobSavepoint {
         Ok(TakenSavepoint { savepoint, path: folder.to_owned() })
     }
 
-    /// What a savepoint of it says of itself, its handles still those of the checkpoint.
+    /// Builds the savepoint metadata. Its state handles still point to the checkpoint's files.
     fn savepoint(&self) -> Savepoint {
         let nothing = RestoreFrom { checkpoint: CheckpointId(0), states: BTreeMap::new() };
         let RestoreFrom { checkpoint, states } = self.checkpoint.as_ref().unwrap_or(&nothing);
@@ -325,11 +326,11 @@ impl TryFrom<pb::SavepointDetails> for JobSavepoint {
     }
 }
 
-/// The folder of a savepoint.
+/// Opens the folder of a savepoint.
 ///
 /// # Errors
 ///
-/// Its URL is none that this program can use.
+/// The URL is invalid or unsupported by this build.
 pub fn savepoint_folder(url: &str) -> Result<JobStorage, tidemill_storage::Error> {
     Ok(CheckpointStorage::open_savepoint(url)?.folder())
 }

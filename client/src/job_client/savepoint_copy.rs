@@ -1,4 +1,4 @@
-//! The copy of a running job's savepoint: the cluster keeps its files until the copy is done.
+//! Copies a running job's savepoint while holding a lease on its files.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use uuid::Uuid;
 
 use super::{ANSWER_TIMEOUT, Audience, Error, JobClient, JobSavepoint, SavepointError, Stub, TakenSavepoint};
 
-/// How long the files stay after the last word of this client: it may be stopped for a while, or look for a new leader.
+/// Lease duration. Allows for a paused client or a search for a new leader.
 const KEEP: Duration = Duration::from_secs(60);
 
-/// How often it says that it is still there.
+/// Lease renewal interval.
 const REPEAT: Duration = Duration::from_secs(3);
 
 impl JobClient {
-    /// Copies a savepoint to a folder, which is a savepoint then. Meanwhile the job may take others, and end.
+    /// Copies a savepoint to `folder`. The job may take more savepoints or end during the copy.
     pub(super) async fn copy_savepoint(
         &self,
         mut taken: JobSavepoint,
@@ -27,9 +27,9 @@ impl JobClient {
         let copy = Uuid::new_v4();
         let checkpoint = loop {
             let checkpoint = taken.checkpoint.as_ref().map(|from| from.checkpoint).unwrap_or_default();
-            // A coordinator of an earlier release keeps nothing, and copying is worth trying all the same.
+            // Coordinators of earlier releases do not support the lease, but the copy may still succeed.
             let _ = self.keep_savepoint(job, checkpoint, copy, KEEP).await;
-            // Another client may have had another one taken before this one was kept.
+            // Another client may have triggered a newer savepoint before the lease took effect.
             let newest = self.get_savepoint(job).await?;
             match &newest.checkpoint {
                 Some(newer) if newer.checkpoint != checkpoint => taken = newest,
@@ -39,7 +39,7 @@ impl JobClient {
         let keep = async {
             loop {
                 tokio::time::sleep(REPEAT).await;
-                // The next word may get through.
+                // The next renewal may succeed.
                 let _ = self.keep_savepoint(job, checkpoint, copy, KEEP).await;
             }
         };
@@ -47,7 +47,7 @@ impl JobClient {
             copied = taken.copy_to(target, folder) => copied,
             () = keep => unreachable!("it is repeated for ever"),
         };
-        // Without this word the files go a minute later, for which nobody has to wait.
+        // Releasing is best effort: the lease expires after a minute anyway.
         let done = self.keep_savepoint(job, checkpoint, copy, Duration::ZERO);
         let _ = tokio::time::timeout(ANSWER_TIMEOUT, done).await;
         copied

@@ -1,4 +1,4 @@
-//! Task managers as operators see them: which there are, and which are to be left.
+//! Listing and draining task managers.
 
 use tidemill_model::id::{TaskManagerId, TaskManagerName};
 use tidemill_proto::{convert, pb};
@@ -9,17 +9,17 @@ use super::leader_search::Audience;
 use super::types::TaskManagerStatus;
 use super::{ANSWER_TIMEOUT, JobClient};
 
-/// Whether a task manager drains, as has been decided.
+/// The task manager whose drain status was set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DrainingSet {
-    /// Its incarnation: the next one at the same place drains only when it is told to.
+    /// Incarnation id. A restarted task manager does not inherit the drain status.
     pub id: TaskManagerId,
-    /// Its name.
+    /// Task manager name.
     pub name: TaskManagerName,
 }
 
 impl JobClient {
-    /// The task managers that the leader knows.
+    /// Lists the task managers known to the leader.
     ///
     /// # Errors
     ///
@@ -28,17 +28,17 @@ impl JobClient {
         Ok(self.leader_status().await?.task_managers)
     }
 
-    /// Has a task manager, by id or name, get no new work, and what runs there move to others once these have room.
-    /// Returns when that is committed, which is before anything has moved.
+    /// Drains a task manager, by id or name. It receives no new work, and its tasks relocate once other task managers
+    /// have free slots. Returns when the request is committed, before any task has moved.
     ///
     /// # Errors
     ///
-    /// [`Error::NotFound`] when there is none of this id or name.
+    /// [`Error::NotFound`] when no task manager has this id or name.
     pub async fn drain(&self, task_manager: &str) -> Result<DrainingSet, Error> {
         self.set_draining(task_manager, true).await
     }
 
-    /// Lets a task manager be used again; what has moved stays where it is.
+    /// Allows new work on a task manager again. Relocated tasks do not move back.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! What coordinators tell about jobs and about themselves, in the model's types.
+//! Job and cluster status reported by coordinators, converted to model types.
 
 use std::time::Duration;
 
@@ -11,166 +11,167 @@ use tidemill_proto::{convert, pb};
 
 use super::CheckpointOverview;
 
-/// One line of the list of jobs.
+/// An entry in the job list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobSummary {
     /// The job.
     pub id: JobId,
-    /// Its name.
+    /// Job name.
     pub name: String,
-    /// How it stands.
+    /// Current status.
     pub status: JobStatus,
-    /// When the leader accepted it.
+    /// Time at which the leader accepted the job.
     pub submitted: Timestamp,
 }
 
-/// All that the leader knows of one job.
+/// Detailed status of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobDetails {
     /// The job.
     pub id: JobId,
-    /// Its name.
+    /// Job name.
     pub name: String,
-    /// How it stands.
+    /// Current status.
     pub status: JobStatus,
-    /// When the leader accepted it.
+    /// Time at which the leader accepted the job.
     pub submitted: Timestamp,
-    /// Its statuses so far.
+    /// Status transitions so far.
     pub history: Vec<HistoryEntry>,
-    /// Its sub-tasks' current attempts.
+    /// Current attempt of each sub-task.
     pub attempts: Vec<AttemptDetails>,
-    /// Why it waits, when it does.
+    /// Reason for waiting; `None` if the job is not waiting.
     pub waiting_reason: Option<String>,
-    /// Its graph.
+    /// Job graph.
     pub graph: JobGraph,
     /// Records that sources emitted in this run, as last reported.
     pub records_in: u64,
-    /// Records that sinks took in this run, as last reported.
+    /// Records that sinks received in this run, as last reported.
     pub records_out: u64,
-    /// How often it was restarted.
+    /// Number of restarts.
     pub restarts: u32,
-    /// How many of its checkpoints were completed.
+    /// Number of completed checkpoints.
     pub checkpoints_completed: u64,
-    /// The newest completed checkpoint that is kept.
+    /// Newest retained checkpoint, if any.
     pub latest_checkpoint: Option<CheckpointId>,
-    /// The newest checkpoint that sub-tasks were started from.
+    /// Newest checkpoint from which sub-tasks were restored, if any.
     pub restored_checkpoint: Option<CheckpointId>,
-    /// Its checkpoints; none: it takes none.
+    /// Checkpoint status; `None` if checkpointing is disabled.
     pub checkpoints: Option<CheckpointOverview>,
 }
 
-/// One attempt of a job.
+/// Status and placement of a sub-task's attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttemptDetails {
-    /// Its id and state.
+    /// Attempt id and state.
     pub report: AttemptReport,
-    /// Where it runs.
+    /// Task manager running the attempt; `None` if unknown.
     pub task_manager: Option<TaskManagerName>,
-    /// Its slot there. Attempts of the same task manager and slot share it.
+    /// Slot index on the task manager, if known. Several attempts can share a slot.
     pub slot: Option<u32>,
-    /// The executor's process id there.
+    /// The executor's process id, if known.
     pub process_id: Option<u32>,
 }
 
-/// What one coordinator says of the cluster.
+/// One coordinator's view of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterStatus {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The current leadership, when there is one.
+    /// Current leader epoch, if any.
     pub epoch: Option<LeaderEpoch>,
     /// The replicas.
     pub nodes: Vec<NodeStatus>,
     /// The task managers; only the leader knows them.
     pub task_managers: Vec<TaskManagerStatus>,
-    /// The inheritances of this leadership; only the leader knows them.
+    /// Jobs taken over by the current leader; only the leader reports them.
     pub takeovers: Vec<Takeover>,
     /// The node that answered.
     pub node: NodeId,
-    /// The last log index that it applied.
+    /// Last log index applied by the node.
     pub applied_index: u64,
-    /// A checksum of its state at that index.
+    /// Checksum of the node's state at `applied_index`.
     pub state_checksum: u64,
-    /// The end of its log.
+    /// Index of the node's last log entry.
     pub last_log_index: u64,
-    /// Up to where it knows its log to be committed.
+    /// Highest log index that the node knows to be committed.
     pub committed_index: u64,
-    /// What a person must look at there, such as a full disk.
+    /// Problems on the node that need attention, such as a full disk.
     pub alarms: Vec<String>,
-    /// How long ago it last heard of a leader, or as a leader of its quorum; none when it has not since its start.
+    /// Time since the node last heard from a leader or, as leader, from a quorum. `None` means no contact since
+    /// startup.
     pub heard: Option<Duration>,
 }
 
 impl ClusterStatus {
-    /// The leader, as this coordinator sees it.
+    /// Returns the leader, or `None` if this coordinator knows of none.
     #[must_use]
     pub fn leader(&self) -> Option<&NodeStatus> {
         self.nodes.iter().find(|node| node.leader)
     }
 
-    /// Whether the coordinator that answered is the leader, so that nothing is left out.
+    /// Returns whether the status came from the leader and is therefore complete.
     #[must_use]
     pub fn from_leader(&self) -> bool {
         self.leader().is_some_and(|leader| leader.id == self.node)
     }
 }
 
-/// One coordinator.
+/// Status of a coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// Its number in the Raft group.
+    /// Raft node id.
     pub id: NodeId,
-    /// Its name.
+    /// Coordinator name.
     pub name: String,
     /// `host:port` for clients.
     pub client_address: String,
-    /// `host:port` for its peers.
+    /// `host:port` for Raft peers.
     pub raft_address: String,
-    /// Whether it leads.
+    /// Whether the node is the leader.
     pub leader: bool,
-    /// Whether it votes; else it is a learner, which only receives the log.
+    /// Whether the node votes. A non-voter is a learner, which only receives the log.
     pub voter: bool,
-    /// Up to where its log agrees with the leader's; only the leader knows.
+    /// Highest log index that matches the leader's log; `None` in a follower's report.
     pub matched_index: Option<u64>,
-    /// How long ago it last answered the leader; only the leader knows, and not of itself.
+    /// Time since the node last responded to the leader; `None` in a follower's report and for the leader itself.
     pub answered: Option<Duration>,
 }
 
-/// One task manager.
+/// Status of a task manager.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TaskManagerStatus {
-    /// Its incarnation.
+    /// Incarnation id.
     pub id: TaskManagerId,
-    /// Its stable name.
+    /// Name, which is stable across restarts.
     pub name: TaskManagerName,
-    /// `host:port` of its data port.
+    /// `host:port` of the data port.
     pub data_address: String,
-    /// How many slots it offers.
+    /// Total number of slots.
     pub slots: u32,
-    /// How many of them are free.
+    /// Number of free slots.
     pub free_slots: u32,
     /// Each slot's share of managed memory.
     pub slot_memory_bytes: u64,
-    /// How long ago its last heartbeat came.
+    /// Time since the last heartbeat.
     pub heartbeat_age: Duration,
-    /// Its process id.
+    /// Process id.
     pub process_id: u32,
-    /// Whether it gets nothing new, and what runs there moves to others.
+    /// Whether the task manager is draining: it receives no new work, and its tasks relocate.
     pub draining: bool,
-    /// The jobs that hold slots of it.
+    /// Jobs that hold slots on the task manager.
     pub jobs: Vec<JobId>,
 }
 
-/// How one leadership inherited one running job.
+/// Outcome of a new leader's takeover of a running job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Takeover {
-    /// The leadership.
+    /// Epoch of the new leader.
     pub epoch: LeaderEpoch,
     /// The job.
     pub job: JobId,
-    /// Tasks that went on undisturbed.
+    /// Number of tasks that kept running.
     pub tasks_adopted: u32,
-    /// Tasks that had to be started again.
+    /// Number of restarted tasks.
     pub tasks_restarted: u32,
 }
 

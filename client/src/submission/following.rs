@@ -1,4 +1,4 @@
-//! Following a job that was submitted: until it has its state, or to its end.
+//! Watches a submitted job until it has restored its state or ended.
 
 use tidemill_model::execution::{ExecutionState, TerminalState};
 use tidemill_model::id::JobId;
@@ -8,11 +8,11 @@ use super::Error;
 use crate::job_client::{self, AttemptDetails, JobClient, JobDetails};
 use crate::notice::{restarted, tell};
 
-/// Waits until each sub-task of a job has its part of the savepoint: what a program keeps, and so whether a state is of a
-/// type that it can read, is known only where its functions are opened.
+/// Waits until every sub-task has restored its savepoint state. State compatibility is known only once the user
+/// functions are opened. Returns early if the job is waiting for slots.
 ///
 /// # Errors
-/// One cannot use it, or the job is over for another reason.
+/// A sub-task cannot restore its state, or the job fails otherwise or is cancelled.
 pub(super) async fn taken_up(client: &JobClient, job: JobId) -> Result<(), Error> {
     let mut waits = None;
     let details = client.watch_job_until(job, |details| {
@@ -39,7 +39,7 @@ pub(super) async fn taken_up(client: &JobClient, job: JobId) -> Result<(), Error
     }
 }
 
-/// Whether each sub-task runs, or has come to the end of its input.
+/// Returns whether every sub-task is running or finished.
 fn has_started(details: &JobDetails) -> bool {
     let started = |attempt: &AttemptDetails| {
         matches!(
@@ -50,7 +50,7 @@ fn has_started(details: &JobDetails) -> bool {
     !details.attempts.is_empty() && details.attempts.iter().all(started)
 }
 
-/// Follows a job and tells the user of restarts and waiting.
+/// Watches a job and reports restarts and waiting reasons to the user.
 pub(super) async fn follow(client: &JobClient, job: JobId) -> Result<JobDetails, job_client::Error> {
     let mut told = Vec::new();
     client
@@ -64,7 +64,7 @@ pub(super) async fn follow(client: &JobClient, job: JobId) -> Result<JobDetails,
         .await
 }
 
-/// What a user who waits should know of a status, if anything.
+/// Returns a progress message, or `None` if the status needs no message.
 fn news(details: &JobDetails) -> Option<String> {
     match &details.status {
         JobStatus::Created | JobStatus::Committing => {

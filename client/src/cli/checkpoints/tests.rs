@@ -1,4 +1,4 @@
-//! What people and scripts are told of checkpoints.
+//! Tests of the text and JSON output for checkpoints.
 
 use std::time::Duration;
 

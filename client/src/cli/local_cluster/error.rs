@@ -1,4 +1,4 @@
-//! What can go wrong with a cluster of processes on this machine.
+//! Errors of local clusters.
 
 use std::io;
 use std::path::PathBuf;
@@ -6,160 +6,160 @@ use std::path::PathBuf;
 use super::layout::ProcessName;
 use crate::job_client;
 
-/// Why a local cluster does not do what it was told.
+/// Failure of a local cluster operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The operating system refused something.
+    /// A system call failed.
     #[error("{action} {}: {source}", path.display())]
     Io {
-        /// A verb.
+        /// Failed operation, as a verb.
         action: &'static str,
         /// The file or folder.
         path: PathBuf,
-        /// The reason.
+        /// Underlying error.
         #[source]
         source: io::Error,
     },
     /// No ports are free.
     #[error("choose ports of 127.0.0.1: {source}")]
     Ports {
-        /// The reason.
+        /// Underlying error.
         #[source]
         source: io::Error,
     },
-    /// A number of processes that makes no sense.
+    /// The number of processes is out of range.
     #[error(
         "start local cluster: {coordinators} coordinators and {task_managers} task managers are not possible; at least \
          1 coordinator and at most {limit} processes are"
     )]
     Size {
-        /// How many coordinators were asked for.
+        /// Requested number of coordinators.
         coordinators: u32,
-        /// How many task managers were asked for.
+        /// Requested number of task managers.
         task_managers: u32,
-        /// The largest sum.
+        /// Maximum total number of processes.
         limit: u32,
     },
-    /// `cluster.toml` is not ours.
+    /// `cluster.toml` is malformed or has an unsupported version.
     #[error("read {}: {reason}; restore the file, or use another --dir", path.display())]
     Malformed {
-        /// The file.
+        /// Path of `cluster.toml`.
         path: PathBuf,
-        /// The reason.
+        /// Parse error or version mismatch.
         reason: String,
     },
     /// There is no cluster in the folder.
     #[error("open local cluster in {}: there is none; start one with `tidemill cluster start --dir {}`", dir.display(), dir.display())]
     Absent {
-        /// The folder.
+        /// Cluster folder.
         dir: PathBuf,
     },
-    /// The cluster runs already.
+    /// The cluster is already running.
     #[error(
         "start local cluster in {}: it runs already ({processes}); stop it first with `tidemill cluster stop --dir {}`",
         dir.display(), dir.display()
     )]
     AlreadyRunning {
-        /// The folder.
+        /// Cluster folder.
         dir: PathBuf,
-        /// Names and pids.
+        /// Names and pids of the running processes.
         processes: String,
     },
-    /// Another command works on the folder.
+    /// Another command holds the folder's lock.
     #[error("lock {}: another `tidemill cluster` command works on this folder; try again when it is done", dir.display())]
     Locked {
-        /// The folder.
+        /// Cluster folder.
         dir: PathBuf,
     },
-    /// A stopped cluster was asked to become another one.
+    /// The requested size differs from the existing cluster's.
     #[error(
         "start local cluster in {}: it was made with {existing} {what}, not {given}; leave the option out, or use \
          another --dir",
         dir.display()
     )]
     Different {
-        /// The folder.
+        /// Cluster folder.
         dir: PathBuf,
-        /// What differs.
+        /// Name of the differing parameter.
         what: &'static str,
-        /// What it was made with.
+        /// Value in the existing cluster.
         existing: u32,
-        /// What was asked for.
+        /// Requested value.
         given: u32,
     },
-    /// A `-D` option is wrong.
+    /// A `-D` option is invalid.
     #[error(transparent)]
     Setting(#[from] tidemill_model::config::Error),
-    /// A server's binary is not there.
+    /// A server binary is missing.
     #[error(
         "find {}: not in {}; install with\n  {install}\nor set TIDEMILL_BIN_DIR to the folder that has the programs",
         names.join(" and "), tried.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", ")
     )]
     ProgramMissing {
-        /// The binaries.
+        /// Missing binaries.
         names: Vec<&'static str>,
-        /// The folders that were looked at.
+        /// Folders searched.
         tried: Vec<PathBuf>,
-        /// The commands that install them.
+        /// Commands that install the binaries.
         install: String,
     },
     /// The cluster has no such process.
     #[error("find process {name}: this cluster has none of that name")]
     UnknownProcess {
-        /// The name.
+        /// Requested name.
         name: ProcessName,
     },
-    /// A process ended instead of listening.
+    /// A process exited during startup.
     #[error("start {name}: it ended with {status}; its log {} ends with:\n{tail}", log.display())]
     Exited {
-        /// The process.
+        /// Process name.
         name: ProcessName,
-        /// How it ended.
+        /// Exit status.
         status: String,
-        /// Its log.
+        /// Path of the log.
         log: PathBuf,
         /// The log's last lines.
         tail: String,
     },
-    /// A process does not listen.
+    /// A process did not become ready in time.
     #[error("start {name}: it is not ready after {seconds} s; its log {} ends with:\n{tail}", log.display())]
     NotReady {
-        /// The process.
+        /// Process name.
         name: ProcessName,
-        /// How long it was waited for.
+        /// Time waited.
         seconds: u64,
-        /// Its log.
+        /// Path of the log.
         log: PathBuf,
         /// The log's last lines.
         tail: String,
     },
-    /// Task managers that listen do not show up at the leader.
+    /// Task managers started but did not register with the leader in time.
     #[error("wait for task slots: {registered} of {wanted} are registered after {seconds} s; see the logs in {}", logs.display())]
     NotRegistered {
-        /// Slots that the leader knows.
+        /// Number of registered slots.
         registered: u32,
-        /// Slots that were started.
+        /// Number of expected slots.
         wanted: u32,
-        /// How long it was waited for.
+        /// Time waited.
         seconds: u64,
-        /// The folder of logs.
+        /// Log folder.
         logs: PathBuf,
     },
-    /// A process does not end.
+    /// A process did not exit in time.
     #[error("stop {name}: process {pid} still runs after SIGKILL; its state is in /proc/{pid}/status")]
     Unstoppable {
-        /// The process.
+        /// Process name.
         name: ProcessName,
-        /// Its pid.
+        /// Process id.
         pid: u32,
     },
-    /// The coordinators run, but cannot be asked.
+    /// A request to the running coordinators failed.
     #[error(transparent)]
     Client(#[from] job_client::Error),
 }
 
 impl Error {
-    /// An operating system's refusal as an error of ours.
+    /// Returns a function that adds the action and path to an I/O error.
     pub(super) fn io(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
         let path = path.into();
         move |source| Self::Io { action, path, source }

@@ -1,4 +1,4 @@
-//! `cluster.toml`: which processes a local cluster has, on which ports, and which of them were started.
+//! `cluster.toml`: the processes, ports and pids of a local cluster.
 
 use std::fmt;
 use std::fs;
@@ -11,11 +11,10 @@ use super::error::Error;
 use super::ports::PortReservation;
 use super::process::ProcessIdentity;
 
-/// The file's name.
 pub(super) const FILE_NAME: &str = "cluster.toml";
-/// The version of the file's form.
+/// File format version.
 const VERSION: u32 = 1;
-/// More processes than this on one machine are a slip of the finger.
+/// Limit that catches mistyped process counts.
 const PROCESSES_MAX: u32 = 64;
 
 /// One process of a local cluster; numbers count from 1.
@@ -36,13 +35,13 @@ impl fmt::Display for ProcessName {
     }
 }
 
-/// What `cluster.toml` says.
+/// Contents of `cluster.toml`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Layout {
-    /// The version of the form.
+    /// File format version.
     version: u32,
-    /// The cluster's id, once it is initialized.
+    /// Cluster id; `None` before initialization.
     pub cluster: Option<String>,
     /// Slots of each task manager.
     pub slots: u32,
@@ -54,7 +53,7 @@ pub struct Layout {
     pub task_managers: Vec<TaskManagerEntry>,
 }
 
-/// One coordinator.
+/// Ports and process of a coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CoordinatorEntry {
@@ -64,11 +63,11 @@ pub struct CoordinatorEntry {
     pub raft_port: u16,
     /// The port for health and metrics.
     pub http_port: u16,
-    /// The process that was started last, unless it was stopped since.
+    /// Last started process; `None` if stopped or never started.
     pub process: Option<ProcessIdentity>,
 }
 
-/// One task manager.
+/// Ports and process of a task manager.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TaskManagerEntry {
@@ -76,12 +75,12 @@ pub struct TaskManagerEntry {
     pub data_port: u16,
     /// The port for health and metrics.
     pub http_port: u16,
-    /// The process that was started last, unless it was stopped since.
+    /// Last started process; `None` if stopped or never started.
     pub process: Option<ProcessIdentity>,
 }
 
 impl Layout {
-    /// A new cluster of this size, and its ports.
+    /// Creates the layout of a new cluster and reserves its ports.
     pub(super) fn choose(
         coordinators: u32,
         task_managers: u32,
@@ -108,7 +107,7 @@ impl Layout {
         Ok((Self { version: VERSION, cluster: None, slots, settings, coordinators, task_managers }, reserved))
     }
 
-    /// One more coordinator, which waits to be added, and its ports.
+    /// Adds a coordinator entry and reserves its ports. Raft membership is unchanged.
     pub(super) fn add_coordinator(&mut self) -> Result<(ProcessName, Vec<PortReservation>), Error> {
         let reserved = PortReservation::some(3).map_err(|source| Error::Ports { source })?;
         let port = |index: usize| reserved.get(index).map_or(0, PortReservation::port);
@@ -120,7 +119,7 @@ impl Layout {
         Ok((ProcessName::Coordinator(number), reserved))
     }
 
-    /// What the file in `dir` says, if there is one.
+    /// Reads the file in `dir`. Returns `None` if the file does not exist.
     pub(super) fn load(dir: &Path) -> Result<Option<Self>, Error> {
         let path = dir.join(FILE_NAME);
         let text = match fs::read_to_string(&path) {
@@ -137,7 +136,7 @@ impl Layout {
         Ok(Some(layout))
     }
 
-    /// Writes the file, so that a reader sees the old one or the new one.
+    /// Replaces the file atomically.
     pub(super) fn save(&self, dir: &Path) -> Result<(), Error> {
         let path = dir.join(FILE_NAME);
         let text = toml::to_string(self).expect("strings, numbers and lists of tables have a TOML form");
@@ -150,19 +149,19 @@ impl Layout {
         })
     }
 
-    /// Every process, coordinators first.
+    /// Returns all process names, coordinators first.
     pub fn names(&self) -> impl Iterator<Item = ProcessName> + use<> {
         let coordinators = (1..).take(self.coordinators.len()).map(ProcessName::Coordinator);
         coordinators.chain((1..).take(self.task_managers.len()).map(ProcessName::TaskManager))
     }
 
-    /// The coordinators' client addresses.
+    /// Returns the coordinators' client addresses.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         self.coordinators.iter().map(|coordinator| loopback(coordinator.client_port)).collect()
     }
 
-    /// The process that was started last under this name, unless it was stopped since.
+    /// Returns the last process started under `name`, or `None` if stopped or never started.
     #[must_use]
     pub fn process(&self, name: ProcessName) -> Option<&ProcessIdentity> {
         match name {
@@ -171,7 +170,7 @@ impl Layout {
         }
     }
 
-    /// The processes that run now.
+    /// Returns the names and pids of running processes.
     #[must_use]
     pub fn running(&self) -> Vec<(ProcessName, u32)> {
         let running = |name| self.process(name).filter(|process| process.is_running()).map(|process| process.pid);
@@ -192,7 +191,7 @@ impl Layout {
         }
     }
 
-    /// What a process is started with.
+    /// Returns the command-line arguments of a process.
     ///
     /// # Errors
     ///
@@ -224,7 +223,7 @@ impl Layout {
                 ]
             }
         };
-        // Ours come last and win: a setting must not move a process away from its recorded place.
+        // Layout options come last, so user settings cannot override the recorded ports and folders.
         let own = own.into_iter().map(|(key, value)| format!("{key}={value}"));
         Ok(self.settings.iter().cloned().chain(own).flat_map(|setting| ["-D".to_owned(), setting]).collect())
     }
@@ -235,7 +234,7 @@ pub(super) fn loopback(port: u16) -> String {
 }
 
 pub(super) fn position(number: u32) -> usize {
-    // Number 0 is no process: an index out of range.
+    // Numbers start at 1, so 0 maps to an out-of-range index.
     usize::try_from(number).ok().and_then(|number| number.checked_sub(1)).unwrap_or(usize::MAX)
 }
 

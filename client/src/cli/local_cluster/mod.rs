@@ -1,6 +1,6 @@
-//! A cluster of real processes on this machine, on 127.0.0.1: for trying things out, for demos and for tests.
+//! A cluster of real processes on 127.0.0.1, for experiments, demos and tests.
 //!
-//! Everything of it lies in one folder: `cluster.toml` (ports and pids), a folder for each process, and `logs/`.
+//! One folder holds all its data: `cluster.toml` (ports and pids), a folder for each process, and `logs/`.
 
 mod error;
 mod layout;
@@ -29,34 +29,33 @@ use self::startup::plan;
 use crate::clock;
 use crate::job_client::{ClusterStatus, JobClient};
 
-/// How long a process may take to listen, and a cluster to be complete: generous, for loaded machines.
+/// Timeout for process startup and slot registration. Allows for heavily loaded machines.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a process may take to end when it is asked to, before it is killed.
+/// Grace period between SIGTERM and SIGKILL.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often a condition is looked at.
 const POLL: Duration = Duration::from_millis(20);
 
-/// What to start.
+/// Parameters for starting a local cluster.
 #[derive(Debug, Clone)]
 pub struct LocalClusterSpec {
-    /// The cluster's folder; made when it is missing.
+    /// The cluster's folder; created if missing.
     pub dir: PathBuf,
-    /// How many coordinators; none: 3, or what the folder's cluster has.
+    /// Number of coordinators. `None` keeps the existing number, or means 3 for a new cluster.
     pub coordinators: Option<u32>,
-    /// How many task managers; none: 2, or what the folder's cluster has.
+    /// Number of task managers. `None` keeps the existing number, or means 2 for a new cluster.
     pub task_managers: Option<u32>,
-    /// How many slots each task manager has; none: 2, or what the folder's cluster has.
+    /// Slots per task manager. `None` keeps the existing number, or means 2 for a new cluster.
     pub slots: Option<u32>,
-    /// `key=value` options for every process, added to those that the folder's cluster has.
+    /// `key=value` options for every process, appended to an existing cluster's options.
     pub settings: Vec<String>,
     /// The servers' binaries.
     pub programs: Programs,
-    /// Whether to kill everything when the handle is dropped.
+    /// Whether dropping the handle kills the processes that it started.
     pub kill_on_drop: bool,
 }
 
 impl LocalClusterSpec {
-    /// A cluster of the usual size in `dir`.
+    /// Creates a spec for a cluster of the default size in `dir`.
     ///
     /// # Errors
     ///
@@ -74,7 +73,7 @@ impl LocalClusterSpec {
     }
 }
 
-/// A local cluster; belongs to the tokio runtime that it is used in.
+/// Handle to a local cluster, bound to the tokio runtime in which it is used.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), tidemill::cli::local_cluster::Error> {
@@ -94,19 +93,20 @@ pub struct LocalCluster {
     layout: Layout,
     programs: Programs,
     kill_on_drop: bool,
-    /// Our own children must be waited for, or they stay as zombies.
+    /// Child processes, which must be reaped to avoid zombies.
     children: BTreeMap<ProcessName, Child>,
-    /// The ports of a cluster that this handle has laid out, so that no other one lays itself out on them, neither
-    /// before its processes listen nor while one of them is down.
+    /// Ports chosen by this handle. Reserving them keeps other clusters from taking them during startup or while a
+    /// process is down.
     reserved: Vec<PortReservation>,
 }
 
 impl LocalCluster {
-    /// Starts a cluster, or starts again the one that the folder holds; returns when all its slots are registered.
+    /// Starts a new cluster or restarts the folder's cluster. Returns when all slots are registered.
     ///
     /// # Errors
     ///
-    /// When it runs already, or a process does not start; what this call started is killed again then.
+    /// When the cluster is already running, or a process fails to start. Processes started by this call are then
+    /// killed.
     pub async fn start(spec: LocalClusterSpec) -> Result<Self, Error> {
         fs::create_dir_all(spec.dir.join("logs")).map_err(Error::io("create", &spec.dir))?;
         let dir = spec.dir.canonicalize().map_err(Error::io("find", &spec.dir))?;
@@ -121,11 +121,11 @@ impl LocalCluster {
         Ok(cluster)
     }
 
-    /// The cluster that the folder holds, running or not; its ports are its own only while its processes listen.
+    /// Opens the running or stopped cluster in `dir`, without reserving its ports.
     ///
     /// # Errors
     ///
-    /// [`Error::Absent`] when there is none.
+    /// [`Error::Absent`] when the folder holds no cluster.
     pub fn open(dir: &Path, programs: Programs) -> Result<Self, Error> {
         let absent = || Error::Absent { dir: dir.to_owned() };
         let layout = Layout::load(dir)?.ok_or_else(absent)?;
@@ -133,49 +133,49 @@ impl LocalCluster {
         Ok(Self { dir, layout, programs, kill_on_drop: false, children: BTreeMap::new(), reserved: Vec::new() })
     }
 
-    /// Its processes and ports.
+    /// Returns the cluster's processes and ports.
     #[must_use]
     pub fn layout(&self) -> &Layout {
         &self.layout
     }
 
-    /// The cluster's folder.
+    /// Returns the cluster's folder.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The coordinators' client addresses.
+    /// Returns the coordinators' client addresses.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         self.layout.addresses()
     }
 
-    /// A new client of this cluster.
+    /// Creates a client for this cluster.
     #[must_use]
     pub fn client(&self) -> JobClient {
         JobClient::new(self.addresses())
     }
 
-    /// The pid of a process, if it runs.
+    /// Returns the pid of a process, or `None` if it is not running.
     #[must_use]
     pub fn pid(&self, name: ProcessName) -> Option<u32> {
         self.layout.process(name).filter(|process| process.is_running()).map(|process| process.pid)
     }
 
-    /// The log of a process.
+    /// Returns the log path of a process.
     #[must_use]
     pub fn log(&self, name: ProcessName) -> PathBuf {
         self.dir.join("logs").join(format!("{name}.log"))
     }
 
-    /// The folder of a process.
+    /// Returns the data folder of a process.
     #[must_use]
     pub fn process_dir(&self, name: ProcessName) -> PathBuf {
         self.dir.join(name.to_string())
     }
 
-    /// The address of a process's health and metrics.
+    /// Returns the address of a process's health and metrics endpoints.
     ///
     /// # Errors
     ///
@@ -192,11 +192,11 @@ impl LocalCluster {
         port.map(loopback).ok_or(Error::UnknownProcess { name })
     }
 
-    /// Starts one process, and returns when it listens; one that runs is left alone.
+    /// Starts a process and waits until it listens. Does nothing if the process is already running.
     ///
     /// # Errors
     ///
-    /// [`Error::Exited`] or [`Error::NotReady`] with the end of its log.
+    /// [`Error::Exited`] or [`Error::NotReady`], with the tail of the log.
     pub async fn start_process(&mut self, name: ProcessName) -> Result<(), Error> {
         if self.pid(name).is_none() {
             let log_start = self.spawn(name)?;
@@ -205,7 +205,7 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// The Raft address of a coordinator.
+    /// Returns the Raft address of a coordinator.
     ///
     /// # Errors
     ///
@@ -218,22 +218,22 @@ impl LocalCluster {
         port.map(loopback).ok_or(Error::UnknownProcess { name })
     }
 
-    /// Kills one process (SIGKILL) and waits for its end.
+    /// Kills a process with SIGKILL and waits for it to exit.
     ///
     /// # Errors
     ///
-    /// When the operating system refuses.
+    /// When a system call fails or the process does not exit.
     pub async fn kill(&mut self, name: ProcessName) -> Result<(), Error> {
         self.signal(name, Signal::KILL)?;
         self.wait_for_end(name, STOP_TIMEOUT).await?;
         self.forget(name)
     }
 
-    /// Asks one process to end (SIGTERM), waits, and kills it when it does not.
+    /// Stops a process with SIGTERM, then with SIGKILL after a grace period.
     ///
     /// # Errors
     ///
-    /// When the operating system refuses.
+    /// When a system call fails or the process does not exit.
     pub async fn stop_process(&mut self, name: ProcessName) -> Result<(), Error> {
         self.signal(name, Signal::TERM)?;
         if self.wait_for_end(name, STOP_TIMEOUT).await.is_err() {
@@ -242,29 +242,29 @@ impl LocalCluster {
         self.forget(name)
     }
 
-    /// Halts a process as a long pause would (SIGSTOP).
+    /// Pauses a process with SIGSTOP.
     ///
     /// # Errors
     ///
-    /// When the operating system refuses.
+    /// When the signal cannot be sent.
     pub fn pause(&self, name: ProcessName) -> Result<(), Error> {
         self.signal(name, Signal::STOP)
     }
 
-    /// Lets a halted process go on (SIGCONT).
+    /// Resumes a paused process with SIGCONT.
     ///
     /// # Errors
     ///
-    /// When the operating system refuses.
+    /// When the signal cannot be sent.
     pub fn resume(&self, name: ProcessName) -> Result<(), Error> {
         self.signal(name, Signal::CONT)
     }
 
-    /// Stops everything, coordinators first, so that they do not take a stopped task manager for a lost one.
+    /// Stops all processes. Coordinators stop first, so they do not treat stopped task managers as lost.
     ///
     /// # Errors
     ///
-    /// When another command works on the folder, or the operating system refuses.
+    /// When another command holds the folder's lock, or a process cannot be stopped.
     pub async fn stop(&mut self) -> Result<Vec<ProcessName>, Error> {
         let _lock = lock(&self.dir)?;
         let running: Vec<ProcessName> = self.layout.running().into_iter().map(|(name, _)| name).collect();
@@ -272,7 +272,7 @@ impl LocalCluster {
         let (coordinators, task_managers): (Vec<_>, Vec<_>) = running.iter().copied().partition(is_coordinator);
         for group in [coordinators, task_managers] {
             for &name in &group {
-                // A halted process acts on nothing else.
+                // A paused process handles SIGTERM only after SIGCONT.
                 self.signal(name, Signal::CONT)?;
                 self.signal(name, Signal::TERM)?;
             }
@@ -283,11 +283,11 @@ impl LocalCluster {
         Ok(running)
     }
 
-    /// Which coordinator leads; waits for one.
+    /// Waits for a leader and returns its name.
     ///
     /// # Errors
     ///
-    /// When there is none for a minute.
+    /// When no leader responds within a minute.
     pub async fn wait_for_leader(&self) -> Result<ProcessName, Error> {
         let status = self.client().leader_status().await?;
         let leader = status.leader().map(|node| node.client_address.clone()).unwrap_or_default();
@@ -296,7 +296,7 @@ impl LocalCluster {
         Ok(ProcessName::Coordinator(number))
     }
 
-    /// Waits until the leader knows the slots of all task managers that run.
+    /// Waits until all running task managers have registered their slots with the leader.
     ///
     /// # Errors
     ///
@@ -341,7 +341,7 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Strikes an ended process from the record.
+    /// Reaps an exited process and clears its pid in the layout.
     fn forget(&mut self, name: ProcessName) -> Result<(), Error> {
         if let Some(mut child) = self.children.remove(&name) {
             child.wait().map_err(Error::io("wait for", name.to_string()))?;
@@ -357,7 +357,7 @@ impl Drop for LocalCluster {
             return;
         }
         for (name, mut child) in std::mem::take(&mut self.children) {
-            // A child that has ended is what we want; nothing else can go wrong with SIGKILL.
+            // SIGKILL can fail here only if the child has already exited.
             drop(child.kill().and_then(|()| child.wait()));
             self.layout.set_process(name, None);
         }
@@ -365,14 +365,14 @@ impl Drop for LocalCluster {
     }
 }
 
-/// Keeps other commands away from the folder.
+/// Exclusive lock on the cluster's folder.
 #[derive(Debug)]
 struct FolderLock(File);
 
 impl Drop for FolderLock {
     fn drop(&mut self) {
-        // Closing would not do: a process that is being forked has a copy of the file until it execs. Unlocking fails
-        // only for files that cannot be locked.
+        // Closing is not enough: a forked process holds a copy of the descriptor until it execs. Unlocking fails only
+        // for files that cannot be locked.
         drop(self.0.unlock());
     }
 }

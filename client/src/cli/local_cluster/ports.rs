@@ -1,4 +1,4 @@
-//! Ports for a local cluster: chosen once, kept over its restarts, and reserved while the cluster's handle lives.
+//! Ports for a local cluster: chosen once, stable across restarts, and reserved while the cluster's handle lives.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -7,33 +7,33 @@ use std::os::fd::OwnedFd;
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, getsockname, socket_with, sockopt};
 
-/// Ports below this one are for other services.
+/// Lower ports are left to other services.
 const LOWEST: u16 = 10_000;
-/// Where the kernel's own choices begin when it does not say.
+/// Start of the ephemeral port range if the kernel does not report it.
 const EPHEMERAL_DEFAULT: u16 = 32_768;
-/// How many candidates are looked at before the kernel is asked to choose.
+/// Number of random ports to try before letting the kernel choose.
 const CANDIDATES: usize = 1000;
 
-/// A port of 127.0.0.1 that nobody else can reserve, and that the kernel gives to no outgoing connection.
+/// A port on 127.0.0.1 that is unavailable to other reservations and to outgoing connections.
 ///
-/// It is a socket that is bound and never listens. A server may listen on the port nevertheless, end and listen again:
-/// two sockets share a port when both ask for it (SO_REUSEADDR, as every Rust listener does) and at most one listens.
-/// A reservation asks only after it was bound, and so never shares with another one.
+/// A reservation is a bound socket that never listens. A server can still listen on the port, also after a restart. Two
+/// sockets may share a port if both set SO_REUSEADDR and at most one listens. Every Rust listener sets that option. A
+/// reservation sets it only after binding, so two reservations never share a port.
 ///
-/// A process that is being forked holds a copy until it execs, which keeps no server from listening either.
+/// A forked process holds a copy of the socket until it execs. That copy does not block a server either.
 #[derive(Debug)]
 pub(super) struct PortReservation {
     port: u16,
-    /// Owned for its effect: the port is free again when it is closed.
+    /// Closing the socket releases the port.
     _socket: OwnedFd,
 }
 
 impl PortReservation {
-    /// That many ports, all different.
+    /// Reserves `count` distinct ports.
     ///
-    /// They lie below the range that the kernel gives to outgoing connections: a cluster that is opened again from its
-    /// folder has no reservations, and while one of its coordinators is down, a client that dials the port could else
-    /// be given that very port as its own, be connected to itself, and keep the coordinator out.
+    /// Prefers ports below the ephemeral range, because a reopened cluster has no reservations. Otherwise a client
+    /// dialling a stopped coordinator could get that port as its source port. The client would connect to itself and
+    /// block the coordinator's restart.
     pub(super) fn some(count: usize) -> io::Result<Vec<Self>> {
         let range = LOWEST..ephemeral_start();
         let mut reserved = Vec::with_capacity(count);
@@ -49,7 +49,7 @@ impl PortReservation {
         Ok(reserved)
     }
 
-    /// The port, unless somebody has it; 0 has the kernel choose one.
+    /// Reserves `port`, or returns `None` if it is unavailable. Port 0 lets the kernel choose.
     fn of(port: u16) -> io::Result<Option<Self>> {
         let socket = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
         match bind(&socket, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, port)) {
@@ -57,13 +57,12 @@ impl PortReservation {
             Err(Errno::ADDRINUSE | Errno::ACCESS) => return Ok(None),
             Err(error) => return Err(error.into()),
         }
-        // Not before it is bound: two sockets that both ask to share would both get the port.
+        // Set after binding; otherwise two reservations could bind the same port.
         sockopt::set_socket_reuseaddr(&socket, true)?;
         let port = SocketAddr::try_from(getsockname(&socket)?)?.port();
         Ok(Some(Self { port, _socket: socket }))
     }
 
-    /// Its number.
     pub(super) fn port(&self) -> u16 {
         self.port
     }
@@ -89,7 +88,7 @@ mod tests {
         PortReservation::of(port).unwrap().is_some()
     }
 
-    /// A server on the port, once no process that another test is just starting has a copy of the former one.
+    /// Listens on `port`. Retries while a process forked by another test holds a copy of the previous listener.
     fn listen(port: u16) -> TcpListener {
         loop {
             match TcpListener::bind(("127.0.0.1", port)) {
@@ -101,12 +100,12 @@ mod tests {
     }
 
     #[test]
-    fn a_reserved_port_is_reserved_by_nobody_else_until_it_is_given_back() {
+    fn a_reserved_port_cannot_be_reserved_again_until_it_is_released() {
         let reserved = reservation();
         let port = reserved.port();
         assert!(!is_free(port));
         drop(reserved);
-        // A process that another test is just starting may have a copy.
+        // A process forked by another test may still hold a copy of the socket.
         while !is_free(port) {
             std::thread::yield_now();
         }
@@ -122,7 +121,7 @@ mod tests {
             let (accepted, _) = server.accept().unwrap();
             assert!(!is_free(port), "it is listened on");
             assert!(TcpListener::bind(("127.0.0.1", port)).is_err(), "one server at a time");
-            // Closed first here, so that the next server finds what is left of a connection.
+            // Close the server side first, so the next server finds a lingering connection on the port.
             drop((accepted, client, server));
             assert!(!is_free(port), "it is still reserved");
         }
@@ -135,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_connected_to_a_reserved_port_that_no_server_listens_on() {
+    fn a_reserved_port_without_a_server_refuses_connections() {
         let reserved = reservation();
         let error = TcpStream::connect(("127.0.0.1", reserved.port())).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);

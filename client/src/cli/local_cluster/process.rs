@@ -1,4 +1,4 @@
-//! One process of a local cluster: started detached, recognised later, signalled only when it is still the same.
+//! Spawns, identifies and signals the detached processes of a local cluster.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -9,20 +9,20 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 
-/// A process as one boot of this machine knows it: a pid alone is given to others later.
+/// Identity of a process that stays unique when pids are reused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessIdentity {
     /// The process id.
     pub pid: u32,
-    /// When it was started, in clock ticks since boot.
+    /// Start time, in clock ticks since boot.
     pub started: u64,
-    /// The boot's own id.
+    /// The kernel's boot id.
     pub boot: String,
 }
 
 impl ProcessIdentity {
-    /// The process that has this id now.
+    /// Identifies the process that currently has this pid.
     pub(super) fn of(pid: u32) -> io::Result<Self> {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
         let gone = || io::Error::other(format!("process {pid} has ended"));
@@ -30,13 +30,13 @@ impl ProcessIdentity {
         Ok(Self { pid, started, boot: boot_id() })
     }
 
-    /// Whether it still runs; a zombie whose threads have all ended does not.
+    /// Returns whether the process is running. A zombie whose threads have all exited is not running.
     #[must_use]
     pub fn is_running(&self) -> bool {
         Self::of(self.pid).is_ok_and(|found| found == *self)
     }
 
-    /// Signals it, unless it has ended.
+    /// Signals the process, unless it has exited.
     pub(super) fn signal(&self, signal: Signal) -> io::Result<()> {
         let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw) else {
             return Err(io::Error::other(format!("{} is no process id", self.pid)));
@@ -51,10 +51,10 @@ impl ProcessIdentity {
     }
 }
 
-/// Starts a program that outlives its starter: its own process group, no terminal, everything it says in one log.
+/// Spawns a program that outlives its parent: in its own process group, without input, with all output in `log`.
 pub(super) fn spawn(program: &Path, arguments: &[String], directory: &Path, log: &Path) -> io::Result<Child> {
     let log = OpenOptions::new().create(true).append(true).open(log)?;
-    // Else an error's backtrace is the end of the log, which is what `Error::Exited` quotes. Panics keep theirs.
+    // `Error::Exited` quotes the log's tail, which an error backtrace would fill. Panics keep their backtraces.
     let backtrace = std::env::var_os("RUST_LIB_BACKTRACE").unwrap_or_else(|| "0".into());
     Command::new(program)
         .env("RUST_LIB_BACKTRACE", backtrace)
@@ -67,17 +67,16 @@ pub(super) fn spawn(program: &Path, arguments: &[String], directory: &Path, log:
         .spawn()
 }
 
-/// The start time of a process that has not ended, from the text of its `stat` file.
+/// Parses the start time from a `stat` file. Returns `None` for an exited process or malformed text.
 fn parse_stat(stat: &str) -> Option<u64> {
-    // The second field is the program's name in brackets, which may hold blanks and brackets.
+    // The second field is the program name in parentheses, which may contain spaces and parentheses.
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_whitespace();
     let state = fields.next()?;
     // The state was field 3; the number of threads is field 20, the start time field 22.
     let threads: u32 = fields.nth(16)?.parse().ok()?;
     let started = fields.nth(1)?.parse().ok()?;
-    // The first thread of a killed process may be dead while others have yet to end: until then they keep the ports
-    // and the locks.
+    // The main thread of a killed process may exit first. The remaining threads still hold the ports and locks.
     let ended = matches!(state, "Z" | "X") && threads <= 1;
     (!ended).then_some(started)
 }
@@ -106,7 +105,7 @@ mod tests {
         assert!(own.is_running());
         let other = ProcessIdentity { started: own.started + 1, ..own.clone() };
         assert!(!other.is_running());
-        // Were it signalled, this test would end here.
+        // A delivered signal would kill this test.
         other.signal(Signal::KILL).unwrap();
     }
 

@@ -1,4 +1,4 @@
-//! Where the servers' binaries of a local cluster are found.
+//! Lookup of the server binaries for a local cluster.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use crate::cli::install::{self, COORDINATOR, Server, TASK_MANAGER};
 /// The environment variable that names the folder of the servers' binaries.
 pub const BIN_DIR_VARIABLE: &str = "TIDEMILL_BIN_DIR";
 
-/// Where the servers' binaries are.
+/// Paths of the server binaries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Programs {
     /// `tidemill-coordinator`.
@@ -18,12 +18,12 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// Looks in `$TIDEMILL_BIN_DIR`, else beside the running executable (and one folder up, where Cargo's tests find
-    /// them).
+    /// Finds the binaries in `$TIDEMILL_BIN_DIR` if set. Otherwise searches the running executable's folder and, for
+    /// Cargo's tests, its parent.
     ///
     /// # Errors
     ///
-    /// [`Error::ProgramMissing`] names the folders that were looked at.
+    /// [`Error::ProgramMissing`], which lists the folders searched.
     pub fn find() -> Result<Self, Error> {
         let dirs = match std::env::var_os(BIN_DIR_VARIABLE) {
             Some(dir) => vec![PathBuf::from(dir)],
@@ -59,7 +59,7 @@ mod tests {
         let both = told();
         assert!(both.starts_with("find tidemill-taskmanager and tidemill-coordinator: not in /"), "{both}");
         assert!(both.contains(dir.path().to_str().unwrap()) && both.contains("TIDEMILL_BIN_DIR"), "{both}");
-        // This test's own source is the checkout.
+        // The test binary was built from the checkout, so the commands refer to the checkout.
         let command = |line: &str, folder: &str| line.starts_with("  cargo ") && line.contains(folder);
         assert!(both.lines().any(|line| command(line, "/taskmanager/Cargo.toml")), "{both}");
         std::fs::write(dir.path().join(TASK_MANAGER.name), "").unwrap();

@@ -1,4 +1,4 @@
-//! Starting a local cluster: what it shall be, its processes side by side, its first `cluster init`.
+//! Startup of a local cluster: plans the layout, starts the processes and initializes the cluster.
 
 use std::fs;
 use std::path::Path;
@@ -11,11 +11,11 @@ use super::process::{self, ProcessIdentity};
 use super::{Error, Layout, LocalCluster, LocalClusterSpec, POLL, ProcessName, START_TIMEOUT, is_task_manager};
 use crate::clock;
 
-/// How much of a log an error quotes.
+/// Number of log lines quoted in an error.
 const TAIL_LINES: usize = 12;
 
 impl LocalCluster {
-    /// Starts one more coordinator, with an empty folder: it waits until it is added to the cluster.
+    /// Starts an additional coordinator with an empty folder. The coordinator waits to be added to the cluster.
     ///
     /// # Errors
     ///
@@ -28,7 +28,7 @@ impl LocalCluster {
         Ok(name)
     }
 
-    /// Starts what does not run, and waits until the cluster is whole.
+    /// Starts all processes and waits for a leader and all slots.
     pub(super) async fn start_all(&mut self) -> Result<(), Error> {
         let (coordinators, task_managers): (Vec<_>, Vec<_>) =
             self.layout.names().partition(|name| !is_task_manager(name));
@@ -44,7 +44,7 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Starts processes side by side.
+    /// Starts processes concurrently.
     async fn start_group(&mut self, names: Vec<ProcessName>) -> Result<(), Error> {
         let mut started = Vec::with_capacity(names.len());
         for name in names {
@@ -56,7 +56,7 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Starts a process; returns how long its log was before.
+    /// Starts a process and returns the previous length of its log.
     pub(super) fn spawn(&mut self, name: ProcessName) -> Result<usize, Error> {
         let program = match name {
             ProcessName::Coordinator(_) => &self.programs.coordinator,
@@ -69,7 +69,7 @@ impl LocalCluster {
             process::spawn(program, &arguments, &self.dir, &log).map_err(Error::io("start", program.clone()))?;
         match ProcessIdentity::of(child.id()) {
             Ok(identity) => self.layout.set_process(name, Some(identity)),
-            // It has ended already; the caller finds out and quotes its log.
+            // The process has already exited; the caller detects that and quotes the log.
             Err(_) => self.layout.set_process(name, None),
         }
         if let Err(error) = self.layout.save(&self.dir) {
@@ -103,7 +103,7 @@ impl LocalCluster {
     }
 }
 
-/// What the cluster in `dir` shall be: a new one with its ports, or the one that is there.
+/// Loads the layout in `dir`, or creates a new layout and reserves its ports.
 pub(super) fn plan(dir: &Path, spec: &LocalClusterSpec) -> Result<(Layout, Vec<PortReservation>), Error> {
     let (mut layout, reserved) = match Layout::load(dir)? {
         None => {
@@ -124,7 +124,7 @@ pub(super) fn plan(dir: &Path, spec: &LocalClusterSpec) -> Result<(Layout, Vec<P
         }
     };
     layout.settings.extend(spec.settings.iter().cloned());
-    // A wrong option is found here, not in the logs of five processes.
+    // Report an invalid option once here, instead of in every process's log.
     for name in layout.names() {
         let scope = if is_task_manager(&name) { Scope::TaskManager } else { Scope::Coordinator };
         let settings: Vec<String> = layout.arguments(name, dir)?.into_iter().skip(1).step_by(2).collect();
@@ -140,7 +140,6 @@ fn same(dir: &Path, what: &'static str, existing: u32, given: Option<u32>) -> Re
     }
 }
 
-/// What servers print once they listen.
 fn is_ready_line(line: &str) -> bool {
     line.starts_with("tidemill-coordinator ready ") || line.starts_with("tidemill-taskmanager ready ")
 }

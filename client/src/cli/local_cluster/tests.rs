@@ -1,4 +1,4 @@
-//! The local cluster's own rules, with shell scripts in the place of the servers.
+//! Tests of the local cluster, with shell scripts as servers.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -7,7 +7,7 @@ use tidemill_proto::pb;
 use super::*;
 use crate::job_client::tests::standin::{Leadership, Standins};
 
-/// A spec whose coordinators are this script.
+/// Creates a spec whose servers run `script`.
 fn spec(dir: &Path, script: &str) -> LocalClusterSpec {
     let program = dir.join("server");
     fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
@@ -25,7 +25,7 @@ fn spec(dir: &Path, script: &str) -> LocalClusterSpec {
 
 const READY: &str = "echo tidemill-coordinator ready name=x client=y pid=$$; exec sleep 1000";
 
-/// A cluster whose processes were never started.
+/// Creates a cluster without starting its processes.
 fn stopped(spec: &LocalClusterSpec) -> LocalCluster {
     fs::create_dir_all(spec.dir.join("logs")).unwrap();
     let (layout, reserved) = plan(&spec.dir, spec).unwrap();
@@ -139,7 +139,7 @@ fn only_one_command_at_a_time_works_on_a_folder() {
     let dir = tempfile::tempdir().unwrap();
     let held = lock(dir.path()).unwrap();
     assert!(matches!(lock(dir.path()), Err(Error::Locked { .. })));
-    // What a process that is just being started has of it for a moment.
+    // Simulates the copy that a forked process holds until it execs.
     let _copy = held.0.try_clone().unwrap();
     drop(held);
     lock(dir.path()).unwrap();

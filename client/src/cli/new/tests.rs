@@ -1,4 +1,4 @@
-//! What `tidemill new` makes of a path, and what it refuses; `tests/tests/getting_started.rs` builds such a crate.
+//! Tests of `tidemill new`. `tests/tests/getting_started.rs` builds the generated crate.
 
 use clap::Parser;
 use expect_test::expect;
@@ -12,7 +12,7 @@ struct Line {
     command: NewCommand,
 }
 
-/// `tidemill new` in a folder.
+/// Runs `tidemill new` in `dir`.
 fn new(dir: &TempDir, arguments: &[&str]) -> Result<String, Error> {
     create(&Line::parse_from([&["new"], arguments].concat()).command, &dir.path().canonicalize().unwrap())
 }
@@ -36,7 +36,7 @@ fn the_manifest_names_the_same_release_and_nothing_else_is_left_to_do() {
         # The release of the `tidemill` command and of the clusters that it starts.
         tidemill = { git = "https://example.com/tidemill.git", rev = "v0.1.0" }
 
-        # Small programs build and start faster. Panics name the lines of this crate all the same.
+        # Small programs build and start faster. Backtraces still show line numbers for this crate.
         [profile.dev]
         debug = "line-tables-only"
         [profile.dev.package."*"]
@@ -81,7 +81,7 @@ fn what_exists_is_never_overwritten() {
     fs::write(dir.path().join("full/notes"), "mine").unwrap();
     let error = new(&dir, &["full"]).unwrap_err();
     assert!(matches!(error, Error::NotEmpty { .. }), "{error}");
-    // The folder here may hold other things, as a new repository does.
+    // The current folder may contain other files, as a new repository does.
     fs::write(dir.path().join("README.md"), "mine").unwrap();
     fs::write(dir.path().join(".gitignore"), "*.log\n").unwrap();
     new(&dir, &[".", "--name", "my-job"]).unwrap();

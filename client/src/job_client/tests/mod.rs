@@ -16,7 +16,7 @@ use uuid::Uuid;
 use self::standin::{Leadership, Standins, details};
 use super::{Error, JobClient, SavepointError};
 
-/// Long enough for any machine, so that no test depends on it.
+/// Timeout long enough that no test reaches it on any machine.
 const GENEROUS: Duration = Duration::from_secs(120);
 
 fn job() -> JobId {
@@ -65,10 +65,10 @@ async fn a_dead_leader_is_replaced_by_the_one_that_the_others_name() {
 
 #[tokio::test]
 async fn a_call_waits_for_an_election() {
-    let standins = Standins::start(3, Leadership::Nobody).await;
+    let standins = Standins::start(3, Leadership::NoLeader).await;
     let client = client(&standins);
     let elect = async {
-        // The client has been refused by everybody at least once.
+        // Wait until every coordinator has refused the client at least once.
         while standins.calls("list_jobs").len() < 4 {
             tokio::task::yield_now().await;
         }
@@ -80,14 +80,14 @@ async fn a_call_waits_for_an_election() {
 
 #[tokio::test]
 async fn without_a_leader_the_error_says_so_after_the_time_out() {
-    let standins = Standins::start(3, Leadership::Nobody).await;
+    let standins = Standins::start(3, Leadership::NoLeader).await;
     let error = hurried(&standins).list_jobs().await.unwrap_err();
     assert!(matches!(&error, Error::NoLeader { last, .. } if last.ends_with("an election is held")), "{error}");
     assert!(error.retryable());
 }
 
 #[tokio::test]
-async fn when_nobody_answers_the_error_names_the_addresses_and_the_reason() {
+async fn when_no_coordinator_answers_the_error_names_the_addresses_and_the_reason() {
     let mut standins = Standins::start(2, Leadership::Leader(0)).await;
     standins.stop(0);
     standins.stop(1);
@@ -135,7 +135,7 @@ async fn a_watch_goes_on_with_the_next_leader_without_repeating_itself() {
         while standins.calls("watch_job").is_empty() {
             tokio::task::yield_now().await;
         }
-        standins.world.leadership.send_replace(Leadership::Nobody);
+        standins.world.leadership.send_replace(Leadership::NoLeader);
         standins.world.leadership.send_replace(Leadership::Leader(2));
         while !standins.calls("watch_job").contains(&2) {
             tokio::task::yield_now().await;
@@ -144,7 +144,7 @@ async fn a_watch_goes_on_with_the_next_leader_without_repeating_itself() {
     };
     let (end, ()) = tokio::join!(watch, change);
     assert!(matches!(end.unwrap().status, JobStatus::Finished(_)));
-    // The first leader may have been deposed before its first answer, never is one repeated.
+    // The first leader may be deposed before it responds. No update is delivered twice.
     assert!(seen == ["RUNNING", "FINISHED"] || seen == ["FINISHED"], "{seen:?}");
 }
 
@@ -183,7 +183,7 @@ async fn a_corrupt_blob_is_not_handed_out() {
 }
 
 #[tokio::test]
-async fn an_absent_blob_is_not_found_only_when_everybody_says_so() {
+async fn an_absent_blob_is_not_found_only_when_every_coordinator_says_so() {
     let standins = Standins::start(3, Leadership::Leader(1)).await;
     assert!(matches!(client(&standins).get_blob(BlobId([9; 32])).await, Err(Error::NotFound(_))));
     let mut asked = standins.calls("get_blob");
@@ -236,7 +236,7 @@ async fn a_job_that_waits_for_slots_is_neither_saved_nor_stopped_and_the_error_s
     for error in errors {
         assert!(error.to_string().contains("it has not started: needs 9 slots"), "{error}");
     }
-    assert!(standins.calls("stop_job").is_empty(), "nobody was told to stop it");
+    assert!(standins.calls("stop_job").is_empty(), "no stop request was sent");
 }
 
 #[tokio::test]

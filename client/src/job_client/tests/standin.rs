@@ -18,22 +18,21 @@ use tonic::{Request, Response, Status};
 type Answer<T> = Result<Response<T>, Status>;
 type Chunks<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// The log of every job, of which the beginning has made room.
+/// Log of every job, after its first `LOG_START` bytes were discarded.
 pub(crate) const LOG: &[u8] = b"a line\nanother one\nthe last line\n";
 const LOG_START: u64 = 100;
 
-/// How the stand-ins stand to each other.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Leadership {
-    /// This one leads, and the others name it.
+    /// Index of the leader, to which the other stand-ins redirect.
     Leader(usize),
-    /// Everybody says that there is none.
-    Nobody,
+    /// Every stand-in reports that there is no leader.
+    NoLeader,
     /// No `cluster init` was run.
     NotInitialized,
 }
 
-/// What all stand-ins share.
+/// State shared by all stand-ins.
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) leadership: watch::Sender<Leadership>,
@@ -41,10 +40,10 @@ pub(crate) struct World {
     pub(crate) specs: Mutex<BTreeMap<Bytes, pb::JobSpec>>,
     pub(crate) blobs: Mutex<BTreeMap<Bytes, Bytes>>,
     pub(crate) uploads: Mutex<Vec<usize>>,
-    /// What becomes of each job that is submitted.
+    /// Status assigned to each submitted job.
     pub(crate) fate: Mutex<pb::job_status::Status>,
     pub(crate) task_managers: Mutex<Vec<pb::TaskManagerStatus>>,
-    /// Each call that reached a stand-in: its index and the call.
+    /// Received calls, as stand-in index and method name.
     pub(crate) calls: Mutex<Vec<(usize, &'static str)>>,
     addresses: Mutex<Vec<String>>,
 }
@@ -53,7 +52,7 @@ pub(crate) struct World {
 pub(crate) struct Standins {
     pub(crate) world: Arc<World>,
     stops: Vec<Option<oneshot::Sender<()>>>,
-    /// Keep the ports from other tests, which would answer in place of a stand-in that was stopped.
+    /// Port reservations, so another test's server cannot answer in place of a stopped stand-in.
     _ports: Vec<TcpSocket>,
 }
 
@@ -89,7 +88,7 @@ impl Standins {
         self.world.addresses.lock().unwrap().clone()
     }
 
-    /// Ends a stand-in; its connections break and its port refuses.
+    /// Stops a stand-in, closing its connections and its listener.
     pub(crate) fn stop(&mut self, index: usize) {
         self.stops[index].take();
     }
@@ -112,7 +111,7 @@ impl Standins {
         let service = ClientServer::new(Standin { index, world: Arc::clone(&self.world) });
         let server = tonic::transport::Server::builder().add_service(service);
         let run = async move {
-            // Dropping the server future breaks no connection that is being served; a graceful stop refuses new ones.
+            // Dropping the server future would leave open connections running, so shut down gracefully.
             let stopped = async move { drop(stopped.await) };
             server.serve_with_incoming_shutdown(TcpListenerStream::new(listener), stopped).await.unwrap();
         };
@@ -122,7 +121,7 @@ impl Standins {
     }
 }
 
-/// A bound socket whose port others of this process may bind too. Connections are refused until one of them listens.
+/// Binds a socket with SO_REUSEPORT. Connections are refused until a socket on that port listens.
 fn shared_port(address: &str) -> TcpSocket {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_reuseport(true).unwrap();
@@ -155,7 +154,7 @@ fn refusal(world: &World, index: usize) -> Result<(), Status> {
             let leader = world.addresses.lock().unwrap()[leader].clone();
             Err(convert::status(pb::ErrorKind::NotLeader, "another one leads", Some(leader)))
         }
-        Leadership::Nobody => Err(convert::status(pb::ErrorKind::NoLeader, "an election is held", None)),
+        Leadership::NoLeader => Err(convert::status(pb::ErrorKind::NoLeader, "an election is held", None)),
         Leadership::NotInitialized => Err(convert::status(pb::ErrorKind::NotInitialized, "not initialized", None)),
     }
 }
@@ -212,7 +211,7 @@ impl Client for Standin {
     async fn watch_job(&self, request: Request<pb::ReadJobRequest>) -> Answer<Self::WatchJobStream> {
         self.lead("watch_job")?;
         let details = WatchStream::new(self.job(&request.into_inner().id)?).map(Ok);
-        // A leader closes its watches when another one leads.
+        // A leader closes its watches when it loses leadership.
         let world = Arc::clone(&self.world);
         let index = self.index;
         let lost = WatchStream::new(self.world.leadership.subscribe())
@@ -352,7 +351,6 @@ fn chunk(id: Bytes, data: Bytes) -> pb::BlobChunk {
     pb::BlobChunk { id, data }
 }
 
-/// The details of a job in this status.
 pub(crate) fn details(job: JobId, status: pb::job_status::Status) -> pb::JobDetails {
     pb::JobDetails {
         id: convert::uuid_bytes(job.0),

@@ -1,6 +1,6 @@
 //! The sales of each shop, minute by minute.
 //!
-//! Without an argument: of five minutes, printed. With a folder: for ever, in files there.
+//! Without an argument, prints five minutes of sales. Given a folder, runs indefinitely and writes files there.
 
 mod sales;
 
@@ -18,15 +18,15 @@ fn main() -> Result<(), Error> {
         Some(_) => (SequenceRange::from(0..), Some(50)),
     };
 
-    // Where orders come from, and how late one may be. Your own come from `env.read_json_lines` or `env.from_source`.
+    // Source and watermarks. For real input, use `env.read_json_lines` or `env.from_source`.
     let times = WatermarkStrategy::bounded_out_of_orderness(Duration::from_secs(5), |order: &Order| order.time);
     let orders = env.generate(numbers, sample_order, per_second).uid("orders");
     let orders = orders.assign_timestamps_and_watermarks(times).uid("times");
 
-    // What is made of them.
+    // Transformation.
     let sales = per_minute(orders);
 
-    // Where it goes.
+    // Sink.
     match folder {
         None => sales.print().uid("output"),
         Some(folder) => sales.write_as_json(folder).rolling(1 << 20, Duration::from_secs(1)).uid("output"),
@@ -35,7 +35,7 @@ fn main() -> Result<(), Error> {
     Ok(())
 }
 
-/// An order each second, in each shop in turn.
+/// Generates one order per second, cycling through the shops.
 fn sample_order(number: u64) -> Order {
     let shop = ["harbour", "market", "station"][number as usize % 3];
     Order { time: number as i64 * 1_000, shop: shop.to_owned(), cents: 100 + number * 37 % 900 }

@@ -5,26 +5,26 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tidemill::{DataStream, Pipe, Windows};
 
-/// What was paid in a shop.
+/// A purchase in a shop.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Order {
-    /// When, in milliseconds since 1970.
+    /// Event time, in milliseconds since 1970.
     pub time: i64,
     pub shop: String,
     pub cents: u64,
 }
 
-/// What a shop sold in a minute.
+/// A shop's totals for one minute.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Sales {
-    /// Which minute since 1970.
+    /// Minutes since 1970.
     pub minute: i64,
     pub shop: String,
     pub orders: u64,
     pub cents: u64,
 }
 
-/// The pipeline: emits a minute's sales when no more of its orders will come.
+/// Sums orders per shop and minute. Emits each sum when the watermark reaches the end of its minute.
 pub fn per_minute(orders: DataStream<impl Pipe<Out = Order>>) -> DataStream<impl Pipe<Out = Sales>> {
     orders
         .map(|order: Order| Sales { minute: order.time / 60_000, shop: order.shop, orders: 1, cents: order.cents })
