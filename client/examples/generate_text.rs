@@ -1,6 +1,6 @@
 //! Writes the text of the word-count workload: `generate_text SIZE_BYTES OUTPUT`.
 //!
-//! 100,000 words with a heavy-tailed distribution, ten to a line; the same size gives the same text.
+//! Draws from 100,000 words with a heavy-tailed distribution, ten per line. The output is deterministic.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 const VOCABULARY: f64 = 100_000.0;
 
-/// The finaliser of splitmix64.
+/// Applies the splitmix64 finaliser.
 fn mix(x: u64) -> u64 {
     let z = x.wrapping_add(0x9E37_79B9_7F4A_7C15);
     let z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -16,7 +16,7 @@ fn mix(x: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// `w` and the base-26 letters of `number`.
+/// Returns `w` followed by `number` in base-26 letters.
 fn word(mut number: u64) -> Vec<u8> {
     let mut letters = Vec::new();
     loop {

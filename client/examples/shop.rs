@@ -1,7 +1,7 @@
-//! Seven reports on the orders of some shops, each a job of its own: `shop REPORT OUTPUT`.
+//! Seven reports on shop orders, each a separate job: `shop REPORT OUTPUT`.
 //!
-//! The orders are made up: always the same ones. `scripts/bench_builds.sh` times how soon a program like this is built
-//! again after a line of it has changed.
+//! The orders are synthetic and deterministic. `scripts/bench_builds.sh` uses this program to time rebuilds after a
+//! one-line change.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -16,7 +16,7 @@ use tidemill::{
 const MINUTE: Duration = Duration::from_secs(60);
 const ORDERS: u64 = 20_000;
 
-/// An order, which is one of three a second.
+/// An order. There are three per second of event time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Order {
     id: u64,
@@ -26,7 +26,6 @@ struct Order {
     cents: u64,
 }
 
-/// What was paid for an order.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Payment {
     order: u64,
@@ -34,7 +33,7 @@ struct Payment {
     cents: u64,
 }
 
-/// What a shop takes for each order from some time on.
+/// Update of a shop's per-order fee.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Fee {
     shop: String,
@@ -53,7 +52,7 @@ fn orders(env: &Environment) -> DataStream<impl Pipe<Out = Order> + use<>> {
     env.generate(0..ORDERS, make, None).uid("orders").assign_timestamps_and_watermarks(times).uid("order times")
 }
 
-/// Nine of ten orders are paid, within a minute and a half.
+/// Generates payments for nine in ten orders, each within 90 seconds of its order.
 fn payments(env: &Environment) -> DataStream<impl Pipe<Out = Payment> + use<>> {
     let make = |order: u64| Payment {
         order,
@@ -65,13 +64,13 @@ fn payments(env: &Environment) -> DataStream<impl Pipe<Out = Payment> + use<>> {
     payments.uid("paid").assign_timestamps_and_watermarks(times).uid("payment times")
 }
 
-/// What each shop has sold.
+/// Reports total sales per shop.
 fn totals(env: &Environment, output: &str) {
     let sales = orders(env).map(|order| (order.shop, order.cents)).uid("sales");
     sales.key_by_ref(|sale| &sale.0).sum(|sale| &mut sale.1).uid("totals").write_as_json(output).uid("output");
 }
 
-/// Orders, customers and money of a minute.
+/// Aggregates order count, distinct customers and revenue.
 #[derive(Clone)]
 struct Summary;
 
@@ -100,7 +99,7 @@ impl Aggregate<Order> for Summary {
     }
 }
 
-/// What each shop sells in each minute.
+/// Reports sales per shop and minute.
 fn minutes(env: &Environment, output: &str) {
     let windows = orders(env).key_by(|order| order.shop.clone()).window(Windows::tumbling(MINUTE));
     windows
@@ -110,7 +109,7 @@ fn minutes(env: &Environment, output: &str) {
         .uid("output");
 }
 
-/// The visits of each customer: orders with less than ten seconds between them.
+/// Reports each customer's visits: sessions of orders less than ten seconds apart.
 fn visits(env: &Environment, output: &str) {
     orders(env)
         .map(|order| (order.customer, 1_u64, order.cents))
@@ -126,7 +125,7 @@ fn visits(env: &Environment, output: &str) {
         .uid("output");
 }
 
-/// Passes on the orders of a customer that are larger than all before.
+/// Emits each order that is larger than all earlier orders of its customer.
 #[derive(Clone, Default)]
 struct Records {
     largest: ValueState<u64>,
@@ -159,7 +158,7 @@ fn records(env: &Environment, output: &str) {
     by_customer.process(Records::default()).uid("records").write_as_json(output).uid("output");
 }
 
-/// Says which shops have sold nothing to a customer for ten minutes, when they had before.
+/// Emits customers who have not ordered for ten minutes.
 #[derive(Clone)]
 struct Silence {
     latest: ValueState<i64>,
@@ -201,7 +200,7 @@ impl KeyedProcessFunction<u64, Order> for Silence {
     }
 }
 
-/// Customers that stay away, and those that come (again).
+/// Reports inactive customers, with new or returning customers as a side output.
 fn silence(env: &Environment, output: &str) {
     let back = OutputTag::new("back");
     let rule = Silence { latest: ValueState::default(), back: back.clone() };
@@ -210,7 +209,7 @@ fn silence(env: &Environment, output: &str) {
     silent.write_as_json(format!("{output}/silent")).uid("output");
 }
 
-/// Takes the shop's latest fee off each order.
+/// Subtracts the shop's latest fee from each order.
 #[derive(Clone, Default)]
 struct Net {
     fee: ValueState<u64>,
@@ -253,7 +252,7 @@ fn net(env: &Environment, output: &str) {
     by_shop.connect(fees).process(Net::default()).uid("net").write_as_json(output).uid("output");
 }
 
-/// How long it took until an order was paid.
+/// Reports the time from order to payment.
 fn paid(env: &Environment, output: &str) {
     let payments = payments(env).key_by(|payment| payment.order);
     orders(env)

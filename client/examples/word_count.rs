@@ -1,12 +1,12 @@
 //! Counts the words of a text file, or of all files in a folder: `word_count INPUT OUTPUT [--overwrite]`.
 //!
-//! Tidemill's own arguments, such as `--parallelism 4` or `--coordinators host:port,...`, may stand anywhere.
+//! Tidemill's own arguments, such as `--parallelism 4` or `--coordinators host:port,...`, may appear in any position.
 
 use std::process::ExitCode;
 
 use tidemill::{Environment, Error};
 
-/// The lower-case words of a line: runs of ASCII letters, digits and underscores.
+/// Splits a line into lower-case words: runs of ASCII letters, digits and underscores.
 fn words(line: &str) -> Vec<String> {
     let letter = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     let runs = line.as_bytes().split(move |byte| !letter(byte)).filter(|run| !run.is_empty());
@@ -35,7 +35,7 @@ fn count_words(env: &Environment, input: &str, output: &str, overwrite: bool) ->
     }
     let result = env.execute("word count")?;
     if result.net_runtime().is_zero() {
-        // With --detached nobody waits for its end.
+        // With --detached, `execute` returns before the job ends.
         eprintln!("job {} goes on", result.job_id());
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! Watermark alignment in an embedded cluster: how far a source gets ahead of others of its group.
+//! Tests of watermark alignment in an embedded cluster.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -17,23 +17,23 @@ const BATCH: i64 = 100;
 const SLOW_END: i64 = 2_000;
 const FAST_END: i64 = 20_000;
 
-/// What a slow split does when it has reached its end.
+/// Behaviour of the slow split after its last record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Then {
     End,
-    /// Nothing, until all fast ones have ended.
+    /// Stay idle until the fast split has ended.
     Silence,
     Error,
 }
 
-/// What all splits of a test know of each other.
+/// State shared by all splits of a test.
 #[derive(Debug)]
 struct Race {
     then: Then,
-    /// The last times of the slow split and of the fast one.
+    /// Latest timestamp of the slow split.
     slow: AtomicI64,
     fast: AtomicI64,
-    /// How far the fast split was ahead at most, while the slow one had not ended.
+    /// Maximum lead of the fast split before the slow split ended.
     ahead: AtomicI64,
     slow_has_ended: AtomicBool,
 }
@@ -102,7 +102,7 @@ struct RacerReader {
 }
 
 impl RacerReader {
-    /// One record, as soon as the fast split has gone as far as it may.
+    /// Emits one record once the fast split has reached its maximum drift.
     fn read_slow<O: SourceOutput<i64>>(&self, last: i64, out: &mut O) -> Result<(Split, Reading), UserError> {
         let fast = self.race.fast.load(Ordering::SeqCst);
         if last == SLOW_END {
@@ -118,7 +118,7 @@ impl RacerReader {
             self.race.slow_has_ended.store(true, Ordering::SeqCst);
             return Ok((self.split, reading));
         }
-        // Before its first record nobody may be ahead at all.
+        // No split may run ahead before the slow split's first record.
         if last > 0 && fast <= last + DRIFT {
             return Ok((self.split, Reading::Wait(Duration::from_millis(1))));
         }
@@ -127,7 +127,7 @@ impl RacerReader {
         Ok((Split::Slow { last: last + 20 }, Reading::More))
     }
 
-    /// Many records, as fast as it is let.
+    /// Emits a batch of records without waiting.
     fn read_fast<O: SourceOutput<i64>>(&self, last: i64, out: &mut O) -> (Split, Reading) {
         let end = last + BATCH;
         (last..end).for_each(|last| out.emit(last + 1));
@@ -157,7 +157,7 @@ impl SplitReader for RacerReader {
     }
 }
 
-/// Runs sources of such splits in one group, and answers how many records came.
+/// Runs the sources in one alignment group and returns the record count.
 fn run(parallelism: u32, race: &Arc<Race>, boundedness: Boundedness, sources: &[&[Split]]) -> Result<usize, Error> {
     let parallelism = parallelism.to_string();
     let arguments = ["-p", &parallelism, "-D", "restart-strategy.type=none"];
@@ -208,7 +208,7 @@ fn splits_of_one_source_wait_for_each_other_in_one_sub_task_and_in_several() {
 }
 
 #[test]
-fn nobody_waits_for_an_idle_split() {
+fn alignment_ignores_an_idle_split() {
     for sources in [&[&[FAST][..], &[SLOW][..]][..], &[&[SLOW, FAST][..]][..]] {
         let race = Race::new(Then::Silence);
         assert_eq!(run(1, &race, Boundedness::Unbounded, sources).unwrap(), expected());
@@ -226,7 +226,7 @@ fn the_failure_of_a_source_ends_the_job_while_another_one_waits_for_it() {
 }
 
 #[test]
-fn in_batch_mode_nobody_waits() {
+fn batch_mode_disables_alignment() {
     let env = Environment::with_arguments(["-p", "1"]).unwrap();
     env.set_runtime_mode(RuntimeMode::Batch);
     let strategy = WatermarkStrategy::monotonous(|time: &i64| *time).with_alignment("racers", Duration::ZERO);

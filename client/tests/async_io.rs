@@ -1,4 +1,4 @@
-//! Asynchronous calls in an embedded cluster: their order, their number, and what becomes of those that fail.
+//! Tests of asynchronous calls in an embedded cluster: ordering, capacity and failures.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -23,7 +23,7 @@ fn failure<T: std::fmt::Debug>(result: Result<T, Error>) -> tidemill_model::exec
     failure
 }
 
-/// Lets others run a few times.
+/// Yields to other tasks `times` times.
 async fn dawdle(times: u64) {
     for _ in 0..times {
         tokio::task::yield_now().await;
@@ -58,7 +58,7 @@ fn as_many_calls_run_as_there_is_room_for_and_no_more() {
         let env = environment(1, "streaming");
         let running = Arc::new(AtomicUsize::new(0));
         let most = Arc::new(AtomicUsize::new(0));
-        // Nobody goes on before eight are there.
+        // Each call blocks until eight calls are in flight.
         let barrier = Arc::new(tokio::sync::Barrier::new(8));
         let seen = Arc::clone(&most);
         let numbers = env.generate_sequence(0..800, None).map_async(options, move |number| {
@@ -87,7 +87,7 @@ fn unordered_results_pass_a_slow_call() {
         async move {
             match number {
                 0 => drop(gate.acquire().await?),
-                // With the order kept, there would be no room for this call before the first one has ended.
+                // In ordered mode, the capacity would block this call until the first call completes.
                 500 => gate.add_permits(1),
                 _ => {}
             }
@@ -100,7 +100,7 @@ fn unordered_results_pass_a_slow_call() {
     assert_eq!(numbers.iter().copied().collect::<BTreeSet<_>>(), (0..1_000).collect());
 }
 
-/// A watermark with every tenth record.
+/// Emits a watermark for every tenth record.
 #[derive(Clone)]
 struct EveryTenth;
 

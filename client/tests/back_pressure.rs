@@ -1,4 +1,4 @@
-//! Back-pressure in an embedded cluster: how far sources run ahead of a slow sink, and cancelling what is stuck.
+//! Tests of back-pressure in an embedded cluster: buffering before a slow sink, and cancelling blocked tasks.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -12,8 +12,7 @@ fn environment(parallelism: u32) -> Environment {
     Environment::with_arguments(["-p", &parallelism, "-D", "restart-strategy.type=none"]).unwrap()
 }
 
-/// Batches that can be under way to one consumer from one producer, generously: the queue, and those being filled,
-/// sent and taken.
+/// Upper bound on in-flight batches per channel: the queue, plus batches being filled, sent or consumed.
 const BATCHES_UNDER_WAY: u64 = 16 + 4;
 const RECORDS_PER_BATCH: u64 = 2048;
 
@@ -37,7 +36,7 @@ fn a_slow_sink_makes_the_sources_wait() {
         let seen = Arc::clone(&ahead);
         let slow = move |_| {
             if taken == 0 {
-                // Until the sources stand still.
+                // Wait until the sources are blocked.
                 let mut before = 0;
                 while emitted.load(Ordering::SeqCst) != before {
                     before = emitted.load(Ordering::SeqCst);
@@ -56,7 +55,7 @@ fn a_slow_sink_makes_the_sources_wait() {
     }
 }
 
-/// What a slow sink does with each record: about a millisecond's work.
+/// Busy work per record in a slow sink: about one millisecond.
 const SPINS: u32 = 40_000;
 
 #[test]
@@ -106,7 +105,7 @@ fn a_slow_sink_does_not_keep_a_job_from_its_checkpoints() {
     assert_eq!(written.load(Ordering::SeqCst), total, "it has never begun again");
 }
 
-/// Sub-task 0 takes nothing more until sub-task 1 has failed, which it does when nothing more comes.
+/// Sink whose sub-task 0 blocks until sub-task 1 fails. Sub-task 1 fails when its input stalls.
 #[derive(Clone)]
 struct Stuck {
     subtask: u32,
@@ -129,7 +128,7 @@ impl SinkFunction<u64> for Stuck {
     }
 
     fn flush(&mut self) -> Result<(), UserError> {
-        // As many as there are when the way to the other one is full of the smallest batches.
+        // 16 records have arrived by the time minimum-size batches fill the channel to sub-task 0.
         if self.subtask == 1 && self.taken >= 16 {
             self.failed.store(true, Ordering::SeqCst);
             return Err("everything is stuck".into());

@@ -1,4 +1,4 @@
-//! User code that panics or fails, and records that cannot travel: the job says who, where and on what.
+//! Tests that failures in user code or serialization name the operator, sub-task and record.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -9,7 +9,7 @@ use tidemill::testing::{TestHarness, TestStream};
 use tidemill::{Collector, Environment, Error, KeyedContext, KeyedProcessFunction, UserError, WatermarkStrategy};
 use tidemill_model::execution::{Failure, FailureKind};
 
-/// The number that no user code here can take.
+/// Input on which the user functions in this file fail.
 const BAD: u64 = 4_321;
 
 fn run(mode: &str, parallelism: u32, program: impl Fn(&Environment)) -> Failure {
@@ -25,7 +25,7 @@ fn check(number: &u64) -> u64 {
     *number
 }
 
-/// Shows and writes itself, but for the bad number.
+/// Record that panics when formatting `BAD`.
 #[derive(Clone, Serialize, Deserialize)]
 struct Shy(u64);
 
@@ -106,7 +106,7 @@ fn a_panic_in_code_that_only_looks_at_a_record_names_operator_subtask_and_record
     }
 }
 
-/// Lets a program end in any sort of sink.
+/// Discards a sink handle of either type.
 trait End: Sized {
     fn end(self) {}
 }
@@ -151,7 +151,7 @@ fn a_panic_in_code_that_takes_its_record_shows_it_if_it_owns_no_memory() {
     }
 }
 
-/// Says that it cannot be serialized, when it is the bad number.
+/// Record that fails to serialize `BAD`.
 #[derive(Debug, Clone, Deserialize)]
 struct Unwritable(u64);
 
@@ -202,7 +202,7 @@ fn a_long_record_is_not_told_in_full() {
     assert!(failure.message.len() < 600, "{}", failure.message.len());
 }
 
-/// What is written lacks a field that is asked for.
+/// Record whose serialized form lacks a required field.
 #[derive(Clone, Serialize, Deserialize)]
 struct Secret {
     #[serde(skip_serializing)]

@@ -1,4 +1,4 @@
-//! Checkpoints of an embedded cluster: what is in their folder when the job has ended.
+//! Tests of the checkpoint files that an embedded job leaves behind.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 use tidemill::{Environment, Error};
 
-/// How the job ends when enough checkpoints are there.
+/// Way in which the test job ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
     AfterAllNumbers,
     ByPanic,
 }
 
-/// A job that counts many keys with a checkpoint every few milliseconds.
+/// Runs a job that counts many keys, with a checkpoint every few milliseconds.
 fn run(folder: &Path, end: End, settings: &[&str]) -> Result<(), Error> {
     let directory = format!("execution.checkpointing.dir=file://{}", folder.display());
     let usual = ["execution.runtime-mode=streaming", "execution.checkpointing.interval=5 ms"];
@@ -26,7 +26,7 @@ fn run(folder: &Path, end: End, settings: &[&str]) -> Result<(), Error> {
     let mut described = BTreeSet::new();
     let numbers = match end {
         End::AfterAllNumbers => 40_000,
-        // However late the checkpoints are.
+        // The input must outlast the checkpoints, however slow they are.
         End::ByPanic => u64::MAX,
     };
     env.generate_sequence(0..numbers, Some(100_000))
@@ -38,7 +38,8 @@ fn run(folder: &Path, end: End, settings: &[&str]) -> Result<(), Error> {
         .uid("counts")
         .for_each(move |(key, _)| {
             if key == 0 && end == End::ByPanic {
-                // A checkpoint is described before it is completed, and completed before the next one is described.
+                // Each checkpoint completes after its metadata is written and before the next checkpoint's metadata is
+                // written.
                 described.extend(files(&folder).into_iter().filter(|file| file.ends_with("_metadata")));
                 assert!(described.len() < 3, "enough");
             }
@@ -47,7 +48,7 @@ fn run(folder: &Path, end: End, settings: &[&str]) -> Result<(), Error> {
     env.execute("checkpointed").map(drop)
 }
 
-/// The finished files of checkpoints.
+/// Lists the fully written checkpoint files.
 fn files(folder: &Path) -> Vec<PathBuf> {
     let below = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     let files = below(folder.to_owned()).flat_map(below).flat_map(below);
@@ -112,14 +113,14 @@ fn operators_without_a_uid_are_listed_with_one_to_paste() {
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 
-/// Counts numbers by key into a staged file; the program does not like one of them, unless it is mended.
+/// Counts numbers by key into a staged file. Panics after the first checkpoint, unless `mended`.
 fn count(folder: &Path, mended: bool, settings: &[&str]) -> Result<(), Error> {
     let directory = format!("execution.checkpointing.dir={}", folder.join("checkpoints").display());
     let usual = ["execution.runtime-mode=streaming", "execution.checkpointing.interval=5 ms", &directory];
     let settings = settings.iter().copied().chain(usual).flat_map(|setting| ["-D", setting]);
     let env = Environment::with_arguments(settings)?;
     let checkpoints = folder.join("checkpoints");
-    // A second one has files: the first is complete.
+    // Files of a second checkpoint imply that the first is complete.
     let second = |file: &PathBuf| file.parent().is_some_and(|folder| !folder.ends_with("1"));
     env.generate_sequence(0..3000, Some(2000))
         .uid("numbers")
@@ -138,14 +139,14 @@ fn count(folder: &Path, mended: bool, settings: &[&str]) -> Result<(), Error> {
     env.execute("counts").map(drop)
 }
 
-/// How the failure of such a program says that a mended one goes on.
+/// Extracts the recovery setting that the failure message suggests.
 fn way_on(failure: &Error) -> String {
     let failure = failure.to_string();
     let (_, way_on) = failure.split_once("start that with `-D ").unwrap();
     way_on.trim_end_matches('`').to_owned()
 }
 
-/// Whether each number was counted once.
+/// Asserts that each number was counted exactly once.
 fn check_counts(folder: &Path) {
     let parts = fs::read_dir(folder.join("counts")).unwrap().map(|part| part.unwrap().path());
     let text: String = parts.map(|part| fs::read_to_string(part).unwrap()).collect();

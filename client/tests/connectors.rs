@@ -1,4 +1,4 @@
-//! Built-in sources and sinks in an embedded cluster: files with every sort of damage, folders, sockets, parts.
+//! Tests of built-in sources and sinks in an embedded cluster: damaged files, folders, sockets and rolling parts.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -109,7 +109,7 @@ fn every_file_of_a_folder_has_its_own_header_and_splits_know_it() {
     }
 }
 
-/// What a CSV file with the header `name,age` and limits makes of a reading job.
+/// Reads a damaged CSV file with the header `name,age` and a line length limit.
 fn read_damaged_csv(text: &[u8]) -> (Failure, Vec<Person>, Vec<BadRecord>, i64) {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("people.csv");

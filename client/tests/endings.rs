@@ -1,4 +1,4 @@
-//! What a program says when it ends without having run what it described.
+//! Tests of the warning when a program exits without executing its data flow.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -6,10 +6,10 @@ use std::process::Command;
 
 use tidemill::Environment;
 
-/// Which program the child process is; set for it alone.
+/// Selects the child's program. Set only in the child process.
 const CHILD_VARIABLE: &str = "TIDEMILL_TEST_CHILD_PROGRAM";
 
-/// The program of the next test; where nobody set the variable it does nothing.
+/// Entry point of the child process. Does nothing unless `CHILD_VARIABLE` is set.
 #[test]
 fn child_process_that_is_the_program() {
     let Some(program) = std::env::var_os(CHILD_VARIABLE) else { return };
@@ -29,7 +29,7 @@ fn child_process_that_is_the_program() {
     }
 }
 
-/// What such a program prints on standard error.
+/// Runs the child program and returns its standard error.
 fn complaints(program: &str) -> String {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", "child_process_that_is_the_program", "--nocapture"]).env(CHILD_VARIABLE, program);

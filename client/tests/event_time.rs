@@ -1,4 +1,4 @@
-//! Event time at the edges: files of the same hours, the end of input, and what is told of records that were left out.
+//! Tests of event-time edge cases: files with overlapping time ranges, and the end of input.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -19,7 +19,7 @@ fn environment(parallelism: u32, mode: RuntimeMode) -> Environment {
 
 const MINUTE: i64 = 60_000;
 
-/// Reminds of an order after 10, 30 and 60 minutes; each reminder sets the next one.
+/// Emits reminders 10, 30 and 60 minutes after an order. Each timer registers the next.
 #[derive(Clone)]
 struct Reminders;
 
@@ -58,7 +58,7 @@ impl KeyedProcessFunction<i64, i64> for Reminders {
 fn timers_that_timers_set_come_as_far_as_event_time_did_however_fast_the_job_was() {
     const ORDERS: usize = 300;
     let last_watermark = (ORDERS as i64 - 1) * MINUTE - 1;
-    // A reminder that is due later comes at the end of input, and sets no other.
+    // A timer beyond the last watermark fires at the end of input, and its successor never fires.
     let due = |minutes: i64| (0..ORDERS as i64).filter(|order| (order + minutes) * MINUTE <= last_watermark).count();
     let expected = [(10, ORDERS), (30, due(10)), (60, due(30))];
     let modes = [(RuntimeMode::Batch, None), (RuntimeMode::Streaming, None), (RuntimeMode::Streaming, Some(600))];
@@ -77,7 +77,7 @@ fn timers_that_timers_set_come_as_far_as_event_time_did_however_fast_the_job_was
     }
 }
 
-/// A watermark with each record.
+/// Emits a watermark for every record.
 #[derive(Clone)]
 struct Punctuated;
 
@@ -91,14 +91,14 @@ impl WatermarkGenerator<i64> for Punctuated {
     }
 }
 
-/// The times in a folder's files, a line each.
+/// Reads timestamps from a folder's files, one per line.
 fn times(env: &Environment, folder: &TempDir) -> DataStream<impl Pipe<Out = i64> + use<>> {
     env.read_text_file(folder.path()).map(|line| line.parse::<i64>().unwrap())
 }
 
 const SECONDS: i64 = 6_000;
 
-/// Logs of so many hosts, each of the same hundred minutes, with a line a second.
+/// Writes one log per host. Each covers the same 100 minutes, with one line per second.
 fn logs(hosts: usize) -> TempDir {
     let folder = TempDir::new().unwrap();
     let log: String = (0..SECONDS).map(|second| format!("{}\n", second * 1_000)).collect();
@@ -123,7 +123,7 @@ fn files_of_the_same_hours_are_not_late_to_each_other() {
     }
 }
 
-/// How far event time is when each record comes.
+/// Emits the distance from the current watermark to each record's timestamp.
 #[derive(Clone)]
 struct Behind;
 
@@ -152,7 +152,7 @@ fn event_time_goes_on_within_one_file_and_from_file_to_file_where_they_are_said_
         let behind = times.assign_timestamps_and_watermarks(strategy).process(Behind).collect();
         env.execute("times").unwrap().collected(&behind).unwrap()
     };
-    // Each record comes a second after the one before it, whose watermark is a millisecond less.
+    // Records are one second apart, and each watermark trails its record by one millisecond.
     assert_eq!(behind(false, "0.log")[1..], vec![1_001; 5_999]);
     assert_eq!(behind(true, "")[1..6_000], vec![1_001; 5_999]);
     assert!(behind(false, "")[..6_000].iter().all(|behind| *behind == i64::MAX), "the second file waits");

@@ -1,4 +1,4 @@
-//! Programs that a task manager started: the role that they inherit wins over the arguments that they give themselves.
+//! Tests that the executor role inherited from a task manager overrides a program's own arguments.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -16,20 +16,20 @@ use tidemill_proto::pb;
 use tidemill_proto::pb::executor_command::Command as Told;
 use tidemill_proto::pb::executor_event::Event;
 
-/// How many environments the child process makes; set for it alone.
+/// Number of environments that the child creates. Set only in the child process.
 const CHILD_VARIABLE: &str = "TIDEMILL_TEST_CHILD_ENVIRONMENTS";
 
-/// Far beyond what any step takes: only a defect waits this long.
+/// Timeout that only a bug can reach.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// The program of the next tests; where nobody set the variable it does nothing.
+/// Entry point of the child process. Does nothing unless `CHILD_VARIABLE` is set.
 #[test]
 fn child_process_that_is_the_program() {
     let Some(environments) = std::env::var_os(CHILD_VARIABLE) else { return };
     let env = Environment::with_arguments(["-p", "1"]).unwrap();
     if environments == "2" {
         let second = Environment::with_arguments(["-p", "1"]).map(drop);
-        // The end of the first environment says what is wrong; without the error nobody hears of it.
+        // Dropping the first environment reports the failure. Without the expected error, exit without a report.
         let refused = matches!(second, Err(Error::Executor(RoleError::Taken)));
         return if refused { drop(env) } else { std::process::exit(1) };
     }
@@ -62,7 +62,7 @@ fn spec() -> pb::JobSpec {
     pb::JobSpec { id: vec![1; 16].into(), name: "another".into(), graph, program: None, settings: Some(settings) }
 }
 
-/// Starts the program as a task manager does, for a job that is not its own; what it says, and its exit status.
+/// Starts the program as the executor of a different job. Returns its first event and its exit code.
 fn answer(environments: &str) -> (Event, Option<i32>) {
     let (mut control, executor_control) = UnixStream::pair().unwrap();
     let (_connections, executor_connections) = UnixStream::pair().unwrap();
@@ -89,7 +89,7 @@ fn answer(environments: &str) -> (Event, Option<i32>) {
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command.fd_mappings(mappings.into()).unwrap();
     let mut child = command.spawn().unwrap();
-    // Or the executor's ends would stay open here, and its exit would not end the reading.
+    // Close this process's copies of the executor's sockets, so reads end when the executor exits.
     drop(command);
 
     let mut length = [0; 4];

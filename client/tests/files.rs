@@ -1,4 +1,4 @@
-//! Files as people, spreadsheets and other programs write them: the same records as from a clean file, or the cause by name.
+//! Tests that real-world file variants yield the same records as a clean file, or a specific error.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -22,7 +22,7 @@ struct Order {
     price: Option<f64>,
 }
 
-/// What a job reads out of a file with these bytes, in the order of the file.
+/// Reads `bytes` as a CSV file and returns the records in file order.
 fn read_csv<T: tidemill::Data>(bytes: &[u8], options: CsvOptions) -> Result<Vec<T>, Failure> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("orders.csv");
@@ -157,7 +157,7 @@ fn every_format_can_be_watched() {
     assert!(error.contains("this ends the job"), "{error}");
 }
 
-/// Numbers by chance, the same in each run.
+/// Deterministic xorshift generator.
 struct Chance(u64);
 
 impl Chance {
@@ -173,7 +173,7 @@ impl Chance {
     }
 }
 
-/// How somebody writes a table down.
+/// A CSV dialect and file encoding.
 #[derive(Debug, Clone, Copy)]
 struct Habit {
     delimiter: char,
@@ -207,7 +207,7 @@ impl Habit {
     }
 
     fn field(&self, text: &str) -> String {
-        // A program that ends lines so does it within fields, too.
+        // Programs that end lines with CR also use CR inside fields.
         let text = if self.line_end == "\r" { text.replace('\n', "\r") } else { text.to_owned() };
         let needs = text.contains(['"', '\n', '\r', self.delimiter]) || text.trim() != text;
         if needs || self.quotes_all { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
@@ -257,7 +257,7 @@ impl Habit {
     }
 }
 
-/// A table with whatever people put into cells; the words come again in the order of their numbers.
+/// Generates rows with awkward cell values. Each item starts with its row number, so the order can be restored.
 fn table(chance: &mut Chance) -> Vec<Order> {
     let words = ["tea", "M\u{fc}ller", "say \"hi\"", "a, b; c\td | e", "two\nlines", " blank ", "=1+1", "5\" pipe"];
     let rows = chance.pick(&[1, 30, 3000]);

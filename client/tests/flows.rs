@@ -1,4 +1,4 @@
-//! Whole flows in an embedded cluster, against plain oracles.
+//! Tests of complete data flows in an embedded cluster, against simple oracles.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -31,7 +31,7 @@ fn oracle(text: &str) -> BTreeMap<String, u64> {
     counts
 }
 
-/// The lines of a file, or of all files of a folder.
+/// Reads the lines of a file, or of all files in a folder.
 fn output_lines(path: &Path) -> Vec<String> {
     let files: Vec<_> = match path.is_dir() {
         true => fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()).collect(),
@@ -62,7 +62,7 @@ fn count_words(env: &Environment, input: &Path, output: &Path) -> Result<i64, Er
     Ok(env.execute("word count")?.counter("words").unwrap())
 }
 
-/// A text of `seed`'s choice: few or many words, empty lines, every sort of line end, with or without a last one.
+/// Generates text from `seed`, varying the vocabulary, empty lines, line endings and the final line ending.
 fn random_text(seed: u64) -> String {
     let mut state = seed;
     let mut random = move |below: u64| {
@@ -228,7 +228,7 @@ fn a_panic_in_user_code_names_its_operator_and_its_message() {
         let failure = failure(env.execute("panic").unwrap_err());
         assert_eq!(failure.kind, FailureKind::Panic);
         assert_eq!(failure.operator.as_deref(), Some(operator));
-        // What an iterator does behind the function's back is done without the record.
+        // A lazy iterator panics after the function has returned, when the record is no longer available.
         let record = if operator == "Flat Map" { "" } else { "; record: 77777" };
         assert_eq!(failure.message, format!("{operator} cannot take 77777{record}"));
         assert!(failure.vertex.is_some());
@@ -243,7 +243,7 @@ fn explode(operator: &str, number: u64) -> u64 {
 #[test]
 fn a_failure_ends_tasks_that_wait_for_room_and_tasks_that_wait_for_input() {
     let env = environment(1, "streaming");
-    // The consumer takes one record and then waits until the producer's queue is full, as the producer tells.
+    // The consumer takes one record, then waits until the producer's counter shows that the queue is full.
     let sent = Arc::new(Mutex::new(0u64));
     let gate = Arc::new(AtomicBool::new(false));
     let counted = Arc::clone(&sent);
@@ -255,7 +255,7 @@ fn a_failure_ends_tasks_that_wait_for_room_and_tasks_that_wait_for_input() {
         .map(|number| number)
         .set_parallelism(2)
         .map(move |number| {
-            // The producer stands still: it waits for room.
+            // An unchanged counter means that the producer is blocked.
             while !gate.load(Ordering::Relaxed) {
                 let before = *sent.lock().unwrap();
                 (0..1000).for_each(|_| std::thread::yield_now());
@@ -265,7 +265,7 @@ fn a_failure_ends_tasks_that_wait_for_room_and_tasks_that_wait_for_input() {
             number
         })
         .discard();
-    // An idle flow beside it, whose consumer waits for input.
+    // A second, idle flow whose consumer waits for input.
     env.generate_sequence(0.., Some(1)).key_by(|number| *number).reduce(|_, _| ()).discard();
     let message = failure(env.execute("blocked").unwrap_err()).message;
     assert!(message.starts_with("enough; record: "), "{message}");

@@ -1,4 +1,4 @@
-//! Destinations that are away when a job has finished its work and its last transactions are committed.
+//! Tests of sink destinations that are unavailable during a job's final commits.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -12,13 +12,13 @@ use tidemill::{Environment, Error, SinkAttempt, TransactionalSink, UserError};
 
 const NUMBERS: u64 = 300;
 
-/// A file for each transaction, hidden until it is committed.
+/// Sink that writes one file per transaction, hidden until committed.
 #[derive(Clone)]
 struct Files {
     folder: PathBuf,
     name: String,
     count: u32,
-    /// How often the commit of the last number is refused.
+    /// Number of times to fail the commit that contains the last record.
     refusals: Arc<AtomicU32>,
 }
 
@@ -73,7 +73,7 @@ fn run(folder: &Path, sink: Files, settings: &[&str]) -> Result<(), Error> {
     env.execute("numbers").map(drop)
 }
 
-/// What is visible, sorted.
+/// Returns the committed numbers, sorted.
 fn visible(folder: &Path) -> Vec<u64> {
     let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
     let seen = entries.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
@@ -87,7 +87,7 @@ fn visible(folder: &Path) -> Vec<u64> {
 #[test]
 fn the_last_transactions_are_committed_when_their_destination_is_back() {
     let folder = TempDir::new().unwrap();
-    // More refusals than a commit had tries in a row.
+    // The failures outlast one commit's consecutive retries.
     run(folder.path(), Files::new(folder.path(), 8), &["restart-strategy.exponential-delay.initial-backoff=10 ms"])
         .unwrap();
     assert_eq!(visible(folder.path()), (0..NUMBERS).collect::<Vec<_>>());

@@ -1,4 +1,4 @@
-//! Random streams through every operator at parallelism 1 to 4, against plain programs over plain collections.
+//! Runs random streams through every operator at parallelism 1 to 4, against oracles over collections.
 //!
 //! A failure prints the seed; `SEED=n cargo test -p tidemill --test oracle NAME` runs it alone.
 
@@ -11,7 +11,7 @@ use tidemill::{
     RuntimeMode, StateRegistry, Subtask, UserError, ValueState,
 };
 
-/// How many random streams each test takes.
+/// Number of random streams per test.
 const SEEDS: u64 = 24;
 
 type Pair = (u16, i64);
@@ -32,7 +32,7 @@ impl Random {
         self.next() % bound
     }
 
-    /// None, few or many records of few or many keys.
+    /// Generates pairs with a random record count and key count.
     fn pairs(&mut self) -> Vec<Pair> {
         let length = [0, 1, 50, 3_000, 20_000][usize::try_from(self.below(5)).unwrap()];
         let keys = 1 + self.below(2_000);
@@ -41,7 +41,7 @@ impl Random {
     }
 }
 
-/// Says how to run a seed again when its test fails.
+/// Prints the reproduction command when a test panics.
 struct Reproduction<'a>(&'a str, u64);
 
 impl Drop for Reproduction<'_> {
@@ -52,7 +52,7 @@ impl Drop for Reproduction<'_> {
     }
 }
 
-/// Runs a test with every seed, in all parallelisms and both modes.
+/// Runs a test for every seed. The seed selects the parallelism and runtime mode.
 fn with_seeds(name: &str, test: impl Fn(&mut Random, &Environment, RuntimeMode)) {
     let given = std::env::var("SEED").ok().map(|seed| seed.parse().expect("SEED is a number"));
     for seed in given.map_or(0..SEEDS, |seed| seed..seed + 1) {
@@ -78,7 +78,7 @@ fn by_key(pairs: &[Pair]) -> BTreeMap<u16, Vec<i64>> {
     groups
 }
 
-/// Each key's last update, of which there is one for each record, or its only result.
+/// Returns each key's last update. Expects one update per record in streaming mode, and one per key in batch mode.
 fn last_of_each_key<V: Clone>(pairs: &[Pair], updates: &[(u16, V)], mode: RuntimeMode) -> BTreeMap<u16, V> {
     let last: BTreeMap<_, _> = updates.iter().cloned().collect();
     assert_eq!(updates.len(), if mode == RuntimeMode::Streaming { pairs.len() } else { last.len() });
@@ -160,7 +160,7 @@ fn unions_and_connected_streams_lose_and_repeat_nothing() {
         assert_eq!(sorted(result.collected(&map).unwrap()), sorted(mapped.collect()));
         let doubled = one.iter().copied().chain(one.iter().map(|pair| (pair.0, pair.1 + 5_000)));
         assert_eq!(sorted(result.collected(&twice).unwrap()), sorted(doubled.collect()));
-        // A pair comes out for each left and right value of a key that meet, whichever comes first.
+        // Each left and right value of a key forms one pair, regardless of arrival order.
         let left = by_key(&one);
         let right = by_key(&two);
         let pairs = left.iter().filter_map(|(key, left)| Some((key, left.len() * right.get(key)?.len())));
@@ -173,7 +173,7 @@ fn unions_and_connected_streams_lose_and_repeat_nothing() {
     });
 }
 
-/// Says with each record how many of the other stream it meets.
+/// Emits, for each record, the number of earlier records with its key in the other stream.
 #[derive(Clone, Default)]
 struct Paired {
     left: ValueState<u64>,
@@ -212,7 +212,7 @@ impl KeyedCoProcessFunction<u16, Pair, Pair> for Paired {
     }
 }
 
-/// Says which sub-task each record came to.
+/// Tags each record with the receiving sub-task.
 #[derive(Clone, Default)]
 struct Located(u32);
 

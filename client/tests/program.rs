@@ -1,4 +1,4 @@
-//! How a program that runs its jobs itself ends when somebody ends it, and what it leaves.
+//! Tests of how an interrupted embedded program exits and cleans up.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -14,11 +14,11 @@ use tempfile::TempDir;
 use tidemill::{Collector, Environment, ProcessContext, ProcessFunction, UserError};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Which program the child process is, and where it writes; set for it alone.
+/// Selects the child's program. Like `OUTPUT_VARIABLE`, set only in the child process.
 const CHILD_VARIABLE: &str = "TIDEMILL_TEST_CHILD_PROGRAM";
 const OUTPUT_VARIABLE: &str = "TIDEMILL_TEST_CHILD_OUTPUT";
 
-/// How a program ends that handles signals itself.
+/// Exit code of the program that handles signals itself.
 const ENDED_BY_ITSELF: i32 = 7;
 
 /// Fails at the first record of the process.
@@ -38,7 +38,7 @@ impl ProcessFunction<u64> for FailOnce {
     }
 }
 
-/// The program of the next tests; where nobody set the variable it does nothing.
+/// Entry point of the child process. Does nothing unless `CHILD_VARIABLE` is set.
 #[test]
 fn child_process_that_is_the_program() {
     let Some(program) = std::env::var_os(CHILD_VARIABLE) else { return };
@@ -85,7 +85,7 @@ fn names(folder: &Path) -> Vec<String> {
     names
 }
 
-/// Sends a signal once something is staged; answers how the program ended.
+/// Sends a signal once output is staged, and returns the exit status.
 fn end(mut child: Child, folder: &Path, signal: Signal) -> std::process::ExitStatus {
     let is_staged = || names(folder).iter().any(|name| name.ends_with("-0"));
     while !is_staged() {

@@ -1,5 +1,4 @@
-//! Jobs whose operators have uids wherever users can give some, with checkpoints and a failure in the middle: every
-//! record counts once.
+//! Tests of exactly-once recovery from checkpoints, with a uid on every operator that accepts one.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -20,7 +19,7 @@ use tidemill::{
 const COUNT: u64 = 3_000;
 const KEYS: u64 = 7;
 
-/// Passes records on, and fails once, when there is a checkpoint to go on from.
+/// Forwards records, and fails once after a checkpoint file appears.
 #[derive(Clone)]
 struct FailOnce {
     checkpoints: PathBuf,
@@ -48,26 +47,26 @@ impl<T: Data> ProcessFunction<T> for FailOnce {
     }
 
     fn snapshot(&self) -> Result<Option<Vec<u8>>, UserError> {
-        // More than the metadata has room for: each checkpoint has a file.
+        // Too large to inline in the metadata, so each checkpoint writes a file.
         Ok(Some((0..=u8::MAX).cycle().take(2048).collect()))
     }
 }
 
-/// The numbers below [`COUNT`], slowly, with themselves as event times.
+/// Generates the numbers below [`COUNT`] at a limited rate. Each number is its own event time.
 fn numbers(env: &Environment, uid: &str) -> DataStream<impl Pipe<Out = u64> + use<>> {
     let times = WatermarkStrategy::monotonous(|number: &u64| i64::try_from(*number).unwrap());
     let numbers = env.generate_sequence(0..COUNT, Some(rate(env))).uid(uid);
     numbers.assign_timestamps_and_watermarks(times).uid(&format!("{uid}-times"))
 }
 
-/// So many records a second come from each source: slower ones where a busy machine takes no checkpoint in time.
+/// Source rates in records per second. The slower rates are for busy machines that take no checkpoint in time.
 const RATES: [&str; 4] = ["6000", "1500", "400", "100"];
 
 fn rate(env: &Environment) -> u64 {
     env.args()[0].parse().unwrap()
 }
 
-/// Runs a job with one sub-task and with three, with checkpoints, so that it fails once.
+/// Runs a checkpointed job at parallelism 1 and 3, with one failure each.
 #[track_caller]
 fn run(job: impl Fn(&Environment, FailOnce)) {
     for parallelism in ["1", "3"] {
@@ -85,7 +84,7 @@ fn run(job: impl Fn(&Environment, FailOnce)) {
     }
 }
 
-/// Runs the job that `build` makes, and expects these records of it, in any order.
+/// Runs the job from `build` and checks its output, ignoring order.
 #[track_caller]
 fn check<T: Data + Debug + Ord>(
     build: impl Fn(&Environment, FailOnce) -> Collected<T>,
@@ -169,7 +168,7 @@ fn window_joins_and_co_groups() {
     );
 }
 
-/// An enum as programs read it from JSON: its `Deserialize` asks what comes.
+/// Internally tagged enum, common in JSON input. Its `Deserialize` needs a self-describing format.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
 enum Seen {
@@ -215,7 +214,7 @@ fn counts() {
     );
 }
 
-/// Passes on the records of the first stream; those of the second come once each.
+/// Forwards the main stream, and fails on a duplicate broadcast record.
 #[derive(Clone)]
 struct Once;
 
@@ -303,7 +302,7 @@ fn broadcast_state() {
     );
 }
 
-/// Sends numbers by the thousand, as to a database.
+/// Sends numbers in batches of 1,000, like a database sink.
 #[derive(Clone)]
 struct InBatches {
     held: Vec<u64>,

@@ -1,4 +1,4 @@
-//! Sources that users write, in an embedded cluster: splits, turns, errors, and event time split by split.
+//! Tests of user-defined sources in an embedded cluster: splits, fairness, errors and per-split watermarks.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -27,17 +27,17 @@ fn failure(result: Result<tidemill::JobExecutionResult, Error>) -> Failure {
     }
 }
 
-/// What happens in a split after its records.
+/// Behaviour of a split after its last record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum Then {
     End,
-    /// Nothing, until the test says that it is over.
+    /// Stay idle until the test sets `over`.
     Silence,
     Error,
     Panic,
 }
 
-/// A name, the numbers that are left, the step between them, and what follows.
+/// A split that emits an arithmetic sequence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Numbers {
     name: char,
@@ -51,7 +51,7 @@ fn numbers(name: char, end: i64, step: i64, then: Then) -> Numbers {
     Numbers { name, next: step, end, step, then }
 }
 
-/// Names splits in rounds, and waits in between; at last it ends, or waits until the test is over.
+/// Source that discovers splits in rounds, pausing between rounds. It then ends, or waits for `over`.
 #[derive(Clone)]
 struct Script {
     rounds: Vec<Vec<Numbers>>,
@@ -238,7 +238,7 @@ fn errors_and_panics_name_the_source_and_the_split() {
     assert_eq!(message, "discover splits of \"Script\": nothing more to be found");
 }
 
-/// A watermark with each record.
+/// Emits a watermark for every record.
 #[derive(Clone)]
 struct Always;
 
@@ -252,7 +252,7 @@ impl WatermarkGenerator<(char, i64)> for Always {
     }
 }
 
-/// Passes records on with the watermark at their time; the test is over when it has passed a limit.
+/// Forwards records and notes the watermark at each arrival. Sets `over` when the watermark passes `limit`.
 #[derive(Clone)]
 struct Watch {
     limit: i64,
@@ -281,7 +281,7 @@ impl ProcessFunction<(char, i64)> for Watch {
     }
 }
 
-/// Runs a script in streaming mode and answers each record with the watermark at its time, in one sub-task.
+/// Runs the splits in streaming mode into one sub-task. Returns each record with the watermark at its arrival.
 fn watermarks(parallelism: u32, idle: Option<Duration>, limit: i64, splits: Vec<Numbers>) -> Vec<(char, i64, i64)> {
     let script = Script::new(Boundedness::Unbounded, vec![splits]);
     let over = Arc::clone(&script.over);
@@ -314,7 +314,7 @@ fn the_watermark_is_that_of_the_split_that_lags_behind() {
 }
 
 #[test]
-fn an_idle_split_and_a_reader_without_splits_hold_nobody_back() {
+fn an_idle_split_and_a_reader_without_splits_hold_no_watermark_back() {
     for parallelism in 1..=3 {
         let splits = vec![numbers('a', i64::MAX / 2, 1, Then::Silence), numbers('b', 5, 5, Then::Silence)];
         let seen = watermarks(parallelism, Some(Duration::from_millis(5)), 50, splits);

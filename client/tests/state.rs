@@ -1,4 +1,4 @@
-//! Functions with state, broadcast state and in an embedded cluster, against plain oracles.
+//! Tests of keyed and broadcast state in an embedded cluster, against simple oracles.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -50,7 +50,7 @@ impl Aggregate<u64> for Sum {
 
 type Known = (u64, u64, Vec<u64>, Vec<(u64, u64)>, u64, String);
 
-/// Keeps all that can be known of a key's numbers, and says it at the end.
+/// Tracks a key's numbers in every kind of state, and emits the contents at the end of input.
 #[derive(Clone, Default)]
 struct KnowAll {
     count: ValueState<u64>,
@@ -97,7 +97,7 @@ impl KeyedProcessFunction<u64, u64> for KnowAll {
         }
         self.largest.add(context, number);
         self.sum.add(context, number);
-        // Comes and goes, so that places in the tables are taken and left.
+        // Insert and remove an entry, so that table slots are allocated and freed.
         assert!(!self.digits.contains(context, &99));
         self.digits.put(context, 99, 0);
         assert_eq!(self.digits.remove(context, &99), Some(0));
@@ -132,7 +132,7 @@ impl KeyedProcessFunction<u64, u64> for KnowAll {
     }
 }
 
-/// State in RocksDB, of which memory holds a part only.
+/// RocksDB settings under which only part of the state fits in memory.
 #[cfg(feature = "rocksdb")]
 const ON_DISK: &[&str] = &["state.backend.type=rocksdb", "state.backend.rocksdb.memory.fixed-per-slot=1 mb"];
 
@@ -172,7 +172,7 @@ fn every_kind_of_state<const KEYS: u64>(settings: &[&str]) {
     }
 }
 
-/// Folders with state of an embedded job.
+/// Lists the state folders of an embedded job.
 fn folders_of(job: JobId) -> Vec<PathBuf> {
     let of_job = |path: &PathBuf| {
         path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(&format!("state-{job}-")))
@@ -212,7 +212,7 @@ fn failure<T: std::fmt::Debug>(result: Result<T, Error>) -> tidemill_model::exec
     failure
 }
 
-/// Says at the end what it was told, once in each sub-task; and tells apart what is late and what is not.
+/// Emits the complete broadcast state once per sub-task. Sends main-stream records to a side output.
 #[derive(Clone)]
 struct Echo {
     seen: OutputTag<u64>,
@@ -276,7 +276,7 @@ fn every_subtask_sees_all_broadcast_records_and_its_share_of_the_others() {
     }
 }
 
-/// Emits, at the end, the keys whose count is one of the wanted ones, with their count.
+/// Emits, at the end of input, each key and count whose count is in the broadcast set.
 #[derive(Clone, Default)]
 struct Wanted {
     count: ValueState<u64>,
@@ -337,7 +337,7 @@ impl KeyedBroadcastProcessFunction<String, String, u64> for Wanted {
 fn keyed_functions_see_their_keys_and_all_broadcast_records() {
     for parallelism in 1..=3 {
         let env = environment(parallelism, "streaming");
-        // Word n comes n times.
+        // Word n occurs n times.
         let words = env
             .generate_sequence(1..100, None)
             .flat_map(|number| (0..number).map(move |_| format!("word {number}")).collect::<Vec<_>>());

@@ -1,4 +1,4 @@
-//! How a program's streams become vertices and edges: chains, exchanges, groups; and that each of them runs.
+//! Tests that streams become runnable job graphs with the expected chains, exchanges and groups.
 
 use tidemill::{Environment, Error, OutputTag};
 
@@ -34,7 +34,7 @@ fn readers_of_a_shared_stream_may_have_another_parallelism() -> Result<(), Error
     let same = numbers.stream().map(|number| number).collect();
     let more = numbers.stream().map(|number| number).set_parallelism(3).collect();
     let fewer = numbers.stream().map(|number| number).set_parallelism(1).collect();
-    // Nobody reads this one.
+    // This branch has no sink.
     drop(numbers.stream().map(|number| number));
     let result = env.execute("share")?;
     for handle in [&same, &more, &fewer] {
@@ -114,7 +114,7 @@ fn streams_may_part_and_meet_any_number_of_times() -> Result<(), Error> {
     Ok(())
 }
 
-/// Why a program cannot be built, or run.
+/// Expects `execute` to fail and returns the message.
 fn refusal(env: &Environment) -> String {
     env.execute("refused").map(|_| ()).map_err(|error| error.to_string()).expect_err("it makes no sense")
 }
@@ -128,7 +128,7 @@ fn a_side_output_of_an_operator_that_has_none_is_refused_and_does_not_hang() -> 
     let first = refusal(&env);
     assert!(first.contains("operator \"Map\" has no side outputs, but \"odd\" is used"), "{first}");
 
-    // Each would wait for records of its own type, of which the other has none.
+    // Two readers of one side output expect different record types.
     let env = environment("2")?;
     let numbers = env.generate_sequence(0..10, None).process(Odd(OutputTag::new("odd")));
     numbers.side_output(&OutputTag::<u64>::new("odd")).discard();
@@ -137,7 +137,7 @@ fn a_side_output_of_an_operator_that_has_none_is_refused_and_does_not_hang() -> 
     let refusal = refusal(&env);
     assert!(refusal.contains("side output \"odd\" is read as u64 and as alloc::string::String"), "{refusal}");
 
-    // Nobody reads this one.
+    // A side output without a consumer is accepted.
     let env = environment("2")?;
     let numbers = env.generate_sequence(0..10, None).map(|number| number);
     drop(numbers.side_output(&OutputTag::<u64>::new("odd")));

@@ -1,4 +1,4 @@
-//! Windows and joins in an embedded cluster: what they emit, record by record, and against plain oracles.
+//! Tests of windows and joins in an embedded cluster, by example and against oracles.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -20,7 +20,7 @@ use tidemill::{
     WatermarkStrategy, WindowContext, Windows,
 };
 
-/// Its jobs run in streaming mode: in batch mode there is no watermark before the end.
+/// Creates a streaming environment, because batch mode emits no watermark before the end of input.
 fn environment(parallelism: u32) -> Environment {
     let parallelism = parallelism.to_string();
     let env = Environment::with_arguments(["-p", &parallelism, "-D", "restart-strategy.type=none"]).unwrap();
@@ -32,13 +32,12 @@ fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
 
-/// A record of a test's stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Event {
     key: u64,
     time: i64,
     value: u64,
-    /// The watermark that is sent behind it.
+    /// Watermark to emit after this record, if any.
     watermark: Option<i64>,
 }
 
@@ -46,12 +45,12 @@ fn event(key: u64, time: i64, value: u64) -> Event {
     Event { key, time, value, watermark: None }
 }
 
-/// Brings the watermark to a time, and nothing else: its own key is one that no test asks for.
+/// Creates a record that only advances the watermark. Tests ignore its key.
 fn mark(watermark: i64) -> Event {
     Event { key: u64::MAX, time: watermark + 1_000_000, value: 0, watermark: Some(watermark) }
 }
 
-/// Watermarks as the records say.
+/// Emits the watermark that each record carries.
 #[derive(Clone)]
 struct AsSaid;
 
@@ -65,18 +64,18 @@ impl WatermarkGenerator<Event> for AsSaid {
     }
 }
 
-/// The events in this order, with their times, and the watermarks that they say.
+/// Streams the events in order, with their timestamps and watermarks.
 fn timed(env: &Environment, events: &[Event]) -> DataStream<impl Pipe<Out = Event> + use<>> {
     let strategy = WatermarkStrategy::new(|event: &Event| event.time, AsSaid);
     env.from_collection(events.to_vec()).set_parallelism(1).assign_timestamps_and_watermarks(strategy)
 }
 
-/// The events without times.
+/// Streams the events without timestamps.
 fn untimed(env: &Environment, events: &[Event]) -> DataStream<impl Pipe<Out = Event> + use<>> {
     env.from_collection(events.to_vec()).set_parallelism(1)
 }
 
-/// Emits the window's bounds and the sorted values in it, when there is no mark among them.
+/// Emits each window's bounds and values, except for the key used by `mark`.
 #[derive(Clone)]
 struct Values;
 
@@ -164,7 +163,7 @@ fn late_records_go_to_the_side_output_and_allowed_ones_fire_their_window_again()
 }
 
 #[test]
-fn late_records_that_nobody_asks_for_are_counted() {
+fn late_records_without_a_side_output_are_counted() {
     let env = environment(2);
     let events = [event(1, 3, 1), mark(9), event(1, 4, 2), event(2, 5, 3)];
     timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(10))).count().discard();
@@ -232,7 +231,7 @@ fn a_global_window_fires_by_its_trigger_only_and_an_evictor_bounds_what_it_sees(
     assert_eq!(result.collected(&after).unwrap(), [vec![1, 2], vec![2, 3, 4]]);
 }
 
-/// Fires at each hundredth millisecond of event time, and forgets to stop.
+/// Fires every 100 ms of event time, and always registers another timer.
 struct Again;
 
 impl CustomTrigger<Event> for Again {
@@ -250,7 +249,7 @@ impl CustomTrigger<Event> for Again {
 #[test]
 fn a_trigger_that_always_wants_another_look_does_not_keep_a_job_from_its_end() {
     let env = environment(2);
-    // Keys differ in the times that they wait for.
+    // Each key's timers have different times.
     let time = |value: u64| i64::try_from(value % 3 * 1000).unwrap();
     let events: Vec<_> = (0..20).map(|value| event(value % 3, time(value), value)).collect();
     let stream = timed(&env, &events).share();
@@ -280,7 +279,7 @@ fn a_trigger_of_the_users_own_sees_each_of_its_times_until_the_window_is_forgott
     let windows = timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(400)));
     let counts = windows.trigger(Trigger::custom(Again)).process(Values).map(|fired| fired.3).collect();
     let counts = env.execute("again").unwrap().collected(&counts).unwrap();
-    // At 100 and 200; and at 300, for which the end of input has come as well.
+    // Fires at 100 and 200. The end of input also fires the timer at 300.
     assert_eq!(counts, [vec![1, 2, 3], vec![1, 2, 3], vec![1, 2, 3, 4]]);
 }
 

@@ -1,4 +1,4 @@
-//! What file sinks of embedded jobs leave on disk, and that sources read it back.
+//! Tests of the files that embedded jobs write, including round trips through file sources.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -18,7 +18,7 @@ fn environment(parallelism: u64, settings: &[&str]) -> Environment {
     Environment::with_arguments(settings.flat_map(|setting| ["-D", setting])).unwrap()
 }
 
-/// The texts of a file, or of all in a folder.
+/// Reads a file, or all files in a folder.
 fn texts(output: &Path) -> Vec<String> {
     if output.is_file() {
         return vec![fs::read_to_string(output).unwrap()];
@@ -37,7 +37,7 @@ struct Order {
     note: Option<String>,
 }
 
-/// What text from people has that could be taken for something else.
+/// Text fragments that a parser could mistake for syntax.
 const PIECES: [&str; 24] = [
     "\n", "\r", "\r\n", "sep=;", "tea", ",", ";", "\t", "\"", "\"\"", " ", "'", "=1+1", "-", "#", "é", "日本",
     "\u{feff}", "\u{a0}", "\\", "null", "0", "|", "§",
@@ -116,14 +116,14 @@ fn each_csv_file_has_its_header_once() {
     assert_eq!(rolling, [row(0), row(1)]);
 }
 
-/// Writes numbers to CSV files with a header; an unmended program does not like one of them once there is a checkpoint.
+/// Writes numbers to CSV files with a header. Panics after the first checkpoint, unless `is_mended`.
 fn numbers(folder: &Path, parallelism: u64, is_mended: bool, settings: &[&str]) -> Result<(), Error> {
     let checkpoints = folder.join("checkpoints");
     let directory = format!("execution.checkpointing.dir={}", checkpoints.display());
     let usual = ["execution.runtime-mode=streaming", "execution.checkpointing.interval=5 ms", &directory];
     let settings: Vec<&str> = settings.iter().copied().chain(usual).collect();
     let env = environment(parallelism, &settings);
-    // The folders of a job's checkpoints have numbers; the second is made when the first is complete.
+    // Checkpoint folders are numbered. The second is created after the first checkpoint completes.
     let has_completed_one = move || {
         let jobs = fs::read_dir(&checkpoints).into_iter().flatten().flatten();
         let numbers = jobs.flat_map(|job| fs::read_dir(job.path()).into_iter().flatten().flatten());

@@ -1,4 +1,4 @@
-//! Event time after a savepoint: what was late is late, unless the program wants it otherwise.
+//! Tests that late records stay late after a savepoint, unless the program opts out.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ fn sums(sales: TestStream<Sale>) -> DataStream<impl Pipe<Out = Sale> + use<>> {
     sales.key_by(|sale| sale.0).window(windows).sum(|sale| &mut sale.1).uid("sums")
 }
 
-/// Both keys have had a window; one has another in progress.
+/// Fires one window for each of two keys, and leaves a second window open for key `a`.
 fn begin(job: &mut Job<Sale, Sale>) {
     job.push([(1_000, ('a', 1)), (1_000, ('b', 1)), (15_000, ('a', 2))]);
     job.watermark(14_999);

@@ -1,5 +1,4 @@
-//! A program goes on from the savepoint of an earlier version of it that kept its state otherwise: with other windows,
-//! another time to live, another kind of state.
+//! Tests of restoring a savepoint after a program changes its windows, time to live or kind of state.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -14,23 +13,23 @@ use tempfile::TempDir;
 use tidemill::testing::{TestInput, TestJob, TestOutput, TestStream};
 use tidemill::{Data, DataStream, Error, Pipe};
 
-/// The back-ends that this program has.
+/// State back-ends available in this build.
 const BACKENDS: &[&str] = if cfg!(feature = "rocksdb") { &["heap", "rocksdb"] } else { &["heap"] };
 
-/// Between which back-ends and numbers of sub-tasks programs go on.
+/// Returns the changes of back-end and parallelism to test.
 fn places() -> impl Iterator<Item = Places> {
     let pairs = BACKENDS.iter().flat_map(|before| BACKENDS.iter().map(move |after| (*before, *after)));
     pairs.flat_map(|backends| [(1, 1), (1, 3), (3, 2)].map(|parallelism| Places::new(backends, parallelism)))
 }
 
-/// A savepoint, and where the job before it and the one after it have their state.
+/// A savepoint folder, with the back-end and parallelism before and after the restore.
 struct Places {
     folder: TempDir,
     backends: (&'static str, &'static str),
     parallelism: (u32, u32),
 }
 
-/// A job that is fed by hand.
+/// A job whose input the test supplies.
 struct Job<T, U> {
     job: TestJob,
     input: TestInput<T>,
@@ -59,14 +58,14 @@ impl Places {
         Job { job, input, output }
     }
 
-    /// The job before the savepoint.
+    /// Builds the job that takes the savepoint.
     fn before<T: Data, P: Pipe>(&self, build: impl FnOnce(TestStream<T>) -> DataStream<P>) -> Job<T, P::Out> {
         let folder = format!("execution.checkpointing.dir={}", self.path("checkpoints"));
         let settings = [folder, "execution.checkpointing.interval=1 h".to_owned()];
         Self::job((self.parallelism.0, self.backends.0), &settings, build)
     }
 
-    /// The job that starts from the savepoint.
+    /// Builds the job that restores the savepoint.
     fn after<T: Data, P: Pipe>(
         &self,
         settings: &[&str],
@@ -91,14 +90,14 @@ impl<T: Data, U: Data + Ord> Job<T, U> {
         self.job.watermark(&self.input, time).unwrap();
     }
 
-    /// What came out, in order.
+    /// Returns the sorted output.
     fn records(&self) -> Vec<U> {
         let mut records = self.output.records();
         records.sort();
         records
     }
 
-    /// Why the job is refused before it begins.
+    /// Expects the submission to fail and returns the message.
     fn refused(&mut self) -> String {
         match self.job.set_processing_time(0) {
             Err(Error::Submission(error)) => error.to_string(),

@@ -1,4 +1,4 @@
-//! The fast paths of sessions and joins against the general forms in which they are stored.
+//! Tests that the fast paths of sessions and joins agree with their general, stored forms.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use tidemill::{
 
 use crate::{Job, Places, places};
 
-/// A key, the gap that the record brings, and its number.
+/// Key, session gap and sequence number.
 type Click = (u8, u64, u32);
 
-/// A key, and a text that shows in which order records were added and sessions merged.
+/// Key, and a trace of the order in which records were added and sessions merged.
 type Visit = (u8, String);
 
 fn visits(clicks: TestStream<Click>, trigger: Trigger<Click>) -> DataStream<impl Pipe<Out = Visit> + use<>> {
@@ -35,7 +35,7 @@ fn fast(clicks: TestStream<Click>) -> DataStream<impl Pipe<Out = Visit> + use<>>
     visits(clicks, Trigger::event_time())
 }
 
-/// Purging changes no result of a session that fires once, but rules out the fast path.
+/// Disables the fast path by purging, which does not affect the result of a session that fires once.
 fn general(clicks: TestStream<Click>) -> DataStream<impl Pipe<Out = Visit> + use<>> {
     visits(clicks, Trigger::event_time().purging())
 }
@@ -77,7 +77,7 @@ fn sessions_go_on_from_a_savepoint_as_if_there_were_none() {
     }
 }
 
-/// The state of an interval join as release 840c7fd has it.
+/// State layout of an interval join in release 840c7fd.
 #[derive(Clone, Serialize, Deserialize)]
 struct Buffers {
     left: VecDeque<(i64, u32)>,
@@ -85,7 +85,7 @@ struct Buffers {
     timer: Option<i64>,
 }
 
-/// Stores what that release's join stored, which was a process function.
+/// Writes the same state as the join of release 840c7fd, which was a process function.
 #[derive(Clone, Default)]
 struct ReleasedJoin(ValueState<Buffers>);
 
@@ -130,7 +130,7 @@ fn a_join_goes_on_from_the_state_of_the_first_release() {
 
 #[test]
 fn a_join_releases_records_when_they_expire() {
-    /// Counts its copies.
+    /// Record whose live copies are counted through an `Arc`.
     #[derive(Clone, Serialize, Deserialize)]
     struct Counted(u8, #[serde(skip)] Option<Arc<()>>);
 

@@ -1,5 +1,5 @@
-//! States whose time to live came or went, and names that mean another kind of state. All fields of the types have defaults:
-//! anything else could be read as nothing.
+//! Tests of adding or removing a time to live, and of reusing a name for another kind of state. All fields have
+//! defaults, so incompatible state could silently decode as empty.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use tidemill::{
 
 use crate::{Places, places};
 
-/// What is kept for each key.
+/// Per-key state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 struct Account {
@@ -49,7 +49,7 @@ impl Aggregate<i64> for Sum {
     }
 }
 
-/// Keeps what comes in a state of each kind, and emits all that is in them.
+/// Adds each record to every kind of state and emits the states' contents.
 #[derive(Clone, Default)]
 struct Everything {
     time_to_live: Option<TimeToLive>,
@@ -60,7 +60,7 @@ struct Everything {
     aggregating: AggregatingState<i64, Sum>,
 }
 
-/// What was in the states: amounts in the list and the map, and what the other three know of.
+/// Amounts in the list and the map, and the totals of the other three states.
 type Held = (Vec<i64>, Vec<i64>, [i64; 3]);
 
 impl KeyedProcessFunction<(), i64> for Everything {
@@ -104,7 +104,7 @@ impl KeyedProcessFunction<(), i64> for Everything {
     }
 }
 
-/// Ten seconds.
+/// Returns a time to live of ten seconds.
 fn ten() -> Option<TimeToLive> {
     Some(TimeToLive::new(Duration::from_secs(10)))
 }
@@ -120,7 +120,7 @@ fn states_lose_their_time_to_live_and_not_what_they_hold() {
         job.push([(0, 1)]);
         job.job.set_processing_time(5_000).unwrap();
         job.push([(0, 10)]);
-        // The first one's time is over for the list and the map; nobody has looked.
+        // The first list and map entries expire without being accessed.
         job.job.set_processing_time(12_000).unwrap();
         places.save(job);
         let mut job = places.after(&[], |amounts| everything(amounts, None));
@@ -162,7 +162,7 @@ fn what_had_ended_does_not_come_back_with_a_longer_time_to_live() {
     }
 }
 
-/// Asks for a state of this kind.
+/// Kind of state to register.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
     Value,
@@ -170,11 +170,11 @@ enum Kind {
     Map,
     Reducing,
     Aggregating,
-    /// One value of another type.
+    /// Reducing state with a different value type.
     OtherReducing,
 }
 
-/// Nothing of this was ever in an [`Account`].
+/// A type that shares no field with [`Account`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Other {

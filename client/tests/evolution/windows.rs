@@ -1,4 +1,4 @@
-//! Windows that were longer, shorter, elsewhere or fired otherwise.
+//! Tests of changing window size, alignment or trigger across a savepoint.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// What comes out for each of two keys after a savepoint, when windows are others than before it. Times are in seconds.
+/// Checks the output for two keys after restoring with different windows. Times are in seconds.
 #[track_caller]
 fn check(
     (before, after): (Windows<RegularWindows>, Windows<RegularWindows>),
@@ -81,7 +81,7 @@ fn shorter_windows_leave_those_in_progress_their_end() {
 fn longer_windows_take_in_those_that_they_contain() {
     let windows = || (Windows::tumbling(seconds(30)), Windows::tumbling(seconds(60)));
     check(windows(), &[(40, 10)], &[(45, 100)], &[(0, 60, 110)]);
-    // The first one had ended.
+    // The first window ended before the savepoint.
     check(windows(), &[(10, 1), (40, 10)], &[(45, 100)], &[(0, 60, 110)]);
     let sliding = (Windows::tumbling(seconds(30)), Windows::sliding(seconds(60), seconds(30)));
     check(sliding, &[(40, 10)], &[(45, 100)], &[(0, 60, 110), (30, 90, 110)]);

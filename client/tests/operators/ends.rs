@@ -1,11 +1,11 @@
-//! The end of time: it comes behind all that the records before it cause, and not while an input may go on.
+//! Tests that the final watermark follows all output of earlier records and waits for every input.
 
 use tidemill::testing::TestJob;
 use tidemill::{
     Collector, Error, KeyedContext, KeyedProcessFunction, RuntimeMode, Timer, UserError, WatermarkStrategy, Windows,
 };
 
-/// Tells of each record when the watermark has passed it by 10 ms.
+/// Sets a timer 10 ms after each record and emits the timer's time.
 #[derive(Clone)]
 struct Later;
 

@@ -7,7 +7,7 @@ use crate::{silent_end, untimed};
 
 type Pair = (u8, i64);
 
-/// What comes out for these records, first as updates, then as results, which are sorted.
+/// Checks the streaming updates and the sorted batch results for `records`.
 fn check<P>(
     pipeline: impl Fn(TestStream<Pair>) -> DataStream<P>,
     records: &[Pair],

@@ -1,4 +1,4 @@
-//! The edges of every operator, in the test harness.
+//! Edge cases of every operator, run in the test harness.
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
@@ -11,12 +11,12 @@ mod two_inputs;
 
 use tidemill::testing::TestEvent::{self, EndOfInput, Record, Watermark};
 
-/// What comes out of an operator that has nothing to say when its input ends.
+/// Returns the final events of an operator that emits no records at the end of input.
 fn silent_end<T>() -> Vec<TestEvent<T>> {
     vec![Watermark(i64::MAX), EndOfInput]
 }
 
-/// Records without event times.
+/// Wraps records as events without timestamps.
 fn untimed<T>(records: impl IntoIterator<Item = T>) -> Vec<TestEvent<T>> {
     records.into_iter().map(|record| Record(record, None)).collect()
 }

@@ -1,4 +1,4 @@
-//! Operators that keep nothing: map, flat map, filter, process and its side outputs.
+//! Tests of stateless operators: map, flat map, filter, and process with side outputs.
 
 use tidemill::testing::TestEvent::{Active, EndOfInput, Idle, Record, Watermark};
 use tidemill::testing::{TestHarness, TestJob, TestStream};
@@ -104,7 +104,7 @@ fn an_input_of_another_job_is_refused() {
     assert!(one.push(&foreign, 1, None).unwrap_err().to_string().contains("another job"));
 }
 
-/// Sends odd numbers aside with what it knows of time, and says at the end how many records came.
+/// Sends odd numbers and their time context to a side output. Emits the record count at the end of input.
 #[derive(Clone)]
 struct Aside {
     tag: OutputTag<String>,
@@ -185,7 +185,7 @@ fn a_process_function_sees_time_and_its_side_output_gets_control_too() {
 }
 
 #[test]
-fn a_side_output_that_nobody_asked_for_forgets_and_the_error_of_a_function_fails_the_job() {
+fn an_unread_side_output_discards_records_and_the_error_of_a_function_fails_the_job() {
     let mut harness = TestHarness::new(|numbers: TestStream<u64>| numbers.process(Aside::default())).unwrap();
     harness.push(1, None).unwrap();
     assert_eq!(harness.events(), []);

@@ -1,4 +1,4 @@
-//! Event time: who assigns it, how watermarks and idleness come about, and the edges of `i64`.
+//! Tests of event time: timestamp assignment, watermarks, idleness and the limits of `i64`.
 
 use std::time::Duration;
 
@@ -99,7 +99,7 @@ fn the_time_that_stands_for_no_time_is_refused() {
     assert!(failure.message.contains("i64::MIN"), "{}", failure.message);
 }
 
-/// A watermark with each record: its time.
+/// Emits each record's timestamp as a watermark.
 #[derive(Clone)]
 struct Punctuated;
 

@@ -1,11 +1,11 @@
-//! Keyed process functions: timers of both domains, with everything that can be done to them.
+//! Tests of event-time and processing-time timers in keyed process functions.
 
 use serde::{Deserialize, Serialize};
 use tidemill::testing::TestEvent::{EndOfInput, Record, Watermark};
 use tidemill::testing::{TestHarness, TestStream};
 use tidemill::{Collector, KeyedContext, KeyedProcessFunction, OutputTag, TimeDomain, Timer, UserError};
 
-/// What a record tells the function to do with its key's timers.
+/// Timer operation that a record requests for its key.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 enum Act {
     Set(i64),
@@ -14,7 +14,7 @@ enum Act {
     DeleteByClock(i64),
 }
 
-/// Does what it is told, and reports each timer; one that is due sets another this much later.
+/// Applies each `Act` and reports fired timers. With `again`, a fired timer registers another after that delay.
 #[derive(Clone)]
 struct Timers {
     again: Option<i64>,
@@ -81,7 +81,7 @@ fn tell(harness: &mut Harness, acts: &[(char, Act)]) {
     }
 }
 
-/// What a watermark causes before it is passed on.
+/// Advances the watermark and returns the records emitted before the watermark is forwarded.
 fn at_watermark(harness: &mut Harness, time: i64) -> Vec<String> {
     harness.watermark(time).unwrap();
     let records = harness.records();

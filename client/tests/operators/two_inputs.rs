@@ -1,4 +1,4 @@
-//! Operators of several inputs: what control on them means together.
+//! Tests of how operators combine control events from several inputs.
 
 use tidemill::testing::TestEvent::{self, Active, EndOfInput, Idle, Record, Watermark};
 use tidemill::testing::{TestInput, TestJob, TestOutput};
@@ -12,7 +12,7 @@ use crate::untimed;
 /// The name of a job, the job, its two inputs and its output.
 type Job = (&'static str, TestJob, TestInput<u64>, TestInput<u64>, TestOutput<u64>);
 
-/// A job of two inputs and one output, in each of the ways to bring them together.
+/// Builds one job for each way of combining two inputs.
 fn jobs() -> [Job; 3] {
     let mut union = TestJob::new().unwrap();
     let (left, left_stream) = union.input();
@@ -52,7 +52,7 @@ fn the_watermark_is_the_least_of_both_inputs_and_never_goes_back() {
 }
 
 #[test]
-fn an_idle_input_holds_nobody_back() {
+fn an_idle_input_holds_no_watermark_back() {
     for (name, mut job, left, right, output) in jobs() {
         job.watermark(&left, 5).unwrap();
         job.idle(&right).unwrap();
@@ -74,7 +74,7 @@ fn an_idle_input_holds_nobody_back() {
 }
 
 #[test]
-fn an_input_that_ended_holds_nobody_back_and_the_last_one_ends_all() {
+fn an_input_that_ended_holds_no_watermark_back_and_the_last_one_ends_all() {
     for (name, mut job, left, right, output) in jobs() {
         job.watermark(&left, 5).unwrap();
         job.end_input(&right).unwrap();
@@ -115,7 +115,7 @@ fn a_union_of_three_has_the_records_of_all_and_one_input_may_come_twice() {
     assert_eq!(records, [1, 101]);
 }
 
-/// Emits left numbers until a right one stops it, and tells both sides of the other.
+/// Emits left records until a right record arrives. Later left records go to a side output.
 #[derive(Clone)]
 struct Switch {
     stopped_by: Option<u64>,
@@ -175,7 +175,7 @@ fn a_co_process_function_shares_its_fields_between_both_sides_and_finishes_after
     assert_eq!(ignored.events(), [Record(2, Some(12)), Watermark(i64::MAX), EndOfInput]);
 }
 
-/// Joins a left number with the right text of its key; what waits for the other side longer than 10 ms is told alone.
+/// Joins a left number and a right text by key. Emits an unmatched record alone after 10 ms.
 #[derive(Clone, Default)]
 struct Join {
     number: ValueState<u64>,

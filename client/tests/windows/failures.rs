@@ -1,4 +1,4 @@
-//! Windows and joins that cannot work: what the user is told.
+//! Tests of the error messages of invalid windows and joins.
 
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ fn senseless_windows_are_refused_by_execute() {
     check("use a delta trigger on session windows: it cannot merge");
     keyed().interval_join(keyed(), 0, 0).lower_bound_exclusive().process(|left, _| *left).discard();
     check("no pair fits");
-    // What was wrong does not stay wrong.
+    // The environment stays usable after an invalid job.
     keyed().window(Windows::tumbling(ms(1))).count().discard();
     env.execute("sensible").unwrap();
 }

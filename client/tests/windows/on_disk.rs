@@ -1,15 +1,15 @@
-//! Windows, joins and rolling aggregates whose state does not fit into memory, against the same on the heap.
+//! Compares RocksDB with the heap for windows, joins and rolling aggregates whose state exceeds memory.
 
 use tidemill::{Environment, RuntimeMode};
 
 use crate::oracles::{Emitted, Shape, run};
 use crate::{Event, environment, event, timed};
 
-/// How many records and keys there are: windows of a tenth of the keys fill the memory that a state gets below.
+/// Sized with `KEYS` so that the windows of a tenth of the keys fill the memory set in `on_disk`.
 const RECORDS: u64 = 30_000;
 const KEYS: u64 = 3_000;
 
-/// An environment whose state is in RocksDB, in as little memory as may be.
+/// Creates an environment with RocksDB state and minimal memory.
 fn on_disk(parallelism: u32) -> Environment {
     let parallelism = parallelism.to_string();
     let settings = [
@@ -21,12 +21,12 @@ fn on_disk(parallelism: u32) -> Environment {
     Environment::with_arguments(["-p", &parallelism].into_iter().chain(settings)).unwrap()
 }
 
-/// Records whose times go on slowly and back now and then, some of them too late.
+/// Generates out-of-order records, some of them late.
 fn events() -> Vec<Event> {
     let of = |number: u64| {
         let mixed = (number ^ number >> 7).wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(31);
         let time = i64::try_from(number / 10).unwrap();
-        // Some are behind everything that windows wait for.
+        // Some records exceed the allowed lateness.
         let back = if mixed.is_multiple_of(61) { 400 } else { i64::try_from(mixed % 40).unwrap() };
         Event {
             watermark: mixed.is_multiple_of(5).then_some(time - 25),
@@ -62,7 +62,7 @@ fn sessions_are_on_disk_what_they_are_in_memory() {
     check(Shape::Session { gap: 30 }, 0);
 }
 
-/// Joins of close records and sums of all, in one job; no record is late, since when that is depends on how inputs
+/// Runs an interval join and a rolling sum in one job. Avoids late records, because lateness depends on how the inputs
 /// interleave.
 fn joins_and_sums(env: &Environment) -> [Vec<(u64, u64)>; 2] {
     env.set_runtime_mode(RuntimeMode::Streaming);

@@ -1,4 +1,4 @@
-//! Random streams through windows and joins at every parallelism, against plain programs over vectors.
+//! Runs random streams through windows and joins at several parallelisms, against oracles over vectors.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use tidemill::{
 
 use crate::{Event, Fired, Mean, Values, environment, event, ms, timed};
 
-/// A small generator of numbers that look random: splitmix64.
+/// Pseudo-random number generator (splitmix64).
 struct Numbers(u64);
 
 impl Numbers {
@@ -24,7 +24,7 @@ impl Numbers {
         i64::try_from(self.below(limit)).unwrap()
     }
 
-    /// Records out of order; a watermark behind some of them, which makes later ones late.
+    /// Generates out-of-order records, with occasional watermarks that make some records late.
     fn stream(&mut self, keys: u64) -> Vec<Event> {
         let mut now = self.time(1000) - 500;
         let mut events = Vec::new();
@@ -37,7 +37,7 @@ impl Numbers {
         events
     }
 
-    /// The same, but no record is late.
+    /// Generates out-of-order records, none of them late.
     fn punctual_stream(&mut self, keys: u64) -> Vec<Event> {
         let mut events = self.stream(keys);
         let mut least = i64::MAX;
@@ -49,7 +49,7 @@ impl Numbers {
     }
 }
 
-/// The windows of a test, in a form that the oracle reads.
+/// Window definition for the oracle.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Shape {
     Regular { size: i64, slide: i64 },
@@ -78,7 +78,7 @@ impl Shape {
         }
     }
 
-    /// The windows of a time, before any merge.
+    /// Returns the windows assigned to `time`, before merging.
     fn windows(self, time: i64) -> Vec<(i64, i64)> {
         match self {
             Self::Session { gap } => vec![(time, time + gap)],
@@ -90,13 +90,13 @@ impl Shape {
     }
 }
 
-/// One key's windows, kept in the plainest way.
+/// The oracle's windows for one key.
 #[derive(Default)]
 struct Kept {
     windows: BTreeMap<(i64, i64), Vec<u64>>,
 }
 
-/// What windows emit, and what is late.
+/// Returns the expected window firings and late records.
 fn oracle(events: &[Event], shape: Shape, lateness: i64) -> (Vec<Fired>, Vec<u64>) {
     let (mut keys, mut watermark) = (BTreeMap::<u64, Kept>::new(), i64::MIN);
     let mut fired = Vec::new();
@@ -153,7 +153,7 @@ fn advance(keys: &mut BTreeMap<u64, Kept>, now: &mut i64, to: i64, lateness: i64
     }
 }
 
-/// What windows of a stream emit in four ways that must agree, an aggregate of each window, and what is late.
+/// Output of four window variants that must agree, and the late records.
 pub(crate) struct Emitted {
     pub(crate) values: [Vec<Fired>; 2],
     pub(crate) means: [Vec<Fired>; 2],
@@ -197,7 +197,7 @@ fn mode(seed: u64) -> RuntimeMode {
     if seed.is_multiple_of(3) { RuntimeMode::Batch } else { RuntimeMode::Streaming }
 }
 
-/// An environment of a parallelism and a runtime mode that vary with the seed.
+/// Creates an environment whose parallelism and runtime mode depend on the seed.
 fn varied(seed: u64) -> Environment {
     let env = environment(u32::try_from(seed % 4).unwrap() + 1);
     env.set_runtime_mode(mode(seed));
@@ -238,13 +238,13 @@ fn keyed<P: Pipe<Out = Event>>(stream: DataStream<P>) -> Keyed<P> {
     stream.key_by((|event: &Event| event.key) as fn(&Event) -> u64)
 }
 
-/// The values of both streams in each window of each key.
+/// Groups the values of both streams by key and window.
 fn group(left: &[Event], right: &[Event], shape: Shape) -> Vec<(Vec<u64>, Vec<u64>)> {
     let tagged = |events: &[Event], add: u64| {
         events.iter().map(|event| Event { value: event.value * 2 + add, ..*event }).collect::<Vec<_>>()
     };
     let mut both = [tagged(left, 0), tagged(right, 1)].concat();
-    // Nothing is late: the windows are those of all records at once.
+    // No record is late, so the oracle can ignore watermarks.
     both.iter_mut().for_each(|event| event.watermark = None);
     let (fired, _) = oracle(&both, shape, 0);
     let side = |values: &[u64], which: u64| {
@@ -306,7 +306,7 @@ fn window_joins_and_groups_agree_with_a_plain_program_at_every_parallelism() {
     assert!(all > 1000, "{all} pairs are a test");
 }
 
-/// All pairs within the bounds, of records whose values are not among these.
+/// Returns all pairs within the bounds, excluding the records in `late`.
 fn close_pairs(left: &[Event], right: &[Event], (lower, upper): (i64, i64), late: &[Vec<u64>; 2]) -> Vec<(u64, u64)> {
     let mut pairs = Vec::new();
     for left in left.iter().filter(|left| !late[0].contains(&left.value)) {
@@ -351,7 +351,7 @@ fn interval_joins_agree_with_a_plain_program_at_every_parallelism() {
         let result = env.execute("interval join").unwrap();
         let late = late.map(|late| result.collected(&late).unwrap());
         assert!(!punctual || late.iter().all(Vec::is_empty), "seed {seed}: nothing is late");
-        // What is late depends on how the two streams interleave; all else is joined.
+        // Lateness depends on how the streams interleave. Every record that is not late must be joined.
         let bounds = (lower + i64::try_from(exclude_lower).unwrap(), upper - i64::try_from(exclude_upper).unwrap());
         let mut pairs = result.collected(&pairs).unwrap();
         pairs.sort_unstable();
