@@ -10,11 +10,11 @@ use std::process::{Command, ExitCode};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::arguments::TargetArguments;
+use super::connect::target_client;
 use super::error::Error;
-use super::jobs::print;
 use super::local_cluster::Programs;
-use super::members::client;
+use super::output::print;
+use super::shared_arguments::TargetArguments;
 
 /// Backup and disaster recovery commands.
 #[derive(Debug, Subcommand)]
@@ -97,7 +97,7 @@ pub(super) struct RecoverCommand {
 }
 
 pub(super) async fn backup(before_command: Option<Vec<String>>, command: BackupCommand) -> Result<ExitCode, Error> {
-    let summary = client(command.target, before_command)?.backup(&command.file).await?;
+    let summary = target_client(command.target, before_command)?.backup(&command.file).await?;
     let file = command.file.display();
     print(&if command.json {
         let summary = json!({

@@ -8,20 +8,14 @@ use clap::{Args, Parser, Subcommand};
 
 use super::admin::AdminCommand;
 use super::checkpoints::CheckpointsCommand;
-use super::error::Error;
 use super::jobs::{CancelCommand, ListCommand, StatusCommand, WaitCommand};
 use super::logs::LogsCommand;
 use super::member_arguments::{AddCommand, MembersCommand, RemoveCommand, ReplaceCommand, TransferLeaderCommand};
 use super::new::NewCommand;
 use super::savepoints::{SavepointCommand, StopJobCommand};
+use super::shared_arguments::ClusterArguments;
 use super::sinks::SinksCommand;
 use super::task_manager_arguments::TaskManagerCommand;
-use crate::job_client::Consistency;
-
-/// Environment variable with the coordinators' addresses.
-pub(super) const COORDINATORS_VARIABLE: &str = "TIDEMILL_COORDINATORS";
-/// Client address of a coordinator with default settings.
-const DEFAULT_COORDINATOR: &str = "127.0.0.1:6123";
 
 const EXAMPLES: &str = "\
 Try it on this machine:
@@ -88,44 +82,6 @@ pub(super) enum Command {
     Stop(StopJobCommand),
     /// Cancel a job; its unfinished output is removed.
     Cancel(CancelCommand),
-}
-
-/// Selects a cluster by address.
-#[derive(Debug, Args)]
-pub(super) struct ClusterArguments {
-    /// Client addresses of the coordinators [default: $TIDEMILL_COORDINATORS, else 127.0.0.1:6123].
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
-    coordinators: Option<Vec<String>>,
-}
-
-impl ClusterArguments {
-    /// Resolves the addresses. Precedence: the command's option, the global option, the environment, the default.
-    pub(super) fn resolve(self, before_command: Option<Vec<String>>) -> Result<Vec<String>, Error> {
-        let variable = std::env::var(COORDINATORS_VARIABLE).ok();
-        choose_coordinators(self.coordinators.or(before_command), variable.as_deref())
-    }
-
-    /// Resolves the addresses like `resolve`, without consuming `self`.
-    pub(super) fn resolve_ref(&self, before_command: Option<Vec<String>>) -> Result<Vec<String>, Error> {
-        Self { coordinators: self.coordinators.clone() }.resolve(before_command)
-    }
-}
-
-pub(super) fn choose_coordinators(given: Option<Vec<String>>, variable: Option<&str>) -> Result<Vec<String>, Error> {
-    let from_variable = || variable.map(|list| list.split(',').map(str::to_owned).collect());
-    let list: Vec<String> = given.or_else(from_variable).unwrap_or_default();
-    let list: Vec<String> = list.iter().map(|address| address.trim().to_owned()).filter(|a| !a.is_empty()).collect();
-    if list.is_empty() {
-        return Ok(vec![DEFAULT_COORDINATOR.to_owned()]);
-    }
-    match list.iter().find(|address| !is_address(address)) {
-        Some(address) => Err(Error::Address { address: address.clone() }),
-        None => Ok(list),
-    }
-}
-
-fn is_address(text: &str) -> bool {
-    text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
 }
 
 /// Cluster management commands.
@@ -251,34 +207,6 @@ pub(super) struct StopCommand {
     /// Print JSON.
     #[arg(long)]
     pub(super) json: bool,
-}
-
-/// Selects a cluster by address or by local folder.
-#[derive(Debug, Args)]
-pub(super) struct TargetArguments {
-    #[command(flatten)]
-    pub(super) cluster: ClusterArguments,
-    /// The folder of a local cluster, instead of --coordinators.
-    #[arg(long, value_name = "DIR", conflicts_with = "coordinators")]
-    pub(super) dir: Option<PathBuf>,
-}
-
-/// Read consistency options.
-#[derive(Debug, Args)]
-pub(super) struct ReadArguments {
-    /// Read consistency: linearizable sees all acknowledged writes, lease does so using the leader's lease, stale reads
-    /// one coordinator's local state.
-    #[arg(long, value_name = "linearizable|lease|stale", default_value_t)]
-    consistency: Consistency,
-    /// Short for --consistency stale: works without a leader and reports the possible staleness.
-    #[arg(long, conflicts_with = "consistency")]
-    stale: bool,
-}
-
-impl ReadArguments {
-    pub(super) fn consistency(&self) -> Consistency {
-        if self.stale { Consistency::Stale } else { self.consistency }
-    }
 }
 
 /// Arguments of `cluster init`.

@@ -9,10 +9,11 @@ use tidemill_model::id::ExecutionVertexId;
 use tidemill_model::job_graph::JobVertex;
 use tidemill_model::time::Timestamp;
 
-use super::arguments::{ClusterArguments, ReadArguments};
+use super::connect::client;
 use super::error::Error;
 use super::job_name::JobName;
-use super::jobs::{client, print};
+use super::output::print;
+use super::shared_arguments::{ClusterArguments, ReadArguments};
 use super::text::{duration, freshness, moment, size, table};
 use crate::clock;
 use crate::job_client::{CheckpointActivity, CheckpointOverview, JobDetails, WHY_NO_CHECKPOINTS};

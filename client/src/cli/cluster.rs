@@ -1,23 +1,18 @@
 //! `tidemill cluster start`, `status`, `stop` and `init`.
 
-use std::collections::BTreeMap;
-use std::path::Path;
 use std::process::ExitCode;
 
-use tidemill_model::id::ClusterId;
-
+use super::answers::{Answers, leading};
 use super::arguments::{ClusterCommand, ClusterStatusCommand, InitCommand, StartCommand, StopCommand};
+use super::connect::load;
 use super::error::{Error, FAILED, NO_CLUSTER};
-use super::jobs::print;
-use super::local_cluster::{Layout, LocalCluster, LocalClusterSpec, Programs};
+use super::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
+use super::output::print;
 use super::{json, members, text};
-use crate::job_client::{self, ClusterStatus, JobClient};
+use crate::job_client::{self, JobClient};
 
 /// Maximum number of leader hints to follow. A removed coordinator may name a former leader.
 const FOLLOWED_MAX: usize = 3;
-
-/// Status response of each coordinator, by address.
-pub(super) type Answers = Vec<(String, Result<ClusterStatus, job_client::Error>)>;
 
 pub(super) async fn run(before_command: Option<Vec<String>>, command: ClusterCommand) -> Result<ExitCode, Error> {
     match command {
@@ -83,12 +78,6 @@ pub(super) async fn ask(coordinators: Vec<String>) -> Answers {
     answers
 }
 
-/// Returns the leader's status. If several coordinators claim leadership, the highest epoch wins.
-pub(super) fn leading(answers: &Answers) -> Option<&ClusterStatus> {
-    let statuses = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
-    statuses.filter(|status| status.from_leader()).max_by_key(|status| status.epoch)
-}
-
 /// Returns the exit code: 0 with a leader, 1 if uninitialized, 3 if leaderless or unreachable.
 pub(super) fn verdict(answers: &Answers) -> ExitCode {
     let uninitialized = |(_, answer): &(_, Result<_, _>)| *answer == Err(job_client::Error::NotInitialized);
@@ -132,30 +121,4 @@ async fn init(before_command: Option<Vec<String>>, command: InitCommand) -> Resu
         )
     });
     print(&format!("cluster {cluster} is initialized{already}\n{}", alone.unwrap_or_default()))
-}
-
-/// Returns an alarm if the responses come from more than one cluster.
-pub(super) fn several_clusters(answers: &Answers) -> Option<String> {
-    let mut clusters: BTreeMap<ClusterId, Vec<&str>> = BTreeMap::new();
-    for (address, answer) in answers {
-        if let Ok(status) = answer {
-            clusters.entry(status.cluster).or_default().push(address);
-        }
-    }
-    let described =
-        clusters.iter().map(|(cluster, addresses)| format!("{} of cluster {cluster}", addresses.join(", ")));
-    let described: Vec<String> = described.collect();
-    (described.len() > 1).then(|| {
-        format!(
-            "these coordinators are of several clusters, each with jobs of its own: {}; give those of one cluster only, and \
-             see coordinator.join",
-            described.join("; ")
-        )
-    })
-}
-
-/// Loads the layout of the local cluster in `dir`.
-pub(super) fn load(dir: &Path) -> Result<Layout, Error> {
-    let programs = Programs { coordinator: "".into(), task_manager: "".into() };
-    Ok(LocalCluster::open(dir, programs).map(|cluster| cluster.layout().clone())?)
 }

@@ -8,7 +8,7 @@ use tidemill_dataflow::engine::snapshot::{ContentIndex, SnapshotIndex, StateInde
 use tidemill_model::savepoint::Savepoint;
 
 use super::error::Error;
-use super::jobs::print;
+use super::output::print;
 use crate::job_client::savepoint_folder;
 
 struct Operator {

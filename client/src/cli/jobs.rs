@@ -1,22 +1,19 @@
 //! `tidemill list`, `status`, `wait` and `cancel`.
 
-use std::io::Write;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::Args;
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 
-use super::arguments::{ClusterArguments, ReadArguments};
+use super::connect::client;
 use super::error::{Error, FAILED};
 use super::job_name::JobName;
+use super::output::print;
+use super::shared_arguments::{ClusterArguments, ReadArguments};
 use super::{json, text};
 use crate::clock;
-use crate::job_client::{Consistency, JobClient};
-
-/// Timeout of interactive commands. An election takes well under a second.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+use crate::job_client::Consistency;
 
 /// Arguments of `list`.
 #[derive(Debug, Args)]
@@ -133,24 +130,4 @@ pub(super) async fn cancel(given: Option<Vec<String>>, command: CancelCommand) -
 pub(super) fn ended(job: JobId, end: &JobStatus) -> String {
     let reason = json::status_failure(end).map_or_else(String::new, |failure| format!(": {failure}"));
     format!("job {job} has ended: {end}{reason}\n")
-}
-
-pub(super) fn client(coordinators: Vec<String>) -> JobClient {
-    JobClient::new(coordinators).with_timeout(PATIENCE)
-}
-
-/// Writes a result to standard output. A closed pipe, as with `head`, is not an error.
-pub(super) fn print(text: &str) -> Result<ExitCode, Error> {
-    write(text).map(|_| ExitCode::SUCCESS)
-}
-
-/// Writes part of a result. Returns `false` if the reader has closed the pipe.
-pub(super) fn write(text: &str) -> Result<bool, Error> {
-    let text = text::visible_lines(text);
-    let mut output = std::io::stdout().lock();
-    match output.write_all(text.as_bytes()).and_then(|()| output.flush()) {
-        Ok(()) => Ok(true),
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(false),
-        Err(error) => Err(error.into()),
-    }
 }

@@ -7,7 +7,7 @@ use tidemill_model::execution::Failure;
 use tidemill_model::id::{ClusterId, JobId, TaskManagerName};
 use tidemill_model::job::JobStatus;
 
-use super::cluster::{Answers, leading, several_clusters};
+use super::answers::{Answers, leading, several_clusters};
 use super::local_cluster::{Layout, ProcessName};
 use crate::job_client::{
     AttemptDetails, ClusterStatus, DrainingSet, Freshness, JobDetails, JobSummary, KeptLog, LogText, MemberStatus,

@@ -5,10 +5,11 @@ use std::process::ExitCode;
 use clap::Args;
 use tidemill_model::id::{AttemptNumber, TaskManagerName};
 
-use super::arguments::ClusterArguments;
+use super::connect::client;
 use super::error::{Error, FAILED};
 use super::job_name::JobName;
-use super::jobs::{client, print, write};
+use super::output::{print, write};
+use super::shared_arguments::ClusterArguments;
 use super::{json, text};
 use crate::job_client::{JobLogs, KeptLog};
 

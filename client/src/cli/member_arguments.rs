@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::arguments::TargetArguments;
+use super::shared_arguments::TargetArguments;
 
 /// Arguments of `cluster members`.
 #[derive(Debug, Args)]

@@ -1,9 +1,11 @@
 //! The `tidemill` command line: argument parsing and command dispatch.
 
 mod admin;
+mod answers;
 mod arguments;
 mod checkpoints;
 mod cluster;
+mod connect;
 mod contents;
 mod error;
 mod install;
@@ -15,8 +17,10 @@ mod logs;
 mod member_arguments;
 mod members;
 mod new;
+mod output;
 mod program;
 mod savepoints;
+mod shared_arguments;
 mod sinks;
 mod source;
 mod task_manager_arguments;

@@ -12,7 +12,7 @@ use std::process::{Command, ExitCode, Output};
 
 use clap::Args;
 
-use super::jobs::print;
+use super::output::print;
 use super::source::Source;
 
 /// Dependencies of the template. The new crate cannot share a name with them.

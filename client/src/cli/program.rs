@@ -10,9 +10,10 @@ use tidemill_model::config::{
     CLIENT_TIMEOUT, Configuration, EXECUTION_STATE_RECOVERY_IGNORE_UNCLAIMED, EXECUTION_STATE_RECOVERY_PATH, Scope,
 };
 
-use super::arguments::{COORDINATORS_VARIABLE, InfoCommand, RunCommand};
+use super::arguments::{InfoCommand, RunCommand};
 use super::block_on;
 use super::error::Error;
+use super::shared_arguments::COORDINATORS_VARIABLE;
 use crate::job_client::{DEFAULT_TIMEOUT, JobClient};
 use crate::notice::find_leader;
 

@@ -8,10 +8,12 @@ use clap::{Args, Subcommand};
 use tidemill_model::id::{CheckpointId, JobId};
 use tidemill_model::job::JobStatus;
 
-use super::arguments::ClusterArguments;
+use super::connect::client;
 use super::error::{Error, FAILED};
 use super::job_name::JobName;
-use super::jobs::{client, ended, print};
+use super::jobs::ended;
+use super::output::print;
+use super::shared_arguments::ClusterArguments;
 use super::{contents, json};
 use crate::job_client::{JobClient, TakenSavepoint};
 

@@ -6,10 +6,11 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use tidemill_model::id::CheckpointId;
 
-use super::arguments::ClusterArguments;
+use super::connect::client;
 use super::error::Error;
 use super::job_name::JobName;
-use super::jobs::{client, print};
+use super::output::print;
+use super::shared_arguments::ClusterArguments;
 use super::text::table;
 use crate::job_client::{NewestCommit, PendingSink, PendingSinks};
 

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::arguments::TargetArguments;
+use super::shared_arguments::TargetArguments;
 
 /// Arguments of `taskmanager`.
 #[derive(Debug, Subcommand)]

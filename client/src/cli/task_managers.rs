@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use super::connect::{PATIENCE, target_client};
 use super::error::Error;
-use super::jobs::{PATIENCE, print};
-use super::members::client;
+use super::output::print;
 use super::task_manager_arguments::{DrainCommand, ListCommand, TaskManagerCommand, UndrainCommand};
 use super::{json, text};
 use crate::job_client::{DrainingSet, JobClient, TaskManagerStatus};
@@ -16,11 +16,11 @@ const LOOK: Duration = Duration::from_millis(300);
 pub(super) async fn run(before_command: Option<Vec<String>>, command: TaskManagerCommand) -> Result<ExitCode, Error> {
     match command {
         TaskManagerCommand::List(ListCommand { target, json }) => {
-            let managers = client(target, before_command)?.with_timeout(PATIENCE).task_managers().await?;
+            let managers = target_client(target, before_command)?.with_timeout(PATIENCE).task_managers().await?;
             print(&if json { json::task_manager_list(&managers) } else { text::task_managers(&managers) })
         }
         TaskManagerCommand::Drain(DrainCommand { target, task_manager, wait, json }) => {
-            let client = client(target, before_command)?;
+            let client = target_client(target, before_command)?;
             let set = client.drain(&task_manager).await?;
             if wait {
                 wait_until_left(&client, &set).await?;
@@ -29,7 +29,7 @@ pub(super) async fn run(before_command: Option<Vec<String>>, command: TaskManage
             report(&set, what, json)
         }
         TaskManagerCommand::Undrain(UndrainCommand { target, task_manager, json }) => {
-            report(&client(target, before_command)?.undrain(&task_manager).await?, "may be used again", json)
+            report(&target_client(target, before_command)?.undrain(&task_manager).await?, "may be used again", json)
         }
     }
 }

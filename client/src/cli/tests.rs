@@ -14,9 +14,11 @@ use tidemill_model::job_graph::{JobGraph, JobVertex, OperatorDescriptor, SlotSha
 use tidemill_model::time::Timestamp;
 use uuid::Uuid;
 
-use super::arguments::{Arguments, ClusterCommand, Command, choose_coordinators};
-use super::cluster::{Answers, ask, verdict};
+use super::answers::Answers;
+use super::arguments::{Arguments, ClusterCommand, Command};
+use super::cluster::{ask, verdict};
 use super::error::Error;
+use super::shared_arguments::choose_coordinators;
 use super::{json, program, text};
 use crate::job_client::tests::standin::{Leadership, Standins};
 use crate::job_client::{

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tidemill_model::job::JobStatus;
 use tidemill_model::time::Timestamp;
 
+use super::answers::{Answers, leading, several_clusters};
 use super::checkpoints;
-use super::cluster::{Answers, leading, several_clusters};
 use super::json::{role, status_failure};
 use super::local_cluster::{Layout, ProcessName};
 use crate::job_client::{

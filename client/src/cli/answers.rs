@@ -1,0 +1,36 @@
+//! The coordinators' responses to a status query.
+
+use std::collections::BTreeMap;
+
+use tidemill_model::id::ClusterId;
+
+use crate::job_client::{self, ClusterStatus};
+
+/// Status response of each coordinator, by address.
+pub(super) type Answers = Vec<(String, Result<ClusterStatus, job_client::Error>)>;
+
+/// Returns the leader's status. If several coordinators claim leadership, the highest epoch wins.
+pub(super) fn leading(answers: &Answers) -> Option<&ClusterStatus> {
+    let statuses = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+    statuses.filter(|status| status.from_leader()).max_by_key(|status| status.epoch)
+}
+
+/// Returns an alarm if the responses come from more than one cluster.
+pub(super) fn several_clusters(answers: &Answers) -> Option<String> {
+    let mut clusters: BTreeMap<ClusterId, Vec<&str>> = BTreeMap::new();
+    for (address, answer) in answers {
+        if let Ok(status) = answer {
+            clusters.entry(status.cluster).or_default().push(address);
+        }
+    }
+    let described =
+        clusters.iter().map(|(cluster, addresses)| format!("{} of cluster {cluster}", addresses.join(", ")));
+    let described: Vec<String> = described.collect();
+    (described.len() > 1).then(|| {
+        format!(
+            "these coordinators are of several clusters, each with jobs of its own: {}; give those of one cluster only, and \
+             see coordinator.join",
+            described.join("; ")
+        )
+    })
+}

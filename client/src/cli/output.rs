@@ -1,0 +1,23 @@
+//! Writes command results to standard output.
+
+use std::io::Write;
+use std::process::ExitCode;
+
+use super::error::Error;
+use crate::visible::visible_lines;
+
+/// Writes a result to standard output. A closed pipe, as with `head`, is not an error.
+pub(super) fn print(text: &str) -> Result<ExitCode, Error> {
+    write(text).map(|_| ExitCode::SUCCESS)
+}
+
+/// Writes part of a result. Returns `false` if the reader has closed the pipe.
+pub(super) fn write(text: &str) -> Result<bool, Error> {
+    let text = visible_lines(text);
+    let mut output = std::io::stdout().lock();
+    match output.write_all(text.as_bytes()).and_then(|()| output.flush()) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
