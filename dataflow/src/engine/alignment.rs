@@ -1,40 +1,39 @@
-//! What the control on several input channels means together: the lowest watermark, the aligned barrier, the last end.
+//! Combines the watermarks, barriers and end of input of several input channels.
 //!
-//! Barriers are aligned as in Carbone et al., "Lightweight Asynchronous Snapshots for Distributed Dataflows" (2015): the
-//! snapshot of a checkpoint is taken when its barrier has come on every channel that is still open.
+//! Alignment follows Carbone et al., "Lightweight Asynchronous Snapshots for Distributed Dataflows" (2015). A task
+//! takes its snapshot once the barrier has arrived on every open channel.
 //!
-//! An unaligned snapshot is taken before: as in Chandy and Lamport, "Distributed Snapshots" (1985), the state of a
-//! channel is then what comes on it between the snapshot and the barrier, and is kept with the snapshot. Nothing has to
-//! overtake anything in the channels: every task hears of a checkpoint from the leader as well.
+//! An unaligned snapshot is taken earlier, as in Chandy and Lamport, "Distributed Snapshots" (1985). Elements that
+//! arrive between the snapshot and the barrier are stored as channel state. Channels need no reordering, because the
+//! leader also announces each checkpoint to every task.
 
 use tidemill_model::checkpoint::CheckpointingMode;
 
 use crate::record::{Control, END_OF_TIME, Timestamp};
 
-/// What one channel has said.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Channel {
     watermark: Option<Timestamp>,
-    /// Whether the barrier of the checkpoint that is being aligned has come.
+    /// Whether the barrier under alignment has arrived.
     reached: bool,
     idle: bool,
     ended: bool,
-    /// Whether what comes is part of the checkpoint whose snapshot was taken before this channel's barrier.
+    /// Whether arriving elements belong to the unaligned checkpoint.
     in_flight: bool,
 }
 
-/// What an element that has come, and was not processed yet, is to the checkpoint whose snapshot was taken before.
+/// Role of an unprocessed element in the current unaligned checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Arrival {
-    /// A part of it: its producer sent it before the barrier, and no state reflects it.
+    /// Channel state: sent before the barrier, but not reflected in the snapshot.
     InFlight,
-    /// The barrier that was awaited on this channel, which means nothing else.
+    /// The awaited barrier, which needs no further processing.
     Barrier,
-    /// Nothing: it came after the barrier, or need not be kept.
+    /// Arrived after the barrier, or need not be stored.
     Other,
 }
 
-/// When the snapshot of a checkpoint is to be taken without the barriers that are missing.
+/// Alignment deadline of a checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Expected {
     checkpoint: u64,
@@ -43,30 +42,31 @@ struct Expected {
 
 /// The control state of an input gate.
 ///
-/// Invariants: a channel that has ended is not readable, nor, with exactly-once checkpoints, one that waits for others
-/// to reach a barrier; no channel waits for a barrier of a checkpoint that was given up; the watermark only grows,
-/// whatever idle channels say when they come back; only of a checkpoint whose snapshot was taken early is anything in
-/// flight, on channels that are readable.
+/// Invariants:
+/// - An ended channel is not readable. With exactly-once checkpoints, neither is a channel blocked by alignment.
+/// - No channel waits for the barrier of an aborted checkpoint.
+/// - The watermark never decreases, even when idle channels resume.
+/// - Only unaligned checkpoints have in-flight elements, and only on readable channels.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Alignment {
     channels: Vec<Channel>,
     mode: CheckpointingMode,
     /// The checkpoint whose barrier some channels have reached and others have not.
     aligning: Option<u64>,
-    /// The newest checkpoint that is aligned or given up: barriers up to it mean nothing any more.
+    /// Newest aligned or aborted checkpoint. Barriers up to this id are ignored.
     settled: u64,
-    /// The checkpoint that a task has heard of and that is not settled.
+    /// Announced checkpoint that is not yet settled, if any.
     expected: Option<Expected>,
-    /// The checkpoint whose snapshot was taken while barriers were missing, until they have come.
+    /// Unaligned checkpoint with outstanding barriers, if any.
     overtaking: Option<u64>,
     watermark: Option<Timestamp>,
-    /// The highest watermark before the end of time that has come on any channel.
+    /// Highest watermark on any channel, excluding the end of time.
     latest: Option<Timestamp>,
     idle: bool,
 }
 
 impl Alignment {
-    /// Of a gate with this many channels.
+    /// Creates the state for a gate with `channel_count` channels.
     #[must_use]
     pub fn new(channel_count: usize, mode: CheckpointingMode) -> Self {
         let channel = Channel { watermark: None, reached: false, idle: false, ended: false, in_flight: false };
@@ -84,14 +84,13 @@ impl Alignment {
         }
     }
 
-    /// How far event time has come on any channel, before its end. Of one that has ended, nobody says it again after a
-    /// restart.
+    /// Returns the highest watermark seen before the end of time. An ended channel does not resend it after a restart.
     #[must_use]
     pub fn latest(&self) -> Option<Timestamp> {
         self.latest
     }
 
-    /// Event time had come this far on some channel; the least time says nothing.
+    /// Records a watermark reached on some channel. Ignores `Timestamp::MIN`.
     pub fn reach_time(&mut self, latest: Timestamp) {
         if latest > Timestamp::MIN {
             self.latest = self.latest.max(Some(latest));
@@ -116,12 +115,12 @@ impl Alignment {
         self.channels.iter().filter(|channel| !channel.ended)
     }
 
-    /// The channels from which records may still come: behind the end of time there is only the end of input.
+    /// Returns the channels that may still deliver records. Only the end of input follows the end of time.
     fn awaited(&self) -> impl Iterator<Item = &Channel> {
         self.open().filter(|channel| channel.watermark != Some(END_OF_TIME))
     }
 
-    /// Takes control from one channel; answers what the gate as a whole says on, in this order.
+    /// Handles a control element and returns the elements to forward, in order.
     pub fn step(&mut self, channel: usize, control: Control) -> Vec<Control> {
         let mut forward = Vec::new();
         match control {
@@ -157,8 +156,8 @@ impl Alignment {
         forward
     }
 
-    /// A barrier has come on a channel. That of a newer checkpoint ends the wait for an older one: a barrier that has
-    /// not come by then never will, since its checkpoint was given up where it is missing.
+    /// Handles a barrier. A newer barrier cancels the current alignment: its producer has abandoned the older
+    /// checkpoint.
     fn reach(&mut self, channel: usize, checkpoint: u64) {
         if checkpoint <= self.settled || self.aligning.is_some_and(|aligning| checkpoint < aligning) {
             return;
@@ -177,7 +176,7 @@ impl Alignment {
         }
     }
 
-    /// The checkpoints up to this one came to nothing: nobody waits for their barriers any more.
+    /// Aborts all checkpoints up to `checkpoint` and stops waiting for their barriers.
     pub fn abort(&mut self, checkpoint: u64) {
         if self.aligning.is_some_and(|aligning| aligning <= checkpoint) {
             self.release();
@@ -193,21 +192,21 @@ impl Alignment {
         self.expected.take_if(|expected| expected.checkpoint <= checkpoint);
     }
 
-    /// The task has heard of a checkpoint: if its barriers have not all come by then, its snapshot is taken without them.
+    /// Registers a checkpoint that becomes unaligned if barriers are missing at `overtake_at`.
     pub fn expect(&mut self, checkpoint: u64, overtake_at: Timestamp) {
         if checkpoint > self.settled && self.expected.is_none_or(|expected| expected.checkpoint < checkpoint) {
             self.expected = Some(Expected { checkpoint, overtake_at });
         }
     }
 
-    /// When [`overtake`](Self::overtake) is to be asked.
+    /// Returns when to call [`overtake`](Self::overtake), if at all.
     #[must_use]
     pub fn overtakes_at(&self) -> Option<Timestamp> {
         self.expected.map(|expected| expected.overtake_at)
     }
 
-    /// The checkpoint whose snapshot is to be taken now, although barriers are missing. All that comes on channels
-    /// without a barrier is in flight from here on, beginning with what has come and was not processed.
+    /// Returns the checkpoint to snapshot now despite missing barriers. All unprocessed and later elements before those
+    /// barriers are in flight.
     pub fn overtake(&mut self, now: Timestamp) -> Option<u64> {
         let Expected { checkpoint, .. } = self.expected.take_if(|expected| expected.overtake_at <= now)?;
         let older = self.aligning.is_some_and(|aligning| checkpoint < aligning);
@@ -226,19 +225,19 @@ impl Alignment {
         Some(checkpoint)
     }
 
-    /// The checkpoint whose snapshot was taken and whose barriers have not all come.
+    /// Returns the unaligned checkpoint with outstanding barriers, if any.
     #[must_use]
     pub fn overtaking(&self) -> Option<u64> {
         self.overtaking
     }
 
-    /// Whether what comes on this channel is to be shown to [`arrive`](Self::arrive) before it is processed.
+    /// Returns whether this channel's elements must pass [`arrive`](Self::arrive) before processing.
     #[must_use]
     pub fn is_in_flight(&self, channel: usize) -> bool {
         self.channels[channel].in_flight
     }
 
-    /// What control that has come on a channel is to the checkpoint that is overtaking; that a batch is in flight says
+    /// Classifies a control element for the unaligned checkpoint. For batches, use
     /// [`is_in_flight`](Self::is_in_flight).
     pub fn arrive(&mut self, channel: usize, control: Control) -> Arrival {
         let Some(overtaking) = self.overtaking.filter(|_| self.channels[channel].in_flight) else {
@@ -250,17 +249,17 @@ impl Alignment {
                 self.channels[channel].in_flight = false;
                 Arrival::Barrier
             }
-            // The producer knows that the older checkpoint was given up: its barrier never comes.
+            // The producer abandoned the older checkpoint, so its barrier will never arrive.
             Control::Barrier(checkpoint) if checkpoint > overtaking => {
                 self.give_up();
                 Arrival::Other
             }
-            // Said again by its producer, which starts from the checkpoint as one that had finished.
+            // The producer is restored as finished and resends this element.
             Control::EndOfInput => {
                 self.channels[channel].in_flight = false;
                 Arrival::Other
             }
-            // Of an older checkpoint; or an idleness that the producer, started anew, does not remember.
+            // Older barriers are stale, and a restarted producer does not restore idleness.
             Control::Barrier(_)
             | Control::Idle
             | Control::Active
@@ -272,12 +271,12 @@ impl Alignment {
         }
     }
 
-    /// The checkpoint that was overtaking and has all its barriers now.
+    /// Takes the unaligned checkpoint once all its barriers have arrived.
     pub fn take_overtaken(&mut self) -> Option<u64> {
         if self.channels.iter().any(|channel| channel.in_flight) { None } else { self.overtaking.take() }
     }
 
-    /// Of the checkpoint that is overtaking, nothing more is kept.
+    /// Abandons the unaligned checkpoint.
     pub fn give_up(&mut self) {
         self.overtaking = None;
         for channel in &mut self.channels {
@@ -285,7 +284,7 @@ impl Alignment {
         }
     }
 
-    /// The barrier that every channel still open has reached; the channels are readable again.
+    /// Returns the barrier that all open channels have reached, and unblocks them.
     fn aligned_barrier(&mut self) -> Option<u64> {
         let checkpoint = self.aligning?;
         if self.open().any(|channel| !channel.reached) {
@@ -300,12 +299,11 @@ impl Alignment {
         Some(checkpoint)
     }
 
-    /// The least watermark of the channels that are awaited and not idle, when it grew; the greatest when all are idle,
-    /// since none of them holds the others back.
+    /// Advances to the minimum watermark of the active, awaited channels. If all are idle, none limits progress, so the
+    /// maximum applies.
     ///
-    /// The end of time comes when nothing more is awaited: an idle channel may yet have records, all of which would be
-    /// late. Before it comes how far event time has got on any channel, so that what happens until then does not depend on
-    /// which of them ends last.
+    /// The end of time requires that no channel is awaited. Otherwise, later records of an idle channel would be late.
+    /// The highest watermark seen is emitted first, so results do not depend on which channel ends last.
     fn advanced_watermarks(&mut self, idle: bool) -> [Option<Timestamp>; 2] {
         if self.awaited().next().is_none() {
             let end = self.open().filter_map(|channel| channel.watermark).max();
@@ -322,7 +320,7 @@ impl Alignment {
         [reached.and_then(|reached| self.advance(reached)), None]
     }
 
-    /// The watermark, if it is a later one.
+    /// Raises the watermark. Returns `None` if unchanged.
     fn advance(&mut self, reached: Timestamp) -> Option<Timestamp> {
         let grown = self.watermark.is_none_or(|watermark| watermark < reached);
         grown.then(|| *self.watermark.insert(reached))

@@ -1,29 +1,28 @@
-//! Which checkpoints somebody may still wait for.
+//! Tracks the checkpoints that the leader may still await.
 
 use std::collections::BTreeSet;
 
 use tidemill_model::id::CheckpointId;
 
-/// The checkpoints that a process was told of and that are not known to have ended.
+/// Triggered checkpoints that are not known to have ended.
 ///
-/// A leader has no more under way than the job allows, and a new leader gives up those of its predecessor before it
-/// triggers its own. So when more are known here, the older ones are nobody's: to write them would only make the newer
-/// ones late, and with leaders that change faster than a snapshot is written, every one of them.
+/// A leader respects the job's concurrency limit and aborts its predecessor's checkpoints before triggering new ones.
+/// The oldest checkpoints beyond the limit are therefore obsolete, and writing them would delay newer ones. If leaders
+/// change faster than a snapshot is written, every checkpoint would be late.
 #[derive(Debug)]
 pub(crate) struct Awaited {
-    /// How many may be under way at once.
+    /// Maximum number of concurrent checkpoints.
     most: usize,
     /// Invariant: at most `most`.
     known: BTreeSet<CheckpointId>,
 }
 
 impl Awaited {
-    /// None at first; at most so many.
     pub(crate) fn new(concurrent_max: u32) -> Self {
         Self { most: usize::try_from(concurrent_max).unwrap_or(usize::MAX).max(1), known: BTreeSet::new() }
     }
 
-    /// A checkpoint is wanted; answers those that nobody waits for any more.
+    /// Registers a checkpoint and returns the checkpoints that are now superseded.
     pub(crate) fn triggered(&mut self, checkpoint: CheckpointId) -> Vec<CheckpointId> {
         self.known.insert(checkpoint);
         let mut superseded = Vec::new();
@@ -33,12 +32,11 @@ impl Awaited {
         superseded
     }
 
-    /// A checkpoint came to nothing.
     pub(crate) fn aborted(&mut self, checkpoint: CheckpointId) {
         self.known.remove(&checkpoint);
     }
 
-    /// A checkpoint is committed, and no older one will be.
+    /// Removes a committed checkpoint and all older ones, which can no longer complete.
     pub(crate) fn completed(&mut self, checkpoint: CheckpointId) {
         self.known.retain(|known| *known > checkpoint);
     }
@@ -53,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leaders_checkpoint_makes_its_predecessors_nobodys() {
+    fn a_new_leaders_checkpoint_supersedes_its_predecessors() {
         let mut awaited = Awaited::new(1);
         assert_eq!(superseded(&mut awaited, 1), [0; 0]);
         assert_eq!(superseded(&mut awaited, 1), [0; 0], "told twice");

@@ -1,20 +1,20 @@
-//! A value that can be shared with a snapshot: whoever changes it then gets a copy.
+//! A value shared with snapshots and copied on write.
 
 use std::sync::Arc;
 
-/// A value that belongs to one owner, or that a snapshot may have, too.
+/// A value that is either exclusively owned or shared with a snapshot.
 ///
-/// Which of both is a tag beside the value and no reference count: to change it costs no atomic instruction.
+/// An enum tag tracks ownership, so mutation needs no atomic reference count check.
 #[derive(Debug, Clone)]
 pub enum CopyOnWrite<T> {
-    /// Nobody else looks at it.
+    /// Exclusively owned.
     Own(T),
-    /// A snapshot has it, or has had it: it does not change.
+    /// Immutable, because a snapshot may still hold it.
     Shared(Arc<T>),
 }
 
 impl<T> CopyOnWrite<T> {
-    /// The value.
+    /// Borrows the value.
     #[inline(always)]
     pub fn get(&self) -> &T {
         match self {
@@ -25,7 +25,7 @@ impl<T> CopyOnWrite<T> {
 }
 
 impl<T: Default> CopyOnWrite<T> {
-    /// The value as it is now, which later changes do not show in.
+    /// Returns a snapshot that later changes do not affect.
     pub fn share(&mut self) -> Arc<T> {
         let shared = match std::mem::take(self) {
             Self::Own(value) => Arc::new(value),
@@ -37,7 +37,7 @@ impl<T: Default> CopyOnWrite<T> {
 }
 
 impl<T: Default + Clone> CopyOnWrite<T> {
-    /// The value, to be changed.
+    /// Borrows the value mutably, copying it if still shared.
     #[inline(always)]
     pub fn get_mut(&mut self) -> &mut T {
         if let Self::Shared(_) = self {
@@ -56,11 +56,11 @@ impl<T: Default + Clone> CopyOnWrite<T> {
         *self = Self::Own(value);
     }
 
-    /// The value for oneself; an empty one stays.
+    /// Takes the value and leaves the default.
     pub fn take(&mut self) -> T {
         match std::mem::take(self) {
             Self::Own(value) => value,
-            // A snapshot that is written by now has let go of it.
+            // A fully written snapshot has released its reference.
             Self::Shared(shared) => Arc::try_unwrap(shared).unwrap_or_else(|shared| (*shared).clone()),
         }
     }

@@ -1,22 +1,22 @@
-//! Credits and sequence numbers: how much of a channel may be in flight, and whether all of it arrived.
+//! Credit-based flow control and sequence checks for channels.
 //!
-//! The consumer grants credits, the producer spends one per element. A channel whose consumer is slow therefore stops
-//! its own producer, and nothing of it stands in the way of other channels on the same connection.
+//! The consumer grants credits, and the producer spends one per element. A slow consumer thus blocks only its own
+//! channel, not the shared connection.
 
 use super::frame::ChannelId;
 
-/// How many elements of one channel may be in flight.
+/// Maximum number of in-flight elements per channel.
 ///
 /// Eight batches of about 32 KiB keep a path of 10 Gbit/s and 0.2 ms busy; for an exchange of 16 by 16 sub-tasks they
 /// hold at most 64 MiB.
 pub const CREDITS_PER_CHANNEL: u32 = 8;
 
-/// How many credits the consumer collects before it sends them back: each costs the connection's writer a wake-up.
+/// Number of credits returned together. Each credit frame wakes the connection's writer.
 ///
 /// Less than [`CREDITS_PER_CHANNEL`], so a producer without credits always has some coming.
 pub const CREDITS_PER_FRAME: u32 = CREDITS_PER_CHANNEL / 2;
 
-/// What a side of a channel did that the protocol does not allow. Each ends the connection.
+/// A protocol violation, which closes the connection.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A frame is missing or came twice.
@@ -24,9 +24,9 @@ pub enum Error {
     Sequence {
         /// The channel.
         channel: ChannelId,
-        /// What had to follow.
+        /// Expected sequence number.
         expected: u64,
-        /// What did.
+        /// Received sequence number.
         found: u64,
     },
     /// An element without a credit.
@@ -40,7 +40,7 @@ pub enum Error {
     NeverSpent {
         /// The channel.
         channel: ChannelId,
-        /// How many came.
+        /// Number of credits received.
         count: u32,
     },
     /// An element after the end of input.
@@ -64,7 +64,7 @@ pub struct OutboundAccount {
 }
 
 impl OutboundAccount {
-    /// An account with the first credits.
+    /// Creates an account with the initial credits.
     #[must_use]
     pub fn new(channel: ChannelId) -> Self {
         Self { channel, sent: 0, granted: u64::from(CREDITS_PER_CHANNEL), credit_frames: 0, ended: false }
@@ -87,7 +87,7 @@ impl OutboundAccount {
         Ok(self.sent - 1)
     }
 
-    /// Books credits that came back.
+    /// Adds returned credits.
     ///
     /// # Errors
     /// A credit frame is missing, or the credits are more than were spent.
@@ -112,14 +112,14 @@ pub struct InboundAccount {
     received: u64,
     /// Invariant: at most `received`.
     released: u64,
-    /// Invariant: at most `received`; above `released` by what was lent.
+    /// Invariant: at most `received`. Exceeds `released` only by lent credits.
     returned: u64,
     credit_frames: u64,
     ended: bool,
 }
 
 impl InboundAccount {
-    /// An account of a channel on which nothing has come yet.
+    /// Creates the account of a new channel.
     #[must_use]
     pub fn new(channel: ChannelId) -> Self {
         Self { channel, received: 0, released: 0, returned: 0, credit_frames: 0, ended: false }
@@ -131,10 +131,10 @@ impl InboundAccount {
         self.ended
     }
 
-    /// Books an element.
+    /// Records a received element.
     ///
     /// # Errors
-    /// One before it is missing, the producer had no credit for it, or the channel had ended.
+    /// The element is out of sequence, lacks a credit, or follows the end of input.
     pub fn receive(&mut self, sequence: u64, ends: bool) -> Result<(), Error> {
         let channel = self.channel;
         check_sequence(channel, self.received, sequence)?;
@@ -149,8 +149,8 @@ impl InboundAccount {
         Ok(())
     }
 
-    /// Books that an element was consumed; some if credits are to be sent back now: their frame's sequence number, and
-    /// how many they are. A release without an element counts for nothing, and an ended channel needs no credits.
+    /// Records a consumed element. Returns the sequence number and count of a credit frame, if one is due. A release
+    /// without an element is ignored, and an ended channel needs no credits.
     pub fn release(&mut self) -> Option<(u64, u32)> {
         if self.released == self.received {
             return None;
@@ -164,8 +164,8 @@ impl InboundAccount {
         Some((self.credit_frames - 1, CREDITS_PER_FRAME))
     }
 
-    /// Lends the producer a credit if it has none left, though nothing was consumed: so that a barrier comes that others
-    /// wait for. It is worked off by what is consumed next. The result is that of [`release`](Self::release).
+    /// Lends a credit to a producer that has none, so that an awaited barrier can arrive. Later consumption repays the
+    /// loan. Returns the same as [`release`](Self::release).
     pub fn lend(&mut self) -> Option<(u64, u32)> {
         if self.ended || self.received < self.returned + u64::from(CREDITS_PER_CHANNEL) {
             return None;
@@ -251,7 +251,7 @@ mod tests {
             assert_eq!(producer.send(false), Ok(8 + lent));
             assert_eq!(consumer.receive(8 + lent, false), Ok(()));
         }
-        // Fourteen wait: six are consumed for those that were lent, the others give credits as ever.
+        // Of the 14 queued elements, six repay the loans and the rest return credits.
         let returned: Vec<usize> = (1..=14).filter(|_| consumer.release().is_some()).collect();
         assert_eq!(returned, [10, 14]);
         assert_eq!((producer.grant(6, 4), producer.grant(7, 4)), (Ok(()), Ok(())));

@@ -1,62 +1,62 @@
-//! How many records a batch has at most, so that what waits before a slow consumer is about a second's work.
+//! Limits batch sizes so that a slow consumer's queue holds about one second of work.
 //!
-//! A barrier waits behind what is in flight, and so does each checkpoint. The number of elements on a channel is bounded
-//! for the sake of memory; how long they take, only the consumer's speed says. The producer learns that without being
-//! told: a channel without room has a known number of elements, and what was sent before them the consumer has taken.
+//! Barriers queue behind in-flight elements, which delays checkpoints. Channel capacity bounds memory, but not
+//! processing time. The producer infers the consumer's speed: a full channel holds a known number of elements, so all
+//! earlier ones were consumed.
 
 use std::time::Duration;
 
-/// How long a consumer is to be at work with what is in flight to it.
+/// Target processing time of the in-flight records.
 const IN_FLIGHT: Duration = Duration::from_secs(1);
 
-/// A consumer that takes so long for less than a full channel is slow enough to be judged by it.
+/// Sampling time that suffices even if less than a full channel was consumed.
 const LONG: Duration = Duration::from_millis(250);
 
-/// How much larger batches become at most with each look at the consumer: one look may be at its best moment.
+/// Maximum growth factor per sample, because one sample may catch the consumer's peak speed.
 const GROWTH: usize = 4;
 
-/// What a producer knows of one consumer.
+/// A producer's estimate of one consumer's speed.
 #[derive(Debug, Clone)]
 pub struct Flight {
-    /// How many records had been sent after each of the last elements: as many of these as may be in flight.
+    /// Ring buffer of cumulative record counts, one per possible in-flight element.
     sent: Vec<u64>,
-    /// How many elements have been sent.
+    /// Number of elements sent.
     elements: u64,
-    /// The last look at the channel when it had no room; none: it has had room since.
+    /// Last sample of the full channel. `None`: no sample since the consumer caught up.
     full: Option<Look>,
-    /// How many records a batch has at most.
+    /// Maximum records per batch.
     records: usize,
 }
 
-/// What had happened when the producer could go on.
+/// Sample taken when the producer was unblocked.
 #[derive(Debug, Clone, Copy)]
 struct Look {
     at: Duration,
     elements: u64,
-    /// How many records the consumer had taken.
+    /// Number of records consumed.
     taken: u64,
 }
 
 impl Flight {
-    /// A channel that has room for so many elements. How fast its consumer is shows with the first few records.
+    /// Creates an estimate for a channel of `room` elements. The first few records probe the consumer's speed.
     #[must_use]
     pub fn new(room: usize) -> Self {
         Self { sent: vec![0; room.max(1)], elements: 0, full: None, records: 1 }
     }
 
-    /// How many records the next batch has at most, as far as the consumer's speed is concerned.
+    /// Returns the batch size limit for the consumer's speed.
     #[must_use]
     pub fn records(&self) -> usize {
         self.records
     }
 
-    /// The consumer has come to all but the last element: it could do with more at a time.
+    /// Doubles the limit. Call when at most one element is queued.
     pub fn keeps_up(&mut self) {
         self.full = None;
         self.records = self.records.saturating_mul(2);
     }
 
-    /// An element has been sent, with so many records. `waited`: there was no room for it until this time.
+    /// Records a sent element. `waited` is the time when the producer was unblocked, or `None` if it did not wait.
     pub fn sent(&mut self, records: usize, waited: Option<Duration>) {
         let room = self.sent.len();
         let slot = usize::try_from(self.elements).unwrap_or_default() % room;
@@ -79,7 +79,7 @@ impl Flight {
         if now.elements - last.elements < room && time < LONG {
             return;
         }
-        // So many records take that long; each element in flight gets its share of what takes as long as it may.
+        // Scale the measured rate to the target time and divide it among the in-flight elements.
         let worth =
             u128::from(now.taken - last.taken) * IN_FLIGHT.as_nanos() / time.as_nanos().max(1) / u128::from(room);
         let worth = usize::try_from(worth).unwrap_or(usize::MAX);
@@ -97,7 +97,7 @@ mod tests {
     const ROOM: usize = 16;
     const BATCH_MAX: usize = 1024;
 
-    /// A producer that is as fast as it can, and its consumer.
+    /// An unthrottled producer and its consumer.
     struct Channel {
         flight: Flight,
         waiting: VecDeque<usize>,
@@ -109,7 +109,7 @@ mod tests {
             Self { flight: Flight::new(ROOM), waiting: VecDeque::new(), now: Duration::ZERO }
         }
 
-        /// Sends elements while the consumer takes so long for each record.
+        /// Sends elements to a consumer that needs `each` per record.
         fn send(&mut self, elements: usize, each: Duration) {
             for _ in 0..elements {
                 let waited = self.waiting.len() == ROOM;
@@ -126,7 +126,7 @@ mod tests {
             }
         }
 
-        /// How long the consumer is at work with what waits.
+        /// Returns the processing time of the queued records.
         fn in_flight(&self, each: Duration) -> Duration {
             each * u32::try_from(self.waiting.iter().sum::<usize>()).unwrap()
         }

@@ -1,4 +1,4 @@
-//! The frames of a data connection: what travels between two executors, and its bytes.
+//! Frame format of data connections between executors.
 //!
 //! ```text
 //!  0       4  5  6    8    12   16   20       28    32
@@ -21,22 +21,21 @@ pub const VERSION: u8 = 1;
 /// The bytes before the payload.
 pub const HEADER_BYTES: usize = 32;
 
-/// The most that one payload may have: a bound on what a peer can make this process hold for one frame.
+/// Maximum payload size. Bounds the memory that a peer can claim with one frame.
 pub const MAX_PAYLOAD_BYTES: usize = 64 * 1024 * 1024;
 
-/// What is allotted before a payload's bytes have come: a header alone must not make us allot what it claims.
+/// Maximum initial allocation, so that a header alone cannot force a large one.
 const FIRST_ALLOTMENT_BYTES: usize = 64 * 1024;
 
-/// The bytes of the `length` field, which do not count themselves.
+/// Size of the `length` field, which its value excludes.
 const LENGTH_BYTES: usize = 4;
 
-/// Where the checksum stands in the header.
 const CHECKSUM_OFFSET: usize = HEADER_BYTES - 4;
 
 /// One channel between two sub-tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChannelId {
-    /// Which edge of the job graph, as an index into `JobGraph::edges`.
+    /// Index into `JobGraph::edges`.
     pub edge: u32,
     /// The producing sub-task.
     pub from: SubtaskIndex,
@@ -50,7 +49,7 @@ impl fmt::Display for ChannelId {
     }
 }
 
-/// What travels on a channel, encoded. Control goes between batches, in band.
+/// An encoded channel element. Control elements travel in band between batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WireElement {
     /// Encoded records.
@@ -59,18 +58,18 @@ pub enum WireElement {
     Watermark(i64),
     /// The border between the records before and after the checkpoint of this id.
     Barrier(u64),
-    /// Nothing comes for an unknown time; others need not wait for this channel's watermark.
+    /// The channel is idle and does not hold back the watermark.
     Idle,
-    /// Records come again.
+    /// The channel is no longer idle.
     Active,
     /// Nothing follows on this channel.
     EndOfInput,
 }
 
-/// What travels on a connection.
+/// A message on a data connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Frame {
-    /// The dialling side has read that it was accepted: the first frame, and the only one without a channel.
+    /// Confirms that the dialling side saw its acceptance. The first frame, and the only one without a channel.
     Open,
     /// An element of a channel, from its producer to its consumer.
     Element {
@@ -78,7 +77,7 @@ pub enum Frame {
         channel: ChannelId,
         /// Counts the channel's elements from 0.
         sequence: u64,
-        /// What was sent.
+        /// The payload.
         element: WireElement,
     },
     /// Credits of a channel, from its consumer to its producer.
@@ -87,12 +86,12 @@ pub enum Frame {
         channel: ChannelId,
         /// Counts the channel's credit frames from 0.
         sequence: u64,
-        /// How many elements more may be in flight.
+        /// Number of credits granted.
         count: u32,
     },
 }
 
-/// Why bytes are no frame.
+/// A frame encoding or decoding error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A length that leaves no room for the header.
@@ -116,9 +115,9 @@ pub enum Error {
     /// Damaged in transit, or never a frame.
     #[error("decode frame: checksum {computed:08x} differs from the frame's {found:08x}")]
     Checksum {
-        /// What the bytes give.
+        /// Checksum of the received bytes.
         computed: u32,
-        /// What the frame says.
+        /// Checksum in the header.
         found: u32,
     },
     /// A kind that this version does not have.
@@ -144,12 +143,12 @@ pub enum Error {
     /// The stream ended within a frame.
     #[error("decode frame: the stream ended within a frame, {missing} bytes before its end")]
     Truncated {
-        /// How many bytes are missing at least.
+        /// Minimum number of missing bytes.
         missing: usize,
     },
 }
 
-/// A frame's kind on the wire. The numbers are the format: never give one a second meaning.
+/// Frame kinds. The numbers are part of the format and must never be reused.
 mod kind {
     pub(super) const OPEN: u8 = 1;
     pub(super) const BATCH: u8 = 2;
@@ -162,7 +161,7 @@ mod kind {
 }
 
 impl Frame {
-    /// The frame's bytes: its header and its payload (shared with the batch, not copied).
+    /// Returns the header and the payload, which shares the batch's buffer.
     ///
     /// # Errors
     /// [`Error::TooLarge`], when the payload is beyond the limit.
@@ -189,7 +188,7 @@ impl Frame {
     }
 }
 
-/// Puts frames together from a stream's bytes, however they are cut.
+/// Reassembles frames from arbitrary chunks of a byte stream.
 #[derive(Debug)]
 pub struct FrameDecoder {
     header: [u8; HEADER_BYTES],
@@ -207,7 +206,7 @@ impl FrameDecoder {
     /// Takes bytes from the front of `input` until a frame is complete (then there may be more) or `input` is empty.
     ///
     /// # Errors
-    /// The bytes are no frame; the stream cannot be used any further.
+    /// The frame is malformed, which makes the stream unusable.
     pub fn decode(&mut self, input: &mut &[u8]) -> Result<Option<Frame>, Error> {
         if self.header_filled < HEADER_BYTES {
             let taken = take(input, HEADER_BYTES - self.header_filled);
@@ -229,10 +228,10 @@ impl FrameDecoder {
         self.frame(payload).map(Some)
     }
 
-    /// Checks that the stream, which has ended, did so between two frames.
+    /// Checks that the stream ended on a frame boundary.
     ///
     /// # Errors
-    /// [`Error::Truncated`], when it did not.
+    /// [`Error::Truncated`] if it ended within a frame.
     pub fn finish(&self) -> Result<(), Error> {
         let missing = match self.header_filled {
             0 => return Ok(()),

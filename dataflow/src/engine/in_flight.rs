@@ -1,7 +1,7 @@
-//! What was in flight on the channels of an edge when a snapshot was taken, in the frames that travel between executors.
+//! Stores an edge's in-flight elements in a snapshot, using the network frame format.
 //!
-//! Restored, it comes before anything new, in order, on the channels that it was on. Only records and watermarks are
-//! kept: idleness and the end of input are said again by a producer that starts anew.
+//! Restored elements are replayed in order on their channels, before new input. Only records and watermarks are stored.
+//! A restarted producer resends idleness and the end of input.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use bytes::Bytes;
 
 use super::frame::{self, ChannelId, Frame, FrameDecoder, WireElement};
 
-/// Why bytes are not what was in flight.
+/// An error in encoding or decoding in-flight elements.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// They are no frames, or an element is too large for one.
+    /// A frame is malformed or too large.
     #[error(transparent)]
     Frame(#[from] frame::Error),
     /// An element is missing, or came twice.
@@ -20,17 +20,17 @@ pub enum Error {
     Sequence {
         /// The channel.
         channel: ChannelId,
-        /// What had to follow.
+        /// Expected sequence number.
         expected: u64,
-        /// What did.
+        /// Stored sequence number.
         found: u64,
     },
-    /// Something that is never kept.
+    /// A frame holds neither records nor a watermark.
     #[error("read what was in flight: there is a frame that holds neither records nor a watermark")]
     Unexpected,
 }
 
-/// What was in flight on the channels of one edge.
+/// In-flight elements of one edge.
 #[derive(Debug, Default)]
 pub struct InFlight {
     bytes: Vec<u8>,
@@ -38,10 +38,10 @@ pub struct InFlight {
 }
 
 impl InFlight {
-    /// Adds what comes next on a channel.
+    /// Appends a channel's next element.
     ///
     /// # Errors
-    /// It is too large for a frame.
+    /// The element is too large for a frame.
     pub fn push(&mut self, channel: ChannelId, element: WireElement) -> Result<(), Error> {
         let next = self.next.entry(channel).or_default();
         let (header, payload) = Frame::Element { channel, sequence: *next, element }.encode()?;
@@ -51,28 +51,28 @@ impl InFlight {
         Ok(())
     }
 
-    /// How many bytes it takes.
+    /// Returns the size in bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Whether there is nothing.
+    /// Returns whether no element is stored.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// Its durable form.
+    /// Returns the bytes to persist.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
         self.bytes.into()
     }
 
-    /// The elements of [`into_bytes`](Self::into_bytes), with their channels, in the order of each channel.
+    /// Decodes the output of [`into_bytes`](Self::into_bytes), preserving each channel's order.
     ///
     /// # Errors
-    /// The bytes are something else.
+    /// The bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Vec<(ChannelId, WireElement)>, Error> {
         let mut decoder = FrameDecoder::default();
         let mut input = bytes;

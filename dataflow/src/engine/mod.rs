@@ -1,8 +1,5 @@
-//! The decisions of the data flow, pure: alignment of inputs and of sources, pacing of sources, which sub-task of theirs
-//! emits what, splits of files, frames, credits, how large batches are for slow consumers, windows, the order of
-//! asynchronous results, what a snapshot consists of and what it shares with its task, what state is, what was in flight
-//! when it was taken, in which pieces slow tasks process batches, which transactions a checkpoint commits, which
-//! checkpoints are waited for.
+//! Pure data flow logic: alignment, source pacing and splits, framing, flow control, windows, asynchronous ordering,
+//! snapshots and transactions.
 
 pub mod alignment;
 pub(crate) mod awaited;

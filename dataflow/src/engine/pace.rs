@@ -1,10 +1,10 @@
-//! How many records a rate-limited source owes by now.
+//! Emission schedule of a rate-limited source.
 
 use std::time::Duration;
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
-/// The pace of one sub-task of a source with a rate for all of them together.
+/// One sub-task's share of a source's total rate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pace {
     per_second: u64,
@@ -12,13 +12,13 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// `per_second` records among `parallelism` sub-tasks; a rate of 0 counts as 1.
+    /// Divides `per_second` records among `parallelism` sub-tasks. A rate of 0 counts as 1.
     #[must_use]
     pub fn new(per_second: u64, parallelism: u32) -> Self {
         Self { per_second: per_second.max(1), parallelism: parallelism.max(1) }
     }
 
-    /// How many records are due in all, `elapsed` after the start: the first one at once.
+    /// Returns the total records due after `elapsed`. The first is due immediately.
     #[must_use]
     pub fn due(self, elapsed: Duration) -> u64 {
         let due =
@@ -26,7 +26,7 @@ impl Pace {
         u64::try_from(due).unwrap_or(u64::MAX)
     }
 
-    /// How long after the start the record of this number, from 0, is due.
+    /// Returns when the zero-based record `number` is due, relative to the start.
     #[must_use]
     pub fn due_at(self, number: u64) -> Duration {
         let nanos = (u128::from(number) * u128::from(self.parallelism) * NANOS_PER_SECOND)

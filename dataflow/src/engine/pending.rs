@@ -1,41 +1,40 @@
-//! The order in which the results of asynchronous calls, and control between them, come out.
+//! Orders the results of asynchronous calls and the control elements between them.
 
 use std::collections::VecDeque;
 
 use crate::record::{Control, Timestamp};
 
-/// In which order results come out.
+/// Emission order of results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
-    /// That of the records.
+    /// Input order.
     Ordered,
-    /// As they become known, though none overtakes control, nor is overtaken by it.
+    /// Completion order, without crossing control elements.
     Unordered,
 }
 
-/// Names a call that has begun.
+/// Identifies a started call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ticket {
     segment: u64,
     time: Timestamp,
 }
 
-/// What comes out.
+/// An element ready for emission.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output<R> {
     /// The result of a call with its record's event time.
     Result(R, Timestamp),
-    /// Control.
+    /// A control element.
     Control(Control),
 }
 
-/// Calls whose results may come out in any order, and what follows them.
+/// Calls whose results may be reordered, and the control element that follows them.
 #[derive(Debug)]
 struct Segment<R> {
-    /// How many calls have no result yet.
     running: usize,
     ready: VecDeque<(R, Timestamp)>,
-    /// No call joins it any more.
+    /// Whether the segment accepts no more calls.
     closed: bool,
     end: Option<Control>,
 }
@@ -46,10 +45,10 @@ impl<R> Segment<R> {
     }
 }
 
-/// The calls of one operator, and the control that waits for them.
+/// An operator's pending calls and queued control elements.
 ///
-/// Invariants: `len` is the number of calls that have begun and whose results have not come out, at most `capacity`;
-/// only the last segment is open.
+/// Invariants: `len` counts started calls whose results are not yet emitted, and is at most `capacity`. Only the last
+/// segment is open.
 #[derive(Debug)]
 pub struct Pending<R> {
     order: Order,
@@ -61,26 +60,26 @@ pub struct Pending<R> {
 }
 
 impl<R> Pending<R> {
-    /// Nothing, with room for so many calls at a time.
+    /// Creates an empty queue for `capacity` concurrent calls.
     #[must_use]
     pub fn new(order: Order, capacity: usize) -> Self {
         Self { order, capacity, segments: VecDeque::new(), first: 0, len: 0 }
     }
 
-    /// Whether another call, or control, may join.
+    /// Returns whether another call or control element fits.
     #[must_use]
     pub fn has_room(&self) -> bool {
-        // Control that piles up behind one slow call counts, too: each takes a segment.
+        // Also bound the control elements behind a slow call: each takes a segment.
         self.len < self.capacity && self.segments.len() <= 2 * self.capacity
     }
 
-    /// Whether nothing is left to come out.
+    /// Returns whether everything has been emitted.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.segments.iter().all(|segment| segment.running == 0 && segment.ready.is_empty() && segment.end.is_none())
     }
 
-    /// A call begins, for a record of this event time.
+    /// Registers a call for a record with event time `time`.
     pub fn begin(&mut self, time: Timestamp) -> Ticket {
         if self.segments.back().is_none_or(|last| last.closed) {
             self.segments.push_back(Segment::new());
@@ -94,7 +93,7 @@ impl<R> Pending<R> {
         Ticket { segment, time }
     }
 
-    /// The result of a call is known; a call has one result.
+    /// Stores the result of a call. Call once per ticket.
     pub fn complete(&mut self, ticket: Ticket, result: R) {
         let place = usize::try_from(ticket.segment - self.first).expect("it is among the segments");
         let segment = &mut self.segments[place];
@@ -102,7 +101,7 @@ impl<R> Pending<R> {
         segment.ready.push_back((result, ticket.time));
     }
 
-    /// Control comes behind all calls so far. A watermark that follows another one at once replaces it.
+    /// Queues a control element behind all started calls. A watermark replaces a directly preceding watermark.
     pub fn control(&mut self, control: Control) {
         if let (Some(last), Control::Watermark(_)) = (self.segments.back_mut(), control)
             && matches!(last.end, Some(Control::Watermark(_)))
@@ -119,7 +118,7 @@ impl<R> Pending<R> {
         }
     }
 
-    /// What comes out next, if it is known.
+    /// Takes the next output. Returns `None` if it is not ready.
     pub fn pop(&mut self) -> Option<Output<R>> {
         loop {
             let first = self.segments.front_mut()?;

@@ -1,31 +1,30 @@
-//! How much of a batch a slow task processes before it looks at what else there is.
+//! Splits batches into pieces so that slow tasks stay responsive.
 
 use std::time::Duration;
 
-/// How long a piece is to take: a checkpoint that overtakes waits for the end of one.
+/// Target duration of a piece. An unaligned checkpoint waits for the current piece.
 const PIECE: Duration = Duration::from_millis(5);
 
-/// The size of pieces, by how long the last one took.
+/// Piece size, adapted to the duration of the last piece.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pieces {
     records: usize,
 }
 
 impl Default for Pieces {
-    /// Nothing is known of the task yet.
     fn default() -> Self {
         Self { records: 128 }
     }
 }
 
 impl Pieces {
-    /// How many records the next piece has at most.
+    /// Returns the record limit of the next piece.
     #[must_use]
     pub fn records(&self) -> usize {
         self.records
     }
 
-    /// A piece of so many records took so long.
+    /// Updates the limit after processing `records` in `time`.
     pub fn took(&mut self, records: usize, time: Duration) {
         let wanted =
             PIECE.as_nanos().saturating_mul(u128::try_from(records).unwrap_or(u128::MAX)) / time.as_nanos().max(1);

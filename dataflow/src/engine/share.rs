@@ -1,5 +1,4 @@
-//! Which numbers of a range a sub-task has still to emit: every P-th one, and after a change of parallelism what former
-//! sub-tasks had left.
+//! Distributes a range of numbers round-robin among sub-tasks, and redistributes the remainder on rescaling.
 
 use std::ops::Range;
 
@@ -14,7 +13,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// How many numbers it has.
+    /// Counts the numbers.
     #[must_use]
     pub fn count(self) -> u64 {
         self.end.saturating_sub(self.next).div_ceil(self.step)
@@ -31,7 +30,7 @@ impl Run {
         })
     }
 
-    /// Takes so many numbers off its front, at most.
+    /// Removes up to `most` numbers from the front.
     fn take(&mut self, most: u64) -> Self {
         let end = self.next.saturating_add(self.step.saturating_mul(most)).min(self.end);
         let taken = Self { end, ..*self };
@@ -40,27 +39,27 @@ impl Run {
     }
 }
 
-/// What one sub-task has still to emit of a range whose numbers are dealt out among all.
+/// The numbers that one sub-task has yet to emit.
 ///
-/// Invariant: the shares of all sub-tasks have no number in common, and together all that were not emitted.
+/// Invariant: the shares are disjoint and together cover all numbers not yet emitted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Share {
-    /// Every P-th of the numbers that nobody had begun with when there came to be P sub-tasks. It stays when it is used up:
-    /// where it has come to says how far the range is read.
+    /// Every P-th number of the range that was untouched when the parallelism became P. Retained when exhausted,
+    /// because it records the read position.
     own: Run,
-    /// What former sub-tasks had left of the numbers before.
+    /// Earlier numbers inherited from former sub-tasks.
     left: Vec<Run>,
 }
 
 impl Share {
-    /// Every `parallelism`-th number of the range, from that of `subtask` on.
+    /// Selects every `parallelism`-th number, starting at offset `subtask`.
     #[must_use]
     pub fn new(range: Range<u64>, subtask: u32, parallelism: u32) -> Self {
         let next = range.start.saturating_add(u64::from(subtask));
         Self { own: Run { next, step: u64::from(parallelism.max(1)), end: range.end }, left: Vec::new() }
     }
 
-    /// The same of a range that ends elsewhere: another program may have more or fewer numbers.
+    /// Changes the end of the range, which may differ in a restored program.
     #[must_use]
     pub fn until(mut self, end: u64) -> Self {
         self.own.end = end;
@@ -69,14 +68,14 @@ impl Share {
         self
     }
 
-    /// Deals out again what all former sub-tasks had left of a range that ends here; none: some of their shares are missing.
+    /// Redistributes the remaining numbers below `end`. Returns `None` if a former share is missing.
     #[must_use]
     pub fn of_former(former: Vec<Self>, end: u64, subtask: u32, parallelism: u32) -> Option<Self> {
         if u64::try_from(former.len()) != Ok(former.first()?.own.step) {
             return None;
         }
         let former: Vec<Self> = former.into_iter().map(|share| share.until(end)).collect();
-        // From here on nobody has emitted anything.
+        // No sub-task has emitted this number or a later one.
         let untouched = former.iter().map(|share| share.own.next).max()?.min(end);
         let left = former.iter().flat_map(|share| {
             let begun = Run { end: untouched, ..share.own };
@@ -87,13 +86,13 @@ impl Share {
         Some(Self { left, ..Self::new(untouched..end, subtask, parallelism) })
     }
 
-    /// How many numbers it has.
+    /// Counts the remaining numbers.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.left.iter().map(|run| run.count()).sum::<u64>().saturating_add(self.own.count())
     }
 
-    /// Takes the next numbers, so many at most; none: it has no more.
+    /// Takes up to `most` numbers. Returns `None` when exhausted.
     #[inline]
     pub fn take(&mut self, most: u64) -> Option<Run> {
         if self.left.is_empty() {
@@ -102,8 +101,8 @@ impl Share {
         Some(self.take_left(most))
     }
 
-    /// Takes from what was left, which is before the share's own numbers. The lowest come first, so that event times that
-    /// follow the numbers ascend.
+    /// Takes inherited numbers, which precede the share's own. Takes the lowest first, so that derived event times
+    /// ascend.
     #[cold]
     fn take_left(&mut self, most: u64) -> Run {
         self.left.sort_unstable_by_key(|run| run.next);
@@ -120,7 +119,7 @@ impl Share {
 mod tests {
     use super::*;
 
-    /// Takes so many numbers of each share, in pieces; each share's ascend.
+    /// Takes `many(index)` numbers from each share in pieces, and checks that they ascend.
     fn take(shares: &mut [Share], many: impl Fn(usize) -> u64) -> Vec<u64> {
         let mut all = Vec::new();
         for (index, share) in shares.iter_mut().enumerate() {
@@ -180,7 +179,7 @@ mod tests {
         for end in [0, 3, 20, 50] {
             for parallelism in [1, 2, 3] {
                 let mut shares: Vec<_> = (0..2).map(|of| Share::new(0..20, of, 2)).collect();
-                // One of them has come to its end.
+                // The first share is exhausted.
                 let mut numbers = take(&mut shares, |index| if index == 0 { u64::MAX } else { 4 });
                 let of = |subtask| Share::of_former(shares.clone(), end, subtask, parallelism).expect("all are there");
                 let mut shares: Vec<_> = match parallelism {

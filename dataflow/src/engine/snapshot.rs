@@ -1,13 +1,13 @@
-//! The table of contents of one sub-task's snapshot: which states it has, and where their key groups lie.
+//! Index of a sub-task's snapshot: its states and the locations of their key groups.
 //!
-//! A snapshot is a list of state handles, the first of which is this table; the others are what it points into: bytes
-//! written for this checkpoint, and ranges of older checkpoints' files that hold key groups that have not changed since.
+//! A snapshot is a list of state handles. The first holds this table, which points into the others. These hold newly
+//! written bytes, or ranges of older checkpoint files with unchanged key groups.
 //!
 //! ```text
-//! table := version (1 byte) | SnapshotIndex | shape of each state        both in postcard; no shapes: nobody said any
+//! table := version (1 byte) | SnapshotIndex | shape of each state        both in postcard; shapes are optional
 //! ```
 //!
-//! Releases that know of no shapes read no further than the index, and find all that they know of.
+//! Releases without shape support stop after the index, which has all they need.
 
 use serde::{Deserialize, Serialize};
 use tidemill_model::checkpoint::StateHandle;
@@ -23,7 +23,7 @@ const VERSION_WITH_PAGES: u8 = 3;
 /// The prefix of the name under which a state's pages are listed.
 const PAGES: &str = "$pages of ";
 
-/// Which operator's state, by the operator's uid and the state's name in it.
+/// Identifies a state by operator uid and name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StateId {
     /// The operator's uid.
@@ -33,7 +33,7 @@ pub struct StateId {
 }
 
 impl StateId {
-    /// What the files of a sub-task's store are listed under.
+    /// Returns the id that lists the files of a sub-task's store.
     #[must_use]
     pub fn store() -> Self {
         Self { operator: String::new(), name: "$store".to_owned() }
@@ -45,42 +45,42 @@ impl StateId {
     }
 }
 
-/// What one sub-task's snapshot holds.
+/// Contents of one sub-task's snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SnapshotIndex {
     /// Whether the sub-task had reached the end of its input: restored, it emits nothing more.
     pub finished: bool,
-    /// Its states. Invariant: none twice.
+    /// The states, without duplicates.
     pub states: Vec<StateIndex>,
 }
 
 /// One state in a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateIndex {
-    /// Whose.
+    /// Operator and name.
     pub id: StateId,
-    /// The Rust types that it is made of, to be compared with the program's.
+    /// Rust type names, compared with the program's on restore.
     pub types: Vec<String>,
-    /// What it is; none: a value of the whole sub-task, or an earlier release did not say. It stands behind the index.
+    /// Shape, stored after the index. `None`: non-keyed state, or not recorded by an earlier release.
     #[serde(skip)]
     pub shape: Option<StateShape>,
-    /// How its values are encoded.
+    /// Encoding of the values.
     pub form: Form,
-    /// Where it lies.
+    /// Location of the data.
     pub content: ContentIndex,
 }
 
-/// What a program takes a state for.
+/// The type that a program expects of a state.
 #[derive(Debug, Clone, Copy)]
 pub struct StateType<'a> {
-    /// The Rust types that it is made of.
+    /// Rust type names.
     pub types: &'a [&'a str],
-    /// What it is; none: a value of the whole sub-task.
+    /// Expected shape. `None`: non-keyed state.
     pub shape: Option<&'a StateShape>,
 }
 
 impl<'a> StateType<'a> {
-    /// A value of the whole sub-task.
+    /// Describes non-keyed state.
     #[must_use]
     pub fn value(types: &'a [&'a str]) -> Self {
         Self { types, shape: None }
@@ -90,13 +90,13 @@ impl<'a> StateType<'a> {
 /// How values are encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Form {
-    /// As records are on the wire: for the program that wrote them.
+    /// Wire encoding, for the program that wrote the values.
     Wire,
-    /// With the names and shapes of their fields: for later versions of their types, too.
+    /// Self-describing encoding, also readable by later versions of the types.
     Described,
 }
 
-/// Where a state lies.
+/// Location of a state's data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ContentIndex {
     /// By key group; groups without keys are left out.
@@ -107,7 +107,7 @@ pub enum ContentIndex {
     Stored(u32),
     /// The files of the sub-task's store.
     Store(StoreIndex),
-    /// One value for the whole sub-task, which names a file, and what the file begins with.
+    /// A non-keyed value that names a file, plus a prefix of that file.
     File(FileIndex),
 }
 
@@ -116,54 +116,54 @@ pub enum ContentIndex {
 pub struct FileIndex {
     /// The value.
     pub value: Location,
-    /// The text in order, in pieces that fit into memory.
+    /// File contents in order, in pieces that fit into memory.
     pub pieces: Vec<Location>,
 }
 
-/// The files of a sub-task's store, which back-ends on disk have.
+/// Files of a sub-task's on-disk store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreIndex {
-    /// The first number that no state in them has.
+    /// First unused state number.
     pub next_state: u32,
-    /// Each whole.
+    /// The complete files.
     pub files: Vec<StoredFile>,
 }
 
 /// One file of a store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredFile {
-    /// Its name in the store's folder.
+    /// File name in the store's folder.
     pub name: String,
-    /// Where it lies.
+    /// Location of the contents.
     pub location: Location,
 }
 
 /// One key group of a state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupIndex {
-    /// Which.
+    /// Key group number.
     pub group: u32,
-    /// How many keys it has.
+    /// Number of keys.
     pub keys: u64,
-    /// Where they lie.
+    /// Location of the entries.
     pub location: Location,
 }
 
-/// A range of what one of the snapshot's handles stands for.
+/// A byte range within one of the snapshot's handles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Location {
-    /// Which handle, among all of the snapshot.
+    /// Index into the snapshot's handles.
     pub handle: u32,
-    /// The first byte, from the beginning of what the handle stands for.
+    /// Byte offset within the handle's data.
     pub offset: u64,
-    /// How many bytes.
+    /// Length in bytes.
     pub length: u64,
     /// CRC-32 of these bytes.
     pub checksum: u32,
 }
 
 impl Location {
-    /// The handle of this range alone, where `whole` is what its handle stands for; none: that has no such range.
+    /// Returns a handle for this range of `whole`, or `None` if out of bounds.
     #[must_use]
     pub fn within(&self, whole: &StateHandle) -> Option<StateHandle> {
         let end = self.offset.checked_add(self.length).filter(|end| *end <= whole.size_bytes())?;
@@ -186,10 +186,10 @@ impl Location {
     }
 }
 
-/// Why a table of contents cannot be read.
+/// An error in reading or writing a snapshot index.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is of another release.
+    /// Unsupported format version.
     #[error(
         "read snapshot: format {version}, this program reads formats {VERSION} and {VERSION_WITH_PAGES}; \
          use a program built with a release that fits"
@@ -198,19 +198,19 @@ pub enum Error {
         /// The format's version.
         version: u8,
     },
-    /// It is no table of contents.
+    /// The index is malformed.
     #[error("read snapshot: its table of contents is damaged")]
     Damaged,
-    /// It cannot be written.
+    /// Serialization failed.
     #[error("write snapshot: {0}")]
     Encode(String),
 }
 
 impl SnapshotIndex {
-    /// Its durable form.
+    /// Encodes the index for storage.
     ///
     /// # Errors
-    /// It is too large.
+    /// The index is too large.
     pub fn encode(&self) -> Result<Vec<u8>, Error> {
         let failed = |error: postcard::Error| Error::Encode(error.to_string());
         let has_pages = self.states.iter().any(|state| state.id.name.starts_with(PAGES));
@@ -223,10 +223,10 @@ impl SnapshotIndex {
         postcard::to_extend(&shapes, bytes).map_err(failed)
     }
 
-    /// What [`encode`](Self::encode) wrote.
+    /// Decodes the output of [`encode`](Self::encode).
     ///
     /// # Errors
-    /// The bytes are something else.
+    /// The index is damaged or has an unsupported version.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let body = match bytes.split_first() {
             Some((&(VERSION | VERSION_WITH_PAGES), body)) => body,
@@ -245,7 +245,7 @@ impl SnapshotIndex {
         Ok(index)
     }
 
-    /// Whether there is state by key, which lies by key groups.
+    /// Returns whether the snapshot has keyed state.
     #[must_use]
     pub fn has_keys(&self) -> bool {
         self.states.iter().any(|state| match &state.content {
@@ -263,7 +263,7 @@ impl SnapshotIndex {
             .find_map(|state| if let ContentIndex::Store(store) = &state.content { Some(store) } else { None })
     }
 
-    /// Where a state lies.
+    /// Looks up a state.
     #[must_use]
     pub fn state(&self, id: &StateId) -> Option<&StateIndex> {
         self.states.iter().find(|state| state.id == *id)
@@ -322,7 +322,7 @@ mod tests {
         assert_eq!(SnapshotIndex::decode(&bytes).unwrap(), index());
     }
 
-    /// The same: what an earlier release reads comes first.
+    /// Durable bytes: the part that earlier releases read must come first.
     #[test]
     fn the_shapes_of_states_stand_behind_what_earlier_releases_read() {
         let time_to_live = StoredTimeToLive { milliseconds: Some(86_400_000), reads_count: true, ended: -1 };

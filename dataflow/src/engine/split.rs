@@ -1,15 +1,15 @@
-//! Into which byte ranges files are cut for parallel reading.
+//! Splits files into byte ranges for parallel reading.
 
 use std::ops::Range;
 
-/// How many ranges there are for each reader, where files are large enough: those who are quick take more.
+/// Target number of ranges per reader, so that fast readers can take more.
 const RANGES_PER_READER: u128 = 8;
 
-/// The shortest and the longest range: opening a file should cost little beside reading it, and a reader that is slow
-/// should not hold much of the work.
+/// Bounds of the target range size. The minimum amortizes opening a file. The maximum limits the work held by a slow
+/// reader.
 const RANGE_BYTES: (u128, u128) = (4 * 1024, 64 * 1024 * 1024);
 
-/// For each file (by its index) the byte ranges in which the lines of a split *begin*, in order.
+/// Returns file indices and byte ranges, in order. A split holds the lines that *begin* in its range.
 #[must_use]
 pub fn ranges(file_lengths: &[u64], readers: u32) -> Vec<(usize, Range<u64>)> {
     let total: u128 = file_lengths.iter().map(|&length| u128::from(length)).sum();

@@ -1,28 +1,27 @@
-//! How far event time has come in a sub-task that reads several splits: the lowest of those that are open and not idle.
+//! Computes a sub-task's watermark as the minimum over its open, active splits.
 
 use std::collections::BTreeMap;
 
 use crate::record::{Control, Timestamp};
 
-/// What one split has said.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Split {
     watermark: Timestamp,
     idle: bool,
 }
 
-/// The event time of all open splits together; each change answers what is said downstream, in this order.
+/// Combined watermark of all open splits. Each update returns the control elements to emit, in order.
 ///
-/// While splits are on their way, event time stands still: nobody knows how far back they begin.
+/// Pending splits hold back the watermark, because their earliest timestamps are unknown.
 ///
 /// Invariants: the watermark only grows; after `Idle` comes `Active` before any watermark.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SplitWatermarks {
     open: BTreeMap<u64, Split>,
-    /// The last watermark that was said.
+    /// Last emitted watermark.
     said: Timestamp,
     idle: bool,
-    /// Whether every split that there is at present is open.
+    /// Whether no split is pending.
     settled: bool,
 }
 
@@ -33,37 +32,37 @@ impl Default for SplitWatermarks {
 }
 
 impl SplitWatermarks {
-    /// Whether the last thing said was `Idle`.
+    /// Returns whether the last emitted element was `Idle`.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.idle
     }
 
-    /// How far event time has come in one split.
+    /// Returns the watermark of one split.
     #[must_use]
     pub fn of(&self, split: u64) -> Timestamp {
         self.open.get(&split).map_or(Timestamp::MIN, |split| split.watermark)
     }
 
-    /// Whether no split is open, but some are on their way.
+    /// Returns whether splits are pending while none is open.
     #[must_use]
     pub fn awaits_splits(&self) -> bool {
         self.open.is_empty() && !self.settled
     }
 
-    /// Reading of a split begins.
+    /// Adds a split.
     pub fn open(&mut self, split: u64) -> Vec<Control> {
         self.open.insert(split, Split { watermark: Timestamp::MIN, idle: false });
         self.say()
     }
 
-    /// A split has ended.
+    /// Removes a finished split.
     pub fn close(&mut self, split: u64) -> Vec<Control> {
         self.open.remove(&split);
         self.say()
     }
 
-    /// No later record of the split has a time up to `watermark`.
+    /// Advances a split's watermark.
     pub fn advance(&mut self, split: u64, watermark: Timestamp) -> Vec<Control> {
         match self.open.get_mut(&split) {
             Some(split) if watermark > split.watermark => {
@@ -74,7 +73,7 @@ impl SplitWatermarks {
         }
     }
 
-    /// Nothing comes from the split for an unknown time, or something comes again.
+    /// Marks a split as idle or active.
     pub fn set_idle(&mut self, split: u64, idle: bool) -> Vec<Control> {
         match self.open.get_mut(&split) {
             Some(split) if split.idle != idle => {
@@ -85,7 +84,7 @@ impl SplitWatermarks {
         }
     }
 
-    /// Nothing comes any more from any split: event time came this far before its end.
+    /// Emits the highest watermark reached, after all splits have ended.
     pub fn end(&mut self, latest: Timestamp) -> Vec<Control> {
         let mut said = Vec::new();
         if latest > self.said {
@@ -98,7 +97,7 @@ impl SplitWatermarks {
         said
     }
 
-    /// All splits that there are at present are open, or more are on their way.
+    /// Sets whether all current splits are open, with none pending.
     pub fn set_settled(&mut self, settled: bool) -> Vec<Control> {
         if settled == std::mem::replace(&mut self.settled, settled) { Vec::new() } else { self.say() }
     }
@@ -148,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_split_holds_nobody_back() {
+    fn an_idle_split_holds_no_other_back() {
         let mut watermarks = SplitWatermarks::default();
         watermarks.open(1);
         watermarks.open(2);

@@ -1,5 +1,4 @@
-//! What a state is, whatever the types that it is made of: it is stored with the state, so that no program reads it as
-//! something else.
+//! Type-independent description of a state, stored with it to prevent incompatible restores.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::window::WindowLayout;
 
-/// What is kept for each key, or for each window of a key.
+/// Kind of state per key or window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StateKind {
     /// One value.
@@ -21,18 +20,17 @@ pub enum StateKind {
     Reducing,
     /// An accumulator that records are added to.
     Aggregating,
-    /// A value that begins as the program says, and that records are folded into.
+    /// A value with a user-defined initial value, into which records are folded.
     Folding,
     /// Elements in order, each with its event time.
     TimedList,
     /// Elements of two streams.
     TwoLists,
-    /// The times that a function wants to be called at.
+    /// Registered timers.
     Timers,
 }
 
 impl StateKind {
-    /// Whether it is one value, whatever makes it grow.
     fn is_one_value(self) -> bool {
         match self {
             Self::Value | Self::Reducing | Self::Aggregating | Self::Folding => true,
@@ -55,39 +53,39 @@ impl StateKind {
     }
 }
 
-/// What the time to live of a state was when it was stored.
+/// Time-to-live settings at snapshot time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredTimeToLive {
-    /// Its length; none: an earlier release did not say.
+    /// Duration. `None`: not recorded by an earlier release.
     pub milliseconds: Option<i64>,
-    /// Whether it began anew with each read, too.
+    /// Whether reads also refresh the time to live.
     pub reads_count: bool,
-    /// What was last used then or before had ended, though it may be there still.
+    /// Entries last used at or before this time had expired, even if still stored.
     pub ended: i64,
 }
 
-/// What a state is.
+/// Kind, lifetime and scope of a state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateShape {
-    /// What it keeps.
+    /// Kind of contents.
     pub kind: StateKind,
-    /// For how long; none: until it is taken away.
+    /// Expiry settings. `None`: retained until cleared.
     pub time_to_live: Option<StoredTimeToLive>,
-    /// The windows of which each keeps it; none: each key does.
+    /// Window layout. `None`: the state is per key.
     pub windows: Option<WindowLayout>,
 }
 
-/// How an earlier release began the types of states that functions had asked for, if they had a time to live.
+/// Suffix of the first type name of user state with a time to live, as in earlier releases.
 const WITH_TIME_TO_LIVE: &str = " with time to live";
 
 impl StateShape {
-    /// Something that each key keeps until it is taken away.
+    /// Describes per-key state without expiry.
     #[must_use]
     pub fn of(kind: StateKind) -> Self {
         Self { kind, time_to_live: None, windows: None }
     }
 
-    /// What the types of a state say of it, which all releases store: the first is the kind if a function asked for it.
+    /// Infers the shape from the type names, which all releases store. For user state, the first name is the kind.
     #[must_use]
     pub fn of_types(types: &[String]) -> Option<Self> {
         let first = types.first()?;
@@ -98,14 +96,14 @@ impl StateShape {
         Some(Self { time_to_live: ends.then_some(unknown), ..Self::of(kind) })
     }
 
-    /// The first of the types of a state that a function has asked for.
+    /// Returns the first type name to store for user state.
     #[must_use]
     pub fn first_type(&self) -> String {
         format!("{}{}", self.kind.name(), if self.time_to_live.is_some() { WITH_TIME_TO_LIVE } else { "" })
     }
 
-    /// Whether a program that wants `wanted` can go on with this. One value is another kind of value only if its type is
-    /// the same: a type whose fields all have defaults would read any other as nothing.
+    /// Returns whether this state can be restored as `wanted`. Single-value kinds are interchangeable only with the
+    /// same type. Otherwise, a type with defaults for all fields would silently discard the data.
     #[must_use]
     pub fn becomes(&self, wanted: &Self, same_type: bool) -> bool {
         let kind = self.kind == wanted.kind || same_type && self.kind.is_one_value() && wanted.kind.is_one_value();

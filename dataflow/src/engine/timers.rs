@@ -1,4 +1,4 @@
-//! The timers of one sub-task's keys: each is set for a key and a time, once.
+//! A sub-task's timers, deduplicated by key and time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -8,27 +8,27 @@ use tidemill_model::key::KeyHash;
 
 use super::copy_on_write::CopyOnWrite;
 
-/// Which time a timer goes by.
+/// The kind of time that drives a timer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum TimeDomain {
-    /// Watermarks.
+    /// Event time, driven by watermarks.
     Event,
-    /// The clock.
+    /// Processing time, driven by the clock.
     Processing,
 }
 
-/// The most timers of a run, unless more are for one time and hash: to insert one or to copy all takes no longer than
-/// finding the run does.
+/// Maximum run length, unless more timers share a time and hash. Keeps inserting and copying as cheap as finding the
+/// run.
 const RUN_TIMERS_MAX: usize = 128;
 
-/// A timer that is set.
+/// A registered timer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetTimer<K> {
-    /// When it is due.
+    /// Due time.
     pub time: i64,
-    /// The hash of its key.
+    /// Hash of the key.
     pub hash: KeyHash,
-    /// Its key.
+    /// Key that owns the timer.
     pub key: K,
 }
 
@@ -46,10 +46,13 @@ type Run<K> = VecDeque<SetTimer<K>>;
 
 /// Timers of one domain, in the order of their times.
 ///
-/// They are kept in short runs, which a snapshot shares with the queue: the first change of a run after it copies that run.
+/// Timers are stored in short runs, shared with snapshots and copied on write.
 ///
-/// Invariants: no run is empty; its timers are not before the place by which it is found, and before that of the next
-/// one; all timers of one place are in one run; no key occurs twice at one time.
+/// Invariants:
+/// - No run is empty.
+/// - A run's timers lie at or after its map key, and before the next run's key.
+/// - All timers of one place are in one run.
+/// - No key occurs twice at one time.
 #[derive(Debug, Clone)]
 pub struct TimerQueue<K> {
     runs: BTreeMap<Place, CopyOnWrite<Run<K>>>,
@@ -63,19 +66,19 @@ impl<K> Default for TimerQueue<K> {
 }
 
 impl<K: Eq + Clone> TimerQueue<K> {
-    /// How many timers are set.
+    /// Returns the number of timers.
     #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether none is set.
+    /// Returns whether no timer is set.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Sets a timer; one that is set already stays one.
+    /// Sets a timer, ignoring duplicates.
     pub fn set(&mut self, time: i64, hash: KeyHash, key: K) {
         let timer = SetTimer { time, hash, key };
         let place = timer.place();
@@ -104,8 +107,8 @@ impl<K: Eq + Clone> TimerQueue<K> {
         self.split_if_long(place);
     }
 
-    /// Splits a run that has grown too long: between two places next to the middle, or, if it was the last run and has
-    /// grown at its end, there, since most timers are set for later than all others.
+    /// Splits an oversized run between two places near its middle. The last run splits at its end, because most timers
+    /// are appended.
     fn split_if_long(&mut self, from: Place) {
         let last = self.runs.last_key_value().is_some_and(|(place, _)| *place == from);
         let Some(run) = self.runs.get_mut(&from).filter(|run| run.get().len() > RUN_TIMERS_MAX) else { return };
@@ -120,7 +123,7 @@ impl<K: Eq + Clone> TimerQueue<K> {
         }
     }
 
-    /// Takes a timer back, if it is set.
+    /// Deletes a timer, if set.
     pub fn delete(&mut self, time: i64, hash: KeyHash, key: &K) {
         let place = (time, hash.0);
         let Some((&from, run)) = self.runs.range_mut(..=place).next_back() else { return };
@@ -134,7 +137,7 @@ impl<K: Eq + Clone> TimerQueue<K> {
         }
     }
 
-    /// All timers as they are now, in the order of their times; later changes do not show in them.
+    /// Returns an immutable snapshot of all timers, ordered by time.
     pub fn share(&mut self) -> Vec<Arc<VecDeque<SetTimer<K>>>> {
         self.runs.values_mut().map(CopyOnWrite::share).collect()
     }
@@ -146,7 +149,7 @@ impl<K: Eq + Clone> TimerQueue<K> {
         run.get().front().map(|timer| timer.time)
     }
 
-    /// The hash of the key whose timer is so many places behind the next one, if both are in one run, as most are.
+    /// Returns the key hash `distance` timers after the next. Returns `None` beyond the first run.
     #[must_use]
     #[inline]
     pub fn ahead(&self, distance: usize) -> Option<KeyHash> {
@@ -202,7 +205,7 @@ mod tests {
         shared.iter().flat_map(|run| run.iter()).map(|timer| (timer.time, timer.hash.0, timer.key)).collect()
     }
 
-    /// In the order of times and hashes; keys of one hash may come in any.
+    /// Checks the order by time and hash, then sorts the keys within each hash.
     fn sorted(mut timers: Vec<(i64, u64, u64)>) -> Vec<(i64, u64, u64)> {
         assert!(timers.is_sorted_by_key(|(time, hash, _)| (*time, *hash)));
         timers.sort_unstable();

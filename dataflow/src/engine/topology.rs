@@ -1,4 +1,4 @@
-//! Which channels a job has, and between which task managers: what a peer may speak of.
+//! A job's channels and their task managers, used to validate frames from peers.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use super::frame::ChannelId;
 /// The channels of a scheduled job.
 #[derive(Debug, Clone)]
 pub struct Topology {
-    /// Each with the parallelism of its producer and of its consumer.
+    /// Edges with their producer and consumer parallelism.
     edges: Vec<(JobEdge, u32, u32)>,
     places: BTreeMap<ExecutionVertexId, TaskManagerId>,
 }
 
 impl Topology {
-    /// The channels of `graph` as `schedule` places their ends.
+    /// Derives the channels of `graph` as placed by `schedule`.
     #[must_use]
     pub fn new(graph: &JobGraph, schedule: &Schedule) -> Self {
         let places = schedule.attempts.iter().map(|(&vertex, attempt)| (vertex, attempt.slot.task_manager));
@@ -29,7 +29,7 @@ impl Topology {
         Self { edges: graph.edges.iter().map(sized).collect(), places: places.collect() }
     }
 
-    /// Whether the job has this channel, with its producer on the one and its consumer on the other task manager.
+    /// Returns whether the channel exists from `producer` to `consumer`.
     #[must_use]
     pub fn has(&self, channel: ChannelId, producer: TaskManagerId, consumer: TaskManagerId) -> bool {
         let index = usize::try_from(channel.edge).ok();

@@ -1,10 +1,10 @@
-//! The times by the clock that a watermark strategy sets: how often it sends, and when a stream is idle.
+//! Emission interval and idle timeout of a watermark strategy.
 
 use std::time::Duration;
 
 use crate::record::Timestamp;
 
-/// When a watermark generator is asked, and when silence means idleness.
+/// Processing-time settings of a watermark generator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WatermarkClock {
     /// The time between two periodic watermarks.
@@ -25,7 +25,7 @@ impl WatermarkClock {
         self.idle_after.map(milliseconds)
     }
 
-    /// Returns the time between two looks at the clock, which must also notice idleness.
+    /// Returns the polling interval, short enough to detect idleness.
     pub(crate) fn interval_ms(self) -> Timestamp {
         milliseconds(self.interval.min(self.idle_after.unwrap_or(Duration::MAX))).max(1)
     }

@@ -1,45 +1,44 @@
-//! Which members of a group of sources may go on: those whose watermarks are not too far ahead of the group's lowest.
+//! Watermark alignment: pauses sources that are too far ahead of their group's lowest watermark.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::record::{END_OF_TIME, Timestamp};
 
-/// One of those whose watermarks are kept together.
+/// Identifies a member of an alignment group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MemberId(u64);
 
-/// Whether a member may go on.
+/// Whether a member may continue reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pace {
-    /// It may.
+    /// The member may continue.
     Go,
-    /// It is too far ahead; a later change of the group answers that it may go on.
+    /// The member is too far ahead. A later update releases it.
     Pause,
 }
 
-/// What one member has said.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Member {
     watermark: Timestamp,
     idle: bool,
 }
 
-/// Members whose watermarks are kept close to each other; each change answers who may go on because of it.
+/// An alignment group. Each update returns the members that may resume.
 ///
 /// Invariants: `counted` has exactly the members that are not idle; every member in `paused` is known, and waits for
 /// a lowest watermark that the group has not reached.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WatermarkGroup {
     members: BTreeMap<MemberId, Member>,
-    /// Those that hold back others, the lowest first.
+    /// Active members, ordered by watermark.
     counted: BTreeSet<(Timestamp, MemberId)>,
-    /// Those that wait, with the lowest watermark of the group at which they go on.
+    /// Paused members, with the group watermark at which they resume.
     paused: BTreeSet<(Timestamp, MemberId)>,
     joined: u64,
 }
 
 impl WatermarkGroup {
-    /// A new member, of which no watermark is known: it holds back all others.
+    /// Adds a member, which holds back the others until its first watermark.
     pub fn join(&mut self) -> MemberId {
         let id = MemberId(self.joined);
         self.joined += 1;
@@ -48,7 +47,7 @@ impl WatermarkGroup {
         id
     }
 
-    /// A member has ended.
+    /// Removes a finished member.
     #[must_use]
     pub fn leave(&mut self, id: MemberId) -> Vec<MemberId> {
         if let Some(member) = self.members.remove(&id) {
@@ -58,7 +57,7 @@ impl WatermarkGroup {
         self.release()
     }
 
-    /// A member's watermark; it does not go back.
+    /// Advances a member's watermark. Ignores lower values.
     #[must_use]
     pub fn advance(&mut self, id: MemberId, watermark: Timestamp) -> Vec<MemberId> {
         match self.members.get_mut(&id) {
@@ -73,7 +72,7 @@ impl WatermarkGroup {
         }
     }
 
-    /// Nothing comes from a member for an unknown time, or something comes again.
+    /// Marks a member as idle or active.
     #[must_use]
     pub fn set_idle(&mut self, id: MemberId, idle: bool) -> Vec<MemberId> {
         let Some(member) = self.members.get_mut(&id) else { return Vec::new() };
@@ -86,7 +85,7 @@ impl WatermarkGroup {
         self.release()
     }
 
-    /// Whether a member may go on that must not be ahead of the lowest by more than `drift_max` milliseconds.
+    /// Pauses a member that leads the lowest watermark by more than `drift_max` milliseconds.
     pub fn pace(&mut self, id: MemberId, drift_max: Timestamp) -> Pace {
         let watermark = self.members.get(&id).map_or(Timestamp::MIN, |member| member.watermark);
         let goes_on_at = watermark.saturating_sub(drift_max);
@@ -101,7 +100,7 @@ impl WatermarkGroup {
         self.counted.first().map_or(END_OF_TIME, |(lowest, _)| *lowest)
     }
 
-    /// Takes those out that need not wait any longer.
+    /// Unpauses and returns the members that may resume.
     fn release(&mut self) -> Vec<MemberId> {
         let lowest = self.lowest();
         let mut released = Vec::new();
@@ -127,7 +126,7 @@ mod tests {
     #[test]
     fn who_is_too_far_ahead_waits_until_the_lowest_has_come_close_enough() {
         let (mut group, fast, slow) = group_of_two();
-        assert_eq!(group.pace(fast, 10), Pace::Go, "nobody is ahead of anybody");
+        assert_eq!(group.pace(fast, 10), Pace::Go, "no member is ahead");
         assert_eq!(group.advance(slow, 0), []);
         assert_eq!(group.advance(fast, 10), []);
         assert_eq!(group.pace(fast, 10), Pace::Go);
@@ -183,7 +182,7 @@ mod tests {
         assert_eq!(group.leave(lowest), [middle], "the highest is ahead of the middle one");
         assert_eq!(group.leave(middle), [highest]);
         assert_eq!(group.pace(highest, 0), Pace::Go);
-        assert_eq!(group.advance(middle, 1000), [], "nobody by that id");
+        assert_eq!(group.advance(middle, 1000), [], "unknown member");
         assert_eq!(group.set_idle(middle, false), []);
         assert_eq!(group.leave(highest), []);
         assert_eq!(group, WatermarkGroup { joined: 3, ..WatermarkGroup::default() });

@@ -1,4 +1,4 @@
-//! Orders of control on several channels, and what they mean together.
+//! Tests interleavings of control elements on several channels.
 
 use super::*;
 use Control::{Active, Barrier, EndOfInput, Idle, Watermark};
@@ -63,7 +63,7 @@ fn a_checkpoint_that_is_given_up_holds_no_channel_and_its_late_barriers_mean_not
 }
 
 #[test]
-fn an_idle_channel_holds_nobody_back_and_takes_nothing_back() {
+fn an_idle_channel_holds_no_other_back_and_takes_nothing_back() {
     let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Watermark(5)), vec![]);
     assert_eq!(alignment.step(1, Idle), vec![Watermark(5)]);
@@ -111,7 +111,7 @@ fn a_snapshot_is_taken_early_when_its_time_has_come_and_all_that_precedes_the_ba
     alignment.expect(4, 100);
     assert_eq!((alignment.overtakes_at(), alignment.overtake(99)), (Some(100), None));
     assert_eq!(alignment.overtake(100), Some(4));
-    // The first channel was aligned: nothing of it is in flight, and it goes on.
+    // The first channel was aligned, so it resumes without in-flight elements.
     assert_eq!([0, 1, 2].map(|channel| alignment.is_in_flight(channel)), [false, true, true]);
     assert!([0, 1, 2].iter().all(|channel| alignment.readable(*channel)));
     assert_eq!(alignment.arrive(1, Watermark(7)), Arrival::InFlight);
@@ -132,7 +132,7 @@ fn a_checkpoint_that_is_aligned_in_time_is_not_overtaken() {
     assert_eq!(alignment.step(0, Barrier(1)), vec![]);
     assert_eq!(alignment.step(1, Barrier(1)), vec![Barrier(1)]);
     assert_eq!((alignment.overtakes_at(), alignment.overtake(100)), (None, None));
-    // Heard of too late, or again.
+    // A late or duplicate announcement.
     alignment.expect(1, 0);
     assert_eq!(alignment.overtake(100), None);
 }
@@ -155,7 +155,7 @@ fn of_a_checkpoint_that_is_given_up_nothing_is_in_flight() {
         assert_eq!(alignment.overtake(0), Some(1));
         alignment
     };
-    // It was aborted.
+    // The checkpoint is aborted.
     let mut alignment = overtaking();
     alignment.abort(1);
     assert_eq!((alignment.overtaking(), alignment.is_in_flight(0)), (None, false));
@@ -167,7 +167,7 @@ fn of_a_checkpoint_that_is_given_up_nothing_is_in_flight() {
     assert_eq!(alignment.step(0, Barrier(2)), vec![]);
     assert!(!alignment.readable(0) && alignment.readable(1));
     assert_eq!(alignment.step(1, Barrier(2)), vec![Barrier(2)]);
-    // The next one overtakes as well.
+    // The next checkpoint is also unaligned.
     let mut alignment = overtaking();
     alignment.expect(2, 0);
     assert_eq!(alignment.overtake(0), Some(2));
@@ -184,7 +184,7 @@ fn an_input_that_has_ended_takes_no_early_snapshot() {
     assert_eq!(alignment.overtake(0), None);
 }
 
-/// A gate in small: what is under way on each channel, what has come, and what the snapshot of checkpoint 1 has.
+/// Model of a gate: elements in transit, queued elements and the snapshot of checkpoint 1.
 #[derive(Clone)]
 struct Small {
     alignment: Alignment,
@@ -213,7 +213,7 @@ impl Small {
         }
     }
 
-    /// What becomes of an element that has come or was waiting; none: it was the barrier.
+    /// Records an element if in flight. Returns `None` for the awaited barrier.
     fn look_at(&mut self, channel: usize, element: Element) -> Option<Element> {
         match element {
             Element::Record(record) if self.alignment.is_in_flight(channel) => self.in_flight[channel].push(record),
@@ -255,7 +255,7 @@ impl Small {
         }
     }
 
-    /// Goes on in every order; answers how many ended with a snapshot in which something was in flight.
+    /// Explores all interleavings and counts the snapshots with in-flight records.
     fn explore(&self, before: &[u32]) -> usize {
         let mut overtaken = 0;
         let mut over = true;

@@ -1,4 +1,4 @@
-//! Golden bytes of the frames, and what damaged ones give.
+//! Tests golden bytes and damaged frames.
 
 use super::*;
 use expect_test::expect;

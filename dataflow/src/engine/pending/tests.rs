@@ -1,4 +1,4 @@
-//! Orders of completion against what may come out.
+//! Tests emission order under different completion orders.
 
 use super::*;
 
@@ -88,7 +88,7 @@ fn watermarks_behind_a_slow_call_become_one_and_other_control_is_bounded() {
     assert!(pending.has_room());
 }
 
-/// Many random histories: nothing is lost, control stays between its records, and ordered means ordered.
+/// Checks random histories for lost results, misplaced control elements and reordering.
 #[test]
 fn every_history_keeps_its_order() {
     for seed in 0..200u64 {

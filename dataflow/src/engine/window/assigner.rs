@@ -5,19 +5,18 @@ use serde::{Deserialize, Serialize};
 use super::time_window::floor;
 use super::{Error, TimeDomain, TimeWindow, positive};
 
-/// Which windows a record belongs to, checked when it is made.
+/// Assigns records to windows. Validated on construction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assigner {
     pub(super) domain: TimeDomain,
     pub(super) kind: Kind,
 }
 
-/// The kinds of windows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Kind {
-    /// Windows of one size at regular distances: tumbling ones have a slide of their size.
+    /// Fixed-size windows at regular intervals. Tumbling windows have a slide equal to their size.
     Aligned(Aligned),
-    /// Windows that grow with their records; without a gap each record brings its own.
+    /// Session windows. `None`: each record supplies its gap.
     Session { gap: Option<i64> },
     /// One window for everything.
     Global,
@@ -34,7 +33,7 @@ pub(super) struct Aligned {
 }
 
 impl Assigner {
-    /// Windows of `size` in event time, one after the other, moved by `offset`.
+    /// Creates tumbling event-time windows of `size`, shifted by `offset`.
     ///
     /// # Errors
     /// The size is not positive, or the offset not smaller than it.
@@ -43,9 +42,9 @@ impl Assigner {
         Self::aligned(size, size, offset)
     }
 
-    /// Windows of `size` in event time that start every `slide`, moved by `offset`.
+    /// Creates event-time windows of `size` that start every `slide`, shifted by `offset`.
     ///
-    /// They overlap when the slide is smaller than the size; when it is larger, records between them are in none.
+    /// A slide below the size makes windows overlap. A larger slide leaves some records without a window.
     ///
     /// # Errors
     /// The size or the slide is not positive, or the offset not smaller than the slide.
@@ -55,7 +54,7 @@ impl Assigner {
         Self::aligned(size, slide, offset)
     }
 
-    /// Windows in event time that end when no record came for `gap`.
+    /// Creates event-time sessions that end after `gap` without records.
     ///
     /// # Errors
     /// The gap is not positive.
@@ -64,31 +63,31 @@ impl Assigner {
         Ok(Self { domain: TimeDomain::Event, kind: Kind::Session { gap } })
     }
 
-    /// Windows in event time that end when no record came for the gap that the last ones brought with them.
+    /// Creates event-time sessions with a gap supplied by each record.
     #[must_use]
     pub fn dynamic_session() -> Self {
         Self { domain: TimeDomain::Event, kind: Kind::Session { gap: None } }
     }
 
-    /// One window for everything, which only a trigger fires.
+    /// Creates the global window, which fires only through a trigger.
     #[must_use]
     pub fn global() -> Self {
         Self { domain: TimeDomain::Event, kind: Kind::Global }
     }
 
-    /// The same windows in processing time.
+    /// Switches to processing time.
     #[must_use]
     pub fn in_processing_time(self) -> Self {
         Self { domain: TimeDomain::Processing, ..self }
     }
 
-    /// Which clock places records into windows and ends these.
+    /// Returns the time domain that assigns records and ends windows.
     #[must_use]
     pub fn domain(&self) -> TimeDomain {
         self.domain
     }
 
-    /// Whether windows may become one.
+    /// Returns whether windows can merge.
     #[must_use]
     pub fn merges(&self) -> bool {
         matches!(self.kind, Kind::Session { .. })
@@ -104,12 +103,12 @@ impl Assigner {
 }
 
 impl Aligned {
-    /// The windows that this time is in, the earliest first.
+    /// Returns the windows that contain `time`, earliest first.
     pub(super) fn windows(self, time: i64) -> impl Iterator<Item = TimeWindow> + Clone {
         let size = i128::from(self.size);
         let slide = i128::from(self.slide);
         let last = floor(time, self.slide, self.offset);
-        // How often the slide fits between the last start and the earliest start whose window still has the time.
+        // Count the slides between the first and last window that contain `time`.
         let room = last + size - 1 - i128::from(time);
         let earlier = if room < 0 { -1 } else { room / slide };
         let mut start = last - earlier * slide;

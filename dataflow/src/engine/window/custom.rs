@@ -1,16 +1,16 @@
-//! Triggers of the user's own: their interface, and what the engine keeps for them.
+//! Interface and state of user-defined triggers.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Now, TimeDomain, TimeWindow, TriggerResult};
 
-/// When windows fire, decided by the user.
+/// A user-defined rule for when windows fire.
 ///
 /// # To ensure correctness
-/// Whatever it remembers belongs into the context's state: one trigger serves all keys and windows, and only the state
-/// is part of checkpoints.
+/// Keep all state in the context. One trigger serves all keys and windows, and only the context's state is
+/// checkpointed.
 pub trait Trigger<T>: Send + Sync {
-    /// A record came into the window.
+    /// Handles a record added to the window.
     fn on_element(
         &self,
         value: &T,
@@ -19,39 +19,39 @@ pub trait Trigger<T>: Send + Sync {
         context: &mut TriggerContext<'_>,
     ) -> TriggerResult;
 
-    /// An event-time timer has come that this trigger set for this window.
+    /// Handles an event-time timer that this trigger set for the window.
     fn on_event_time(&self, _time: i64, _window: TimeWindow, _context: &mut TriggerContext<'_>) -> TriggerResult {
         TriggerResult::Continue
     }
 
-    /// A processing-time timer has come that this trigger set for this window.
+    /// Handles a processing-time timer that this trigger set for the window.
     fn on_processing_time(&self, _time: i64, _window: TimeWindow, _context: &mut TriggerContext<'_>) -> TriggerResult {
         TriggerResult::Continue
     }
 
-    /// Whether [`Trigger::on_merge`] does what session windows need.
+    /// Returns whether [`Trigger::on_merge`] supports session windows.
     fn can_merge(&self) -> bool {
         false
     }
 
-    /// Windows became this one. The context has the state of the earliest of them, `others` those of the rest in order;
-    /// their timers are gone.
+    /// Handles a merge. The context holds the earliest window's state, and `others` the rest in order. Their timers are
+    /// cancelled.
     fn on_merge(&self, _window: TimeWindow, _others: &[CustomState], _context: &mut TriggerContext<'_>) {}
 
-    /// The window is forgotten, and its state with it.
+    /// Handles the removal of the window and its state.
     fn clear(&self, _window: TimeWindow, _context: &mut TriggerContext<'_>) {}
 }
 
-/// What a trigger of the user's own keeps for a window.
+/// Per-window state of a user-defined trigger.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct CustomState {
-    /// A count of its own choice.
+    /// A counter for the trigger's use.
     pub count: u64,
-    /// A number of its own choice.
+    /// A number for the trigger's use.
     pub number: Option<f64>,
-    /// Anything else, in an encoding of its own choice.
+    /// Other state, encoded by the trigger.
     pub bytes: Vec<u8>,
-    /// Invariant: in order, without repetition.
+    /// Invariant: sorted and unique.
     timers: Vec<(TimeDomain, i64)>,
 }
 
@@ -83,10 +83,10 @@ impl CustomState {
     }
 }
 
-/// What a trigger of the user's own can see and do.
+/// A trigger's access to state, time and timers.
 #[derive(Debug)]
 pub struct TriggerContext<'a> {
-    /// Its state for this window.
+    /// The trigger's state for this window.
     pub state: &'a mut CustomState,
     pub(super) now: Now,
 }
@@ -104,14 +104,14 @@ impl TriggerContext<'_> {
         self.now.processing_time
     }
 
-    /// Wants to be called at this time, for this window.
+    /// Registers a timer for this window.
     pub fn register(&mut self, domain: TimeDomain, time: i64) {
         if let Err(index) = self.state.timers.binary_search(&(domain, time)) {
             self.state.timers.insert(index, (domain, time));
         }
     }
 
-    /// Does not want to be called any more.
+    /// Deletes a timer.
     pub fn delete(&mut self, domain: TimeDomain, time: i64) {
         if let Ok(index) = self.state.timers.binary_search(&(domain, time)) {
             self.state.timers.remove(index);

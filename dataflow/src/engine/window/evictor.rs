@@ -1,4 +1,4 @@
-//! Evictors: which elements are taken out of a window around its function, when its elements are kept.
+//! Evictors, which remove buffered elements before or after the window function.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Contents, Error, TimeWindow, positive};
 
-/// A value as windows with an evictor keep it.
+/// A buffered element of a window with an evictor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamped<T> {
     /// The record's timestamp; `i64::MIN` when it has none.
@@ -19,25 +19,25 @@ pub struct Stamped<T> {
 /// Whether elements are evicted before or after the window's function has seen them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
-    /// The function does not see what is evicted.
+    /// Evict before the function runs.
     Before,
-    /// The function sees all, the next one does not.
+    /// Evict after the function runs, affecting only later firings.
     After,
 }
 
-/// Which elements to evict, decided by the user.
+/// A user-defined eviction rule.
 pub trait Evictor<T>: Send + Sync {
-    /// Takes out elements before the window's function sees them.
+    /// Removes elements before the window function runs.
     fn evict_before(&self, _elements: &mut Vec<Stamped<T>>, _window: TimeWindow, _watermark: i64) {}
 
-    /// Takes out elements after the window's function has seen them.
+    /// Removes elements after the window function has run.
     fn evict_after(&self, _elements: &mut Vec<Stamped<T>>, _window: TimeWindow, _watermark: i64) {}
 }
 
 /// The distance between two elements.
 type Distance<T> = Arc<dyn Fn(&T, &T) -> f64 + Send + Sync>;
 
-/// An evictor: one of the built-in ones, or the user's own.
+/// A built-in or user-defined evictor.
 #[derive(Clone)]
 pub struct AnyEvictor<T> {
     order: Order,
@@ -53,10 +53,10 @@ enum Kind<T> {
 }
 
 impl<T> AnyEvictor<T> {
-    /// Keeps the last elements, this many.
+    /// Retains the last `keep` elements.
     ///
     /// # Errors
-    /// It is zero.
+    /// `keep` is zero.
     pub fn count(keep: usize, order: Order) -> Result<Self, Error> {
         if keep == 0 {
             return Err(Error::NotPositive { what: "evictor count", value: 0 });
@@ -64,16 +64,15 @@ impl<T> AnyEvictor<T> {
         Ok(Self { order, kind: Kind::Count(keep) })
     }
 
-    /// Keeps the elements that are less than this many milliseconds older than the newest.
+    /// Retains elements less than `keep` milliseconds older than the newest.
     ///
     /// # Errors
-    /// It is not positive.
+    /// `keep` is not positive.
     pub fn time(keep: i64, order: Order) -> Result<Self, Error> {
         Ok(Self { order, kind: Kind::Time(positive("evictor time", keep)?) })
     }
 
-    /// Keeps the elements whose distance to the last one is below the threshold; the function gets an element and the
-    /// last one.
+    /// Retains elements for which `distance(element, last)` is below the threshold.
     ///
     /// # Errors
     /// The threshold is not a number.
@@ -88,14 +87,14 @@ impl<T> AnyEvictor<T> {
         Ok(Self { order, kind: Kind::Delta(threshold, Arc::new(distance)) })
     }
 
-    /// The user's own, which is asked before and after the function.
+    /// Wraps a user-defined evictor, called before and after the function.
     pub fn custom(evictor: impl Evictor<T> + 'static) -> Self {
         Self { order: Order::Before, kind: Kind::Custom(Arc::new(evictor)) }
     }
 
     /// Calls the window's function on a fired window's elements, and evicts before and after it.
     ///
-    /// A window that has no elements left from earlier is not passed on.
+    /// Skips a window that is already empty.
     pub fn around(
         &self,
         window: TimeWindow,
@@ -132,7 +131,7 @@ impl<T> AnyEvictor<T> {
             Kind::Delta(threshold, distance) => {
                 if let Some(last) = elements.pop() {
                     elements.retain(|element| distance(&element.value, &last.value) < *threshold);
-                    // As for all the others, a distance to itself that reaches the threshold evicts it.
+                    // The threshold also applies to the last element's distance to itself.
                     let keeps_last = distance(&last.value, &last.value) < *threshold;
                     elements.extend(Some(last).filter(|_| keeps_last));
                 }
@@ -156,7 +155,7 @@ impl<T> fmt::Debug for AnyEvictor<T> {
 mod tests {
     use super::*;
 
-    /// What the function sees, and what stays.
+    /// Returns the elements passed to the function and the elements retained.
     fn around(evictor: &AnyEvictor<i64>, elements: &[(i64, i64)]) -> (Vec<i64>, Vec<i64>) {
         let mut kept: Vec<_> = elements.iter().map(|&(timestamp, value)| Stamped { timestamp, value }).collect();
         let values = |elements: &[Stamped<i64>]| elements.iter().map(|element| element.value).collect();

@@ -1,35 +1,35 @@
-//! What the engine asks of its caller: to fold, to merge, to emit, and to keep timers; and what it answers.
+//! Callbacks and result types between the window engine and its operator.
 
 use super::{TimeDomain, TimeWindow, TimerSink};
 
-/// What became of a record.
+/// Outcome of adding a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Added<T> {
-    /// It is in at least one window.
+    /// Added to at least one window.
     Kept,
-    /// All its windows have been forgotten already.
+    /// All the record's windows have expired.
     Late(T),
-    /// It lies between windows, which start less often than they are long.
+    /// The record falls between windows whose slide exceeds their size.
     NoWindow(T),
-    /// It has no timestamp, and its windows need one.
+    /// The record lacks a required timestamp.
     NoTimestamp(T),
-    /// The gap that came with it is not positive, or none came.
+    /// The record's gap is missing or not positive.
     BadGap(T),
     /// The key's state was made by another kind of windows; see [`super::Windowing::fits`].
     Foreign(T),
 }
 
-/// What a fired window holds.
+/// Contents of a fired window.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Contents<'a, A> {
-    /// It stays in the window; what is changed here is changed there.
+    /// Borrowed from the window, which retains any changes.
     Kept(&'a mut A),
-    /// The window needs it no longer, or it was merged for this moment.
+    /// Owned: released by the window, or merged for this firing.
     Given(A),
 }
 
 impl<A> Contents<'_, A> {
-    /// A look at it.
+    /// Borrows the contents.
     pub fn get(&self) -> &A {
         match self {
             Self::Kept(contents) => contents,
@@ -37,7 +37,7 @@ impl<A> Contents<'_, A> {
         }
     }
 
-    /// A look that may change it.
+    /// Borrows the contents mutably.
     pub fn get_mut(&mut self) -> &mut A {
         match self {
             Self::Kept(contents) => contents,
@@ -45,7 +45,7 @@ impl<A> Contents<'_, A> {
         }
     }
 
-    /// The value itself, copied if the window still needs it.
+    /// Returns the contents, cloning them if borrowed.
     pub fn into_owned(self) -> A
     where
         A: Clone,
@@ -57,28 +57,28 @@ impl<A> Contents<'_, A> {
     }
 }
 
-/// The operator around the engine, for the key at hand.
+/// Operator callbacks for the current key.
 pub trait Host<T, A>: TimerSink {
-    /// Takes a value into a window's contents, which are absent for its first.
+    /// Folds a value into a window's contents, which are `None` for the first value.
     fn fold(&mut self, contents: &mut Option<A>, value: T);
 
-    /// Takes the contents of a later pane or session into those of an earlier one.
+    /// Merges a later pane or session into an earlier one.
     fn merge(&mut self, into: &mut A, from: A);
 
-    /// Passes the result of a window on; its timestamp is the window's last.
+    /// Emits a window's result with the window's maximum timestamp.
     fn emit(&mut self, window: TimeWindow, contents: Contents<'_, A>);
 }
 
 /// A [`Host`] made of closures and a sink for timers.
 #[derive(Debug)]
 pub struct Hooks<'a, S, F, M, E> {
-    /// Where timers are set.
+    /// Sink for timer registrations.
     pub timers: &'a mut S,
-    /// Takes a value into a window's contents.
+    /// Folds a value into a window's contents.
     pub fold: F,
     /// Merges contents.
     pub merge: M,
-    /// Passes results on.
+    /// Emits results.
     pub emit: E,
 }
 

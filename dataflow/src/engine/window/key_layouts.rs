@@ -1,5 +1,5 @@
-//! The panes of one key when its windows were longer, shorter or elsewhere before: those in progress end with the bounds
-//! that they had, while new records are in new ones.
+//! A key's panes after a change of window size, slide or offset. Open windows retain their bounds, while new records
+//! use the new layout.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,12 +8,12 @@ use super::key_panes::KeyPanes;
 use super::panes::Panes;
 use super::{Added, Contents, Host, TimeDomain, TimeWindow, TimerSink};
 
-/// What one key keeps while earlier windows are in progress.
+/// State of a key with open windows of earlier layouts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct KeyLayouts<A> {
-    /// For the windows that there are.
+    /// Panes of the current layout.
     now: KeyPanes<A>,
-    /// For those that there were, the earliest first. Invariant: none is empty.
+    /// Panes of earlier layouts, oldest first. Invariant: none is empty.
     earlier: Vec<Earlier<A>>,
 }
 
@@ -24,7 +24,6 @@ struct Earlier<A> {
 }
 
 impl<A> KeyLayouts<A> {
-    /// A key whose windows have not changed yet.
     pub(super) fn new(now: KeyPanes<A>) -> Self {
         Self { now, earlier: Vec::new() }
     }
@@ -33,17 +32,17 @@ impl<A> KeyLayouts<A> {
         self.now.is_empty() && self.earlier.is_empty()
     }
 
-    /// The times that it waits for.
+    /// Returns the pending timers.
     pub(super) fn armed(&self) -> impl Iterator<Item = i64> {
         self.now.armed().chain(self.earlier.iter().flat_map(|earlier| earlier.panes.armed()))
     }
 
-    /// Whether the newest panes can be some of this layout.
+    /// Returns whether the current panes match `layout`.
     pub(super) fn fits(&self, layout: &Panes) -> bool {
         self.now.fits(layout)
     }
 
-    /// Event time begins anew.
+    /// Resets event time.
     pub(super) fn begin_anew(&mut self, layout: &Panes, watermark: i64) {
         self.now.begin_anew(layout, watermark);
         for Earlier { windows, panes } in &mut self.earlier {
@@ -52,14 +51,14 @@ impl<A> KeyLayouts<A> {
         self.earlier.retain(|earlier| !earlier.panes.is_empty());
     }
 
-    /// The panes, if all are for the windows that there are.
+    /// Takes the current panes if no earlier layout remains.
     pub(super) fn take_only(&mut self) -> Option<KeyPanes<A>> {
         self.earlier.is_empty().then(|| std::mem::take(&mut self.now))
     }
 }
 
 impl<A: Clone> KeyLayouts<A> {
-    /// The windows are others from now on, `before` until now. What earlier ones hold goes into those that contain them.
+    /// Switches from `before` to `layout`. Earlier windows merge into new windows that contain them.
     pub(super) fn change(&mut self, before: Aligned, layout: &Panes, watermark: i64, merge: &mut dyn FnMut(&mut A, A)) {
         self.earlier.push(Earlier { windows: before, panes: std::mem::take(&mut self.now) });
         for earlier in std::mem::take(&mut self.earlier) {
@@ -71,7 +70,7 @@ impl<A: Clone> KeyLayouts<A> {
         }
     }
 
-    /// Puts a value into the windows that there are.
+    /// Adds a value under the current layout.
     #[cold]
     #[inline(never)]
     pub(super) fn add<T>(
@@ -86,7 +85,7 @@ impl<A: Clone> KeyLayouts<A> {
         self.now.add(layout, value, time, watermark, &mut joint)
     }
 
-    /// Fires what ends up to this time and forgets what is to be forgotten.
+    /// Fires and expires windows up to `time`.
     pub(super) fn on_timer<T>(&mut self, layout: &Panes, time: i64, host: &mut impl Host<T, A>) {
         let fired = &mut Vec::new();
         self.now.on_timer(layout, time, &mut Joint { host, layout, earlier: &self.earlier, fired });
@@ -99,12 +98,12 @@ impl<A: Clone> KeyLayouts<A> {
     }
 }
 
-/// The host of some panes: a window that earlier ones are for as well fires once, with what all hold of it.
+/// A host that fires a window shared by several layouts once, with merged contents.
 struct Joint<'a, A, H> {
     host: &'a mut H,
     layout: &'a Panes,
     earlier: &'a [Earlier<A>],
-    /// What has fired at this time.
+    /// Windows already fired in this call.
     fired: &'a mut Vec<TimeWindow>,
 }
 

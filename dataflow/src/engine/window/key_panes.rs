@@ -1,4 +1,4 @@
-//! The panes of one key: windows at regular distances with the default trigger, the fast path.
+//! A key's panes: the fast path for tumbling and sliding windows with the default trigger.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,22 +7,22 @@ use super::time_window::clamp;
 use super::timer::Armed;
 use super::{Added, Contents, Host, TimeDomain};
 
-/// What one key keeps. A window's contents are those of its panes, merged when it fires.
+/// State of one key. A window merges its panes when it fires.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct KeyPanes<A> {
-    /// Invariant: in order of start, without repetition.
+    /// Invariant: starts are sorted and unique.
     panes: Vec<Pane<A>>,
     /// The next window's end.
     fire: Armed,
-    /// When the first pane is forgotten; not set when that is with its last window's end.
+    /// Expiry of the first pane. Unset if the pane expires when its last window ends.
     forget: Armed,
-    /// What event time has reached for this key: after a restart the watermark begins anew, these windows do not.
+    /// Event time reached by this key. Survives the watermark's reset on restart.
     passed: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Pane<A> {
-    /// Its start, clamped to `i64`.
+    /// Clamped to `i64`.
     start: i64,
     /// Invariant: absent only while the last window of the pane fires.
     contents: Option<A>,
@@ -35,7 +35,7 @@ impl<A> Default for KeyPanes<A> {
 }
 
 impl<A> KeyPanes<A> {
-    /// Panes with something in them, in order of start, when event time has reached `passed`.
+    /// Builds the state from non-empty, sorted panes at event time `passed`.
     pub(super) fn new(layout: &Panes, panes: Vec<(i64, A)>, passed: i64) -> Self {
         let panes = panes.into_iter().map(|(start, contents)| Pane { start, contents: Some(contents) }).collect();
         let mut made = Self { panes, passed, ..Self::default() };
@@ -43,7 +43,7 @@ impl<A> KeyPanes<A> {
         made
     }
 
-    /// Waits for what is next.
+    /// Computes the next firing and expiry times.
     fn arm(&mut self, layout: &Panes, passed: i64) {
         let next = self.panes.iter().filter_map(|pane| layout.first_window_after(layout.start(pane.start), passed));
         self.fire = Armed::at(next.min().map(|window| layout.window_fires(window)));
@@ -66,24 +66,24 @@ impl<A> KeyPanes<A> {
         self.panes.is_empty()
     }
 
-    /// The times that it waits for.
+    /// Returns the pending timers.
     pub(super) fn armed(&self) -> impl Iterator<Item = i64> {
         [self.fire, self.forget].into_iter().filter_map(Armed::time)
     }
 
-    /// Whether the panes can be some of this layout.
+    /// Returns whether the panes align with `layout`.
     pub(super) fn fits(&self, layout: &Panes) -> bool {
         self.panes.iter().all(|pane| layout.of(pane.start) == Some(layout.start(pane.start)))
     }
 
-    /// Event time begins anew: windows that it had ended are forgotten, others wait for their end.
+    /// Resets event time, discarding ended windows and retaining open ones.
     pub(super) fn begin_anew(&mut self, layout: &Panes, watermark: i64) {
         let passed = watermark.max(std::mem::replace(&mut self.passed, i64::MIN));
         self.panes.retain(|pane| layout.window_fires(layout.last_window(layout.start(pane.start))) > passed);
         self.forget = Armed::at(self.first_forgotten(layout));
     }
 
-    /// When the first pane is forgotten, if not with its last window's end.
+    /// Returns the first pane's expiry, or `None` if it needs no separate timer.
     fn first_forgotten(&self, layout: &Panes) -> Option<i64> {
         let first = self.panes.first().filter(|_| layout.lateness > 0)?;
         Some(layout.forgotten(layout.start(first.start))).filter(|time| *time < i64::MAX)
@@ -120,7 +120,7 @@ impl<A: Clone> KeyPanes<A> {
         self.add_anywhere(layout, value, time, passed, host)
     }
 
-    /// Does it for a pane that is new, not the last, or part of windows that have fired.
+    /// Adds a value to a pane that is new, not the last, or part of a fired window.
     fn add_anywhere<T>(
         &mut self,
         layout: &Panes,
@@ -155,7 +155,7 @@ impl<A: Clone> KeyPanes<A> {
         Added::Kept
     }
 
-    /// Fires the windows of this pane that have fired before and are not forgotten.
+    /// Refires the pane's windows that have fired but not expired.
     fn fire_again<T>(&mut self, layout: &Panes, pane: i128, passed: i64, host: &mut impl Host<T, A>) {
         let last = layout.last_window(pane);
         let mut window = layout.first_window(pane);
@@ -168,7 +168,7 @@ impl<A: Clone> KeyPanes<A> {
         }
     }
 
-    /// Fires what ends up to this time and forgets what is to be forgotten.
+    /// Fires and expires windows up to `time`.
     pub(super) fn on_timer<T>(&mut self, layout: &Panes, time: i64, host: &mut impl Host<T, A>) {
         if let Some(armed) = self.fire.time().filter(|armed| *armed <= time) {
             let mut next = self.window_from(layout, layout.window_until(armed));
@@ -181,13 +181,13 @@ impl<A: Clone> KeyPanes<A> {
         self.passed = self.passed.max(time);
         let kept = self.panes.iter().position(|pane| layout.forgotten(layout.start(pane.start)) > time);
         self.panes.drain(..kept.unwrap_or(self.panes.len()));
-        // None is set when windows have not been kept after their end before.
+        // The timer is unset if the windows previously had no allowed lateness.
         if self.forget.time().is_none_or(|armed| armed <= time) {
             self.forget.replace(layout.domain, self.first_forgotten(layout), host);
         }
     }
 
-    /// The first window, from this one on, that has a pane.
+    /// Returns the first non-empty window at or after `window`.
     fn window_from(&self, layout: &Panes, window: i128) -> Option<i128> {
         // A pane is part of windows that start at it or before.
         let index = self.panes.partition_point(|pane| layout.start(pane.start) < window);
@@ -198,7 +198,7 @@ impl<A: Clone> KeyPanes<A> {
     /// Emits a window that has a pane.
     fn fire<T>(&mut self, layout: &Panes, window: i128, host: &mut impl Host<T, A>) {
         let end = layout.window_end(window);
-        // A pane before the start of the next window is not part of that.
+        // The next window does not need panes before its start.
         let last_uses_end = if layout.lateness == 0 { layout.next_window(window) } else { window };
         let first = self.panes.partition_point(|pane| layout.start(pane.start) < window);
         let mut result = None;
@@ -222,7 +222,7 @@ impl<A: Clone> KeyPanes<A> {
         }
     }
 
-    /// What the panes of a window hold together.
+    /// Returns the merged contents of a window's panes.
     pub(super) fn of_window(&self, layout: &Panes, window: i128, merge: &mut dyn FnMut(&mut A, A)) -> Option<A> {
         let start = |pane: &Pane<A>| layout.start(pane.start);
         let end = layout.window_end(window);
@@ -233,7 +233,7 @@ impl<A: Clone> KeyPanes<A> {
         })
     }
 
-    /// Takes in panes of windows that these contain.
+    /// Merges in the panes of windows that `layout` contains.
     pub(super) fn take_in(&mut self, layout: &Panes, panes: Self, watermark: i64, merge: &mut dyn FnMut(&mut A, A)) {
         self.passed = self.passed.max(panes.passed);
         let passed = match layout.domain {

@@ -1,4 +1,4 @@
-//! Session windows of one key: how a record's window and those that it overlaps become one.
+//! Merging of one key's session windows.
 
 use super::key_windows::KeyEntries;
 use super::trigger_state::TriggerState;
@@ -6,7 +6,7 @@ use super::windowing::Windowing;
 use super::{Added, Host, Now, TimeWindow};
 
 impl<A> KeyEntries<A> {
-    /// Puts a value into its session, which may join others.
+    /// Adds a value to its session, merging overlapping sessions.
     pub(super) fn add_to_session<T>(
         &mut self,
         windowing: &Windowing<T>,
@@ -16,7 +16,7 @@ impl<A> KeyEntries<A> {
         host: &mut impl Host<T, A>,
     ) -> Added<T> {
         let window = TimeWindow::session(time, gap);
-        // Those that it overlaps lie side by side, since sessions do not overlap each other.
+        // The overlapped sessions are contiguous, because sessions are disjoint.
         let first = self.entries.partition_point(|entry| entry.window.end <= window.start);
         let overlapped = self.entries[first..].iter().take_while(|entry| entry.window.overlaps(window)).count();
         let ends = first..first + overlapped;
@@ -33,7 +33,7 @@ impl<A> KeyEntries<A> {
         Added::Kept
     }
 
-    /// Makes one of these windows: the earliest takes the contents of the others.
+    /// Merges the windows in `range` into the earliest.
     fn join<T>(
         &mut self,
         windowing: &Windowing<T>,

@@ -8,7 +8,7 @@ use super::key_windows::KeyEntries;
 use super::open_sessions::OpenSessions;
 use super::panes::Panes;
 
-/// What one key keeps of its windows.
+/// Window state of one key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct KeyWindows<A> {
     pub(super) form: Form<A>,
@@ -19,17 +19,17 @@ pub(super) enum Form<A> {
     Nothing,
     Panes(KeyPanes<A>),
     Entries(KeyEntries<A>),
-    /// Panes, and some of windows that were longer, shorter or elsewhere.
+    /// Panes of the current and earlier window layouts.
     PanesOfChangedWindows(Box<KeyLayouts<A>>),
 }
 
 impl<A> KeyWindows<A> {
-    /// What a key keeps that has something in these panes, in order of their starts, when event time has reached `passed`.
+    /// Builds the state from non-empty, sorted panes at event time `passed`.
     pub(crate) fn of_panes(layout: &Panes, panes: Vec<(i64, A)>, passed: i64) -> Self {
         Self { form: Form::Panes(KeyPanes::new(layout, panes, passed)) }
     }
 
-    /// The panes, if these are all that it keeps, and no window has ended later than `passed`.
+    /// Returns the panes if they are the entire state and no window ended after `passed`.
     pub(crate) fn as_panes(&self, passed: i64) -> Option<impl Iterator<Item = (i64, &A)>> {
         match &self.form {
             Form::Panes(state) if state.passed() <= passed => Some(state.panes()),
@@ -37,7 +37,6 @@ impl<A> KeyWindows<A> {
         }
     }
 
-    /// The same panes, by value.
     pub(crate) fn into_panes(self) -> impl Iterator<Item = (i64, A)> {
         let panes = if let Form::Panes(state) = self.form { Some(state.into_panes()) } else { None };
         panes.into_iter().flatten()
@@ -60,7 +59,7 @@ impl<A> KeyWindows<A> {
         if let Form::Entries(state) = self.form { Some(state.into_sessions()) } else { None }
     }
 
-    /// Whether there is nothing to keep for the key.
+    /// Returns whether the key's state can be discarded.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         match &self.form {

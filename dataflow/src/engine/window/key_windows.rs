@@ -1,4 +1,4 @@
-//! The windows of one key, each with contents of its own: any trigger, any kind of window.
+//! A key's windows with separate contents, supporting any trigger and assigner.
 
 use std::collections::VecDeque;
 
@@ -10,14 +10,13 @@ use super::trigger_state::TriggerState;
 use super::windowing::Windowing;
 use super::{Added, Contents, Host, Now, OpenSessions, Session, TimeDomain, TimeWindow, TriggerResult};
 
-/// What one key keeps.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct KeyEntries<A> {
-    /// Invariant: in order of their windows, without repetition; session windows do not overlap.
+    /// Invariant: windows are sorted and unique, and sessions do not overlap.
     pub(super) entries: Vec<Entry<A>>,
     event: Armed,
     processing: Armed,
-    /// What event time has reached for this key: after a restart the watermark begins anew, these windows do not.
+    /// Event time reached by this key. Survives the watermark's reset on restart.
     passed: i64,
 }
 
@@ -64,7 +63,7 @@ impl<A> KeyEntries<A> {
         OpenSessions(self.entries.into_iter().filter_map(session).collect::<VecDeque<_>>().into())
     }
 
-    /// The times that it waits for.
+    /// Returns the pending timers.
     pub(super) fn armed(&self) -> impl Iterator<Item = (TimeDomain, i64)> {
         let armed = [(TimeDomain::Event, self.event), (TimeDomain::Processing, self.processing)];
         armed.into_iter().filter_map(|(domain, armed)| Some((domain, armed.time()?)))
@@ -95,7 +94,7 @@ impl<A> KeyEntries<A> {
                 if windows.peek().is_none() {
                     return Added::NoWindow(value);
                 }
-                // A window that starts later is forgotten later.
+                // A window that starts later expires later.
                 let mut windows = windows.skip_while(|window| windowing.is_late(*window, now)).peekable();
                 let Some(mut window) = windows.next() else { return Added::Late(value) };
                 for next in windows {
@@ -134,7 +133,7 @@ impl<A> KeyEntries<A> {
         self.entries.insert(index, Entry { window, contents: None, trigger: TriggerState::Empty });
     }
 
-    /// Puts a value into the window at this place, which may be gone afterwards.
+    /// Adds a value to the window at `index`, which may remove that window.
     pub(super) fn add_at<T>(
         &mut self,
         windowing: &Windowing<T>,
@@ -158,7 +157,7 @@ impl<A> KeyEntries<A> {
         self.processing.advance(TimeDomain::Processing, processing, host);
     }
 
-    /// Does what is due at this time.
+    /// Runs due triggers and removes expired windows.
     pub(super) fn on_timer<T>(
         &mut self,
         windowing: &Windowing<T>,
@@ -187,7 +186,7 @@ impl<A> KeyEntries<A> {
         self.disarm_if_empty(host);
     }
 
-    /// Sets the next timer of a domain, after what was `due` has been done.
+    /// Sets a domain's next timer after handling `due`.
     fn rearm<T>(
         &mut self,
         windowing: &Windowing<T>,
@@ -207,7 +206,7 @@ impl<A> KeyEntries<A> {
         }
     }
 
-    /// The windows had another trigger before.
+    /// Migrates the windows to a new trigger.
     pub(super) fn change_trigger<T>(&mut self, windowing: &Windowing<T>, now: Now) {
         self.passed = self.passed.max(now.watermark);
         for Entry { window, trigger, .. } in &mut self.entries {
@@ -216,14 +215,14 @@ impl<A> KeyEntries<A> {
         self.wait_anew(windowing);
     }
 
-    /// Event time begins anew: windows that it had ended are forgotten, others wait for their end.
+    /// Resets event time, discarding ended windows and retaining open ones.
     pub(super) fn begin_anew<T>(&mut self, windowing: &Windowing<T>, watermark: i64) {
         let passed = watermark.max(std::mem::replace(&mut self.passed, i64::MIN));
         self.entries.retain(|entry| entry.window.max_timestamp() > passed);
         self.wait_anew(windowing);
     }
 
-    /// Waits for what its windows want now; the caller sets the timers.
+    /// Recomputes the timers, which the caller must register.
     fn wait_anew<T>(&mut self, windowing: &Windowing<T>) {
         let next = |domain| {
             let timers = self.entries.iter().filter_map(|entry| entry.next_timer(windowing, domain, self.passed));
@@ -242,7 +241,7 @@ impl<A> KeyEntries<A> {
 }
 
 impl<A> Entry<A> {
-    /// Carries out what a trigger wants.
+    /// Applies a trigger result.
     fn settle<T>(&mut self, result: TriggerResult, last_use: bool, host: &mut impl Host<T, A>) {
         if result.fires() {
             if result.purges() || last_use {
@@ -258,13 +257,13 @@ impl<A> Entry<A> {
         }
     }
 
-    /// Whether nothing would be lost with it; a session's extent would, for records still to come.
+    /// Returns whether the entry can be removed. Sessions retain their bounds for later records.
     fn is_spent<T>(&self, windowing: &Windowing<T>) -> bool {
         let session = matches!(windowing.kind(), Kind::Session { .. });
         self.contents.is_none() && self.trigger.is_empty() && !session
     }
 
-    /// When it wants to be looked at next.
+    /// Returns the next trigger or expiry time, if any.
     fn next_timer<T>(&self, windowing: &Windowing<T>, domain: TimeDomain, passed: i64) -> Option<i64> {
         let forget = windowing.forgets(self.window).filter(|_| domain == windowing.domain());
         let trigger = windowing.trigger().next_timer(domain, self.window, &self.trigger, passed);

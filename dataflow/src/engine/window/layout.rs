@@ -1,4 +1,4 @@
-//! What windows were when they were stored, and whether others can go on with what they held.
+//! Stored window definitions and their compatibility on restore.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,19 +8,18 @@ use serde::{Deserialize, Serialize};
 use super::TimeDomain;
 use super::assigner::{Aligned, Assigner, Kind};
 
-/// What windows are, to be stored beside what they hold.
+/// Window definition, stored with the window state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WindowLayout {
     pub(super) assigner: Assigner,
-    /// For how many milliseconds of event time they are kept after their end.
+    /// Allowed lateness in milliseconds of event time.
     pub(super) lateness: i64,
-    /// What fires them, for people and to be compared; none: their end, and what they hold is kept by pane.
+    /// Trigger description for display and comparison. `None`: windows use panes and fire at their end.
     pub(super) trigger: Option<String>,
 }
 
 impl WindowLayout {
-    /// Whether windows of the other kind can go on with what these hold: they may be longer or shorter, and begin at other
-    /// times.
+    /// Returns whether `other` can restore this layout's state. Size, slide and offset may differ.
     #[must_use]
     pub fn becomes(&self, other: &Self) -> bool {
         let same_kind = matches!(

@@ -1,4 +1,4 @@
-//! The window engine: which windows a record belongs to, when they fire, and what one key keeps of them.
+//! The window engine: assignment, triggering and per-key state.
 //!
 //! ```text
 //!            +-- Windowing<T> ------------------------+
@@ -8,11 +8,11 @@
 //!            +-------- reads and changes KeyWindows<A>+   (the state of one key, plain data)
 //! ```
 //!
-//! Times are milliseconds since the epoch. A timestamp of `i64::MIN` means "none", a watermark of `i64::MAX` the end of
-//! time. Bounds that lie outside of `i64` are clamped, and whoever computes with them does so before the clamp.
+//! Times are milliseconds since the epoch. A timestamp of `i64::MIN` means "none". A watermark of `i64::MAX` is the end
+//! of time. Bounds outside `i64` are clamped after all arithmetic.
 //!
-//! What a caller owes: it delivers due timers in order of time, those registered meanwhile too, before it adds the next
-//! record; and it forgets the state of a key when [`KeyWindows::is_empty`] says so.
+//! The caller must deliver due timers in time order, including newly registered ones, before adding the next record. It
+//! must discard a key's state when [`KeyWindows::is_empty`] holds.
 
 mod assigner;
 mod custom;
@@ -48,15 +48,15 @@ pub use timer::{Now, TimeDomain, TimerSink};
 pub use trigger::{AnyTrigger, TriggerResult};
 pub use windowing::{Sharing, Windowing};
 
-/// Why windows cannot be built as asked.
+/// An invalid window definition.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum Error {
     /// A length, a gap, an interval or a count that is zero or negative.
     #[error("set the {what} of a window: {value} is not allowed, it must be positive")]
     NotPositive {
-        /// Which setting.
+        /// Name of the setting.
         what: &'static str,
-        /// What it was set to.
+        /// The rejected value.
         value: i64,
     },
     /// An offset that moves windows by a whole window or more.
@@ -66,25 +66,25 @@ pub enum Error {
     OffsetTooLarge {
         /// The offset in milliseconds.
         offset: i64,
-        /// What its magnitude must stay below: the size of tumbling windows, the slide of sliding ones.
+        /// Exclusive bound on the magnitude: the size of tumbling windows, or the slide of sliding windows.
         limit: i64,
     },
-    /// A negative time that late records are waited for.
+    /// The allowed lateness is negative.
     #[error("set the allowed lateness: {lateness} is not allowed, it must be zero or more")]
     NegativeLateness {
         /// The lateness in milliseconds.
         lateness: i64,
     },
-    /// A threshold that nothing can be compared with.
+    /// The threshold is NaN.
     #[error("set the threshold of a delta: {threshold} is not allowed, it must be a number")]
     ThresholdNotANumber {
         /// The threshold.
         threshold: f64,
     },
-    /// Session windows with a trigger that cannot follow their merging.
+    /// Session windows with a trigger that cannot merge.
     #[error("use a {trigger} trigger on session windows: it cannot merge, use one that can")]
     TriggerCannotMerge {
-        /// Which trigger.
+        /// Name of the trigger.
         trigger: &'static str,
     },
     /// Session windows with contents that cannot be merged.
@@ -92,7 +92,6 @@ pub enum Error {
     ContentsCannotMerge,
 }
 
-/// The value, if it is positive.
 fn positive(what: &'static str, value: i64) -> Result<i64, Error> {
     if value > 0 { Ok(value) } else { Err(Error::NotPositive { what, value }) }
 }

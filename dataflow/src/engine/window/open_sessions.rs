@@ -16,7 +16,7 @@ pub(crate) struct Session<A> {
 #[derive(Debug, Clone)]
 pub(crate) struct OpenSessions<A>(pub(super) Few<Session<A>>);
 
-/// What a timer means for a key.
+/// Outcome of a timer for a key.
 pub(crate) enum SessionDue<A> {
     /// The session has ended and was removed.
     Ended(Session<A>),
@@ -37,7 +37,7 @@ impl<A> OpenSessions<A> {
         self.0.len() == 0
     }
 
-    /// Returns the first and the last session, if they lie in an allocation.
+    /// Returns the first and last session if they are heap-allocated.
     #[inline(always)]
     pub(crate) fn spilled(&self) -> Option<[&Session<A>; 2]> {
         if let Few::Many(all) = &self.0 { Some([all.front()?, all.back()?]) } else { None }

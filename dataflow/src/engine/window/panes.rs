@@ -1,4 +1,4 @@
-//! Panes: the disjoint pieces that overlapping windows share, and which windows are made of which.
+//! Panes: the disjoint intervals that overlapping windows share.
 
 use super::assigner::Aligned;
 use super::time_window::{ceil_wide, clamp, floor, floor_wide};
@@ -12,21 +12,20 @@ use super::{TimeDomain, TimeWindow};
 ///                    panes   |---|---|---|---|---|   of 2, the greatest common divisor
 /// ```
 ///
-/// Panes and windows are named by their true starts, which may lie below `i64`. A pane is stored under its start clamped
-/// to `i64`, and that is still one name for one pane: only the pane with `i64::MIN` in it can be clamped.
+/// Panes and windows are identified by their unclamped starts, which may lie below `i64`. Stored starts are clamped but
+/// remain unique, because only the pane containing `i64::MIN` is affected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Panes {
     windows: Aligned,
     pub(crate) domain: TimeDomain,
     /// Invariant: zero in processing time.
     pub(crate) lateness: i64,
-    /// Whether contents of panes may become one; else each window is one pane.
+    /// Whether pane contents can merge. Otherwise, each window is one pane.
     pub(crate) merges: bool,
-    /// How long a pane is.
     length: i64,
     /// The distance between panes: larger than the length when there is room between windows.
     step: i64,
-    /// The true start of the pane with `i64::MIN` in it.
+    /// Unclamped start of the pane containing `i64::MIN`.
     lowest: i128,
 }
 
@@ -47,12 +46,11 @@ impl Panes {
         Self { windows, domain, lateness, merges: true, length, step, lowest }
     }
 
-    /// The panes of other windows that are kept in the same way.
+    /// Returns the layout for `windows` with otherwise equal settings.
     pub(super) fn of_windows(&self, windows: Aligned) -> Self {
         Self { merges: self.merges, ..Self::new(windows, self.domain, self.lateness) }
     }
 
-    /// The windows that panes are made for.
     pub(super) fn windows(&self) -> Aligned {
         self.windows
     }
@@ -62,14 +60,14 @@ impl Panes {
         self.length == self.windows.size
     }
 
-    /// Whether each of these other windows lies within one pane, which can take in what it holds.
+    /// Returns whether each window of `others` fits within one pane and can merge into it.
     pub(crate) fn contain(&self, others: &Self) -> bool {
         let first = (self.windows.offset - others.windows.offset).rem_euclid(others.step);
         let cuts_none = self.step % others.step == 0 && (first == 0 || first >= others.length);
         self.merges && others.single() && self.length == self.step && cuts_none
     }
 
-    /// Whether a pane stored under this start surely has this time in it and ends after the other time.
+    /// Checks conservatively that the pane at `stored` contains `time` and ends after `after`.
     pub(crate) fn surely_holds(&self, stored: i64, time: i64, after: i64) -> bool {
         stored != i64::MIN
             && stored <= time
@@ -77,76 +75,75 @@ impl Panes {
             && stored.saturating_add(self.length - 1).min(i64::MAX - 1) > after
     }
 
-    /// The pane that this time is in, unless it lies between windows.
+    /// Returns the pane containing `time`, or `None` between windows.
     pub(crate) fn of(&self, time: i64) -> Option<i128> {
         let start = floor(time, self.step, self.windows.offset % self.step);
         (i128::from(time) - start < i128::from(self.length)).then_some(start)
     }
 
-    /// The true start of the pane that is stored under this one.
+    /// Recovers the unclamped start of a stored pane.
     pub(crate) fn start(&self, stored: i64) -> i128 {
         if stored == i64::MIN { self.lowest } else { stored.into() }
     }
 
-    /// The first window that this pane is part of.
+    /// Returns the first window containing the pane.
     pub(crate) fn first_window(&self, pane: i128) -> i128 {
         let earliest = pane + i128::from(self.length) - i128::from(self.windows.size);
         if self.one_pane_a_slide() { earliest } else { ceil_wide(earliest, self.windows.slide, self.windows.offset) }
     }
 
-    /// The last time that this pane has.
+    /// Returns the pane's maximum timestamp.
     pub(crate) fn last_time(&self, pane: i128) -> i64 {
         clamp(pane + i128::from(self.length) - 1)
     }
 
-    /// The last window that this pane is part of.
+    /// Returns the last window containing the pane.
     pub(crate) fn last_window(&self, pane: i128) -> i128 {
         if self.one_pane_a_slide() { pane } else { floor_wide(pane, self.windows.slide, self.windows.offset) }
     }
 
-    /// The window after this one.
     pub(crate) fn next_window(&self, window: i128) -> i128 {
         window + i128::from(self.windows.slide)
     }
 
-    /// The first window whose last timestamp is not before this time.
+    /// Returns the first window whose maximum timestamp is at least `time`.
     pub(crate) fn window_until(&self, time: i64) -> i128 {
         let earliest = i128::from(time) + 1 - i128::from(self.windows.size);
         ceil_wide(earliest, self.windows.slide, self.windows.offset)
     }
 
-    /// The time after the window's last.
+    /// Returns the exclusive end.
     pub(crate) fn window_end(&self, window: i128) -> i128 {
         window + i128::from(self.windows.size)
     }
 
-    /// The window as others see it.
+    /// Returns the clamped window.
     pub(crate) fn window(&self, window: i128) -> TimeWindow {
         TimeWindow::clamped(window, self.window_end(window))
     }
 
-    /// The start of the window that others see like this, if it is one of these.
+    /// Returns the start of `window` if it belongs to this layout.
     pub(crate) fn find(&self, window: TimeWindow) -> Option<i128> {
         let start = floor(window.start, self.windows.slide, self.windows.offset);
         (self.window(start) == window).then_some(start)
     }
 
-    /// When the window fires.
+    /// Returns the firing time.
     pub(crate) fn window_fires(&self, window: i128) -> i64 {
         clamp((self.window_end(window) - 1).min(i128::from(i64::MAX) - 1))
     }
 
-    /// When the window is forgotten; `i64::MAX` for never.
+    /// Returns the window's expiry, or `i64::MAX` for never.
     pub(crate) fn window_forgotten(&self, window: i128) -> i64 {
         self.window_fires(window).saturating_add(self.lateness)
     }
 
-    /// When the pane is forgotten: with the last window that it is part of.
+    /// Returns the pane's expiry, which equals that of its last window.
     pub(crate) fn forgotten(&self, pane: i128) -> i64 {
         self.window_forgotten(self.last_window(pane))
     }
 
-    /// The first window of this pane that fires after this time.
+    /// Returns the pane's first window that fires after `time`, if any.
     pub(crate) fn first_window_after(&self, pane: i128, time: i64) -> Option<i128> {
         let first = self.first_window(pane);
         if self.window_fires(first) > time {
@@ -156,7 +153,7 @@ impl Panes {
         (later <= self.last_window(pane) && self.window_fires(later) > time).then_some(later)
     }
 
-    /// Whether a pane is as long as the slide, or a window of its own, so that windows start where panes do.
+    /// Returns whether a window starts at every pane.
     fn one_pane_a_slide(&self) -> bool {
         self.step == self.windows.slide
     }
@@ -198,7 +195,7 @@ mod tests {
         ] {
             assert_eq!(panes(size, slide, offset).contain(&half_minutes), contained, "{size} {slide} {offset}");
         }
-        // Between windows there is room to cut.
+        // A pane boundary may fall in the gap between windows.
         assert!(panes(60, 60, 25).contain(&panes(20, 30, 0)));
         assert!(!panes(60, 60, 0).contain(&panes(30, 10, 0)), "a record of theirs is in several windows");
     }

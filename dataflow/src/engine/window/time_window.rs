@@ -5,52 +5,52 @@ use serde::{Deserialize, Serialize};
 /// A window from `start` up to, not including, `end`, in milliseconds since the epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TimeWindow {
-    /// Its first millisecond.
+    /// Inclusive start.
     pub start: i64,
-    /// The first millisecond after it.
+    /// Exclusive end.
     pub end: i64,
 }
 
 impl TimeWindow {
-    /// The one window that everything is in. No window of time equals it.
+    /// The global window, distinct from every time window.
     pub const GLOBAL: Self = Self { start: i64::MIN, end: i64::MAX };
 
-    /// The window with these bounds.
+    /// Creates a window.
     #[must_use]
     pub const fn new(start: i64, end: i64) -> Self {
         Self { start, end }
     }
 
-    /// Whether it is the one that everything is in.
+    /// Returns whether this is the global window.
     #[must_use]
     #[inline]
     pub fn is_global(self) -> bool {
         self == Self::GLOBAL
     }
 
-    /// The last millisecond that is in it: it is complete when the watermark reaches this time.
+    /// Returns the last included millisecond. The window is complete when the watermark reaches it.
     #[must_use]
     #[inline]
     pub fn max_timestamp(self) -> i64 {
         if self.is_global() { i64::MAX } else { self.end.saturating_sub(1) }
     }
 
-    /// Whether some time is in both, so that they are one session.
+    /// Returns whether the windows intersect, and so form one session.
     ///
-    /// Windows that only meet are two: the first is complete before a record at the start of the second can be missing.
+    /// Adjacent windows stay separate: the first can complete before a record at the second's start is late.
     #[must_use]
     #[inline]
     pub fn overlaps(self, other: Self) -> bool {
         self.start < other.end && other.start < self.end
     }
 
-    /// Whether the two overlap or meet.
+    /// Returns whether the windows overlap or are adjacent.
     #[must_use]
     pub fn touches(self, other: Self) -> bool {
         self.start <= other.end && other.start <= self.end
     }
 
-    /// The smallest window over both.
+    /// Returns the smallest window covering both.
     #[must_use]
     #[inline]
     pub fn cover(self, other: Self) -> Self {
@@ -64,18 +64,16 @@ impl TimeWindow {
         Self::new(start, start.saturating_add(gap))
     }
 
-    /// The window with these bounds, as far as it lies in `i64`.
     pub(super) fn clamped(start: i128, end: i128) -> Self {
         Self { start: clamp(start), end: clamp(end) }
     }
 }
 
-/// The nearest `i64`.
 pub(super) fn clamp(value: i128) -> i64 {
     i64::try_from(value).unwrap_or(if value < 0 { i64::MIN } else { i64::MAX })
 }
 
-/// The last multiple of `step`, moved by `offset`, that is not after `time`.
+/// Rounds `time` down to a multiple of `step`, shifted by `offset`.
 ///
 /// `offset` lies in `0..step`; the result may lie below `i64`.
 pub(super) fn floor(time: i64, step: i64, offset: i64) -> i128 {
@@ -83,12 +81,12 @@ pub(super) fn floor(time: i64, step: i64, offset: i64) -> i128 {
     i128::from(time) - i128::from(if above < 0 { above + step } else { above })
 }
 
-/// The same for times that may lie outside of `i64`.
+/// Rounds down like `floor`, for times that may exceed `i64`.
 pub(super) fn floor_wide(time: i128, step: i64, offset: i64) -> i128 {
     time - (time - i128::from(offset)).rem_euclid(i128::from(step))
 }
 
-/// The first multiple of `step`, moved by `offset`, that is not before `time`.
+/// Rounds `time` up to a multiple of `step`, shifted by `offset`.
 pub(super) fn ceil_wide(time: i128, step: i64, offset: i64) -> i128 {
     floor_wide(time + i128::from(step) - 1, step, offset)
 }

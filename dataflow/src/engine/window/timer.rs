@@ -1,10 +1,10 @@
-//! Timers of one key: the two domains of time, where they are registered, and the earliest one that is.
+//! Timer registration for one key's windows.
 
 use serde::{Deserialize, Serialize};
 
 pub use crate::engine::timers::TimeDomain;
 
-/// Both clocks, as they stand.
+/// Current event time and processing time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
     /// The operator's current watermark; `i64::MIN` when there was none yet.
@@ -13,31 +13,30 @@ pub struct Now {
     pub processing_time: i64,
 }
 
-/// Where the timers of the key at hand are set.
+/// Registers timers for the current key.
 ///
 /// # To ensure correctness
-/// It is a set: what is registered twice comes once. A timer is consumed when it is delivered. A time that has passed
-/// already is due at the next advance of its clock. A registration must survive as long as the key's state does.
+/// Duplicate registrations fire once, and delivery consumes a timer. A timer in the past is due when its clock next
+/// advances. A registration must live as long as the key's state.
 pub trait TimerSink {
-    /// Wants a call of `on_timer` when this time is reached.
+    /// Requests a call of `on_timer` at `time`.
     fn register(&mut self, domain: TimeDomain, time: i64);
 
-    /// Does not want it any more; if it comes nevertheless, nothing happens.
+    /// Deletes a timer. Delivering it anyway is harmless.
     fn delete(&mut self, domain: TimeDomain, time: i64);
 }
 
-/// The one timer that a key has set in a domain: the earliest that any of its windows waits for.
+/// A key's earliest window timer in one domain.
 ///
-/// One is enough, since the next is set when this one comes; so a record costs a registration only if it waits for
-/// an earlier time than all before it, and a session that grows costs none.
-/// `i64::MIN` stands for none: nothing can wait for it.
+/// One timer suffices, because each firing sets the next. A record registers a timer only for an earlier time, so a
+/// growing session registers none. `i64::MIN` is reserved for "unset".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Armed(i64);
 
 impl Armed {
     pub(super) const NONE: Self = Self(i64::MIN);
 
-    /// The timer of this time, which the caller sets.
+    /// Creates a timer that the caller must register.
     pub(super) fn at(wanted: Option<i64>) -> Self {
         wanted.map_or(Self::NONE, |time| Self(time.max(i64::MIN + 1)))
     }
@@ -55,13 +54,12 @@ impl Armed {
         }
     }
 
-    /// Sets the next timer, after the one that was set has come.
+    /// Sets the next timer after the current one has fired.
     pub(super) fn replace(&mut self, domain: TimeDomain, wanted: Option<i64>, sink: &mut impl TimerSink) {
         *self = Self::NONE;
         self.advance(domain, wanted, sink);
     }
 
-    /// Takes the timer back.
     pub(super) fn disarm(&mut self, domain: TimeDomain, sink: &mut impl TimerSink) {
         if let Some(time) = self.time() {
             sink.delete(domain, time);

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use super::trigger_state::TriggerState;
 use super::{CustomState, Error, Now, TimeDomain, TimeWindow, Trigger, TriggerContext, positive};
 
-/// What a trigger wants done with its window.
+/// Action that a trigger requests for its window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TriggerResult {
-    /// Nothing.
+    /// Do nothing.
     Continue,
     /// Emit the contents and keep them.
     Fire,
@@ -33,14 +33,14 @@ impl TriggerResult {
     }
 }
 
-/// A trigger: one of the built-in ones, or the user's own.
+/// A built-in or user-defined trigger.
 #[derive(Clone)]
 pub enum AnyTrigger<T> {
     /// Fires when the watermark passes the window's end, and then with each late record that is still allowed.
     EventTime,
     /// Fires when processing time passes the window's end.
     ProcessingTime,
-    /// Fires when this many records have come since it last fired; at least one.
+    /// Fires every time this many records have arrived. Must be positive.
     Count(u64),
     /// Drops the contents whenever the inner trigger fires.
     Purging(Box<AnyTrigger<T>>),
@@ -48,16 +48,17 @@ pub enum AnyTrigger<T> {
     ContinuousEventTime(i64),
     /// Fires at each multiple of this many milliseconds of processing time.
     ContinuousProcessingTime(i64),
-    /// Fires when a record's position is farther than this from that of the record that fired last, or came first.
+    /// Fires when a record's position differs from the reference by more than the threshold. The reference is the last
+    /// record that fired, initially the first record.
     Delta(f64, Arc<dyn Fn(&T) -> f64 + Send + Sync>),
     /// Never fires.
     Never,
-    /// The user's own.
+    /// A user-defined trigger.
     Custom(Arc<dyn Trigger<T>>),
 }
 
 impl<T> AnyTrigger<T> {
-    /// The trigger that windows of this domain have when none is asked for.
+    /// Returns the default trigger of a time domain.
     #[must_use]
     pub fn default_of(domain: TimeDomain) -> Self {
         match domain {
@@ -72,7 +73,7 @@ impl<T> AnyTrigger<T> {
         Self::Purging(Box::new(self))
     }
 
-    /// Whether its settings make sense.
+    /// Validates the settings.
     pub(super) fn check(&self) -> Result<(), Error> {
         match self {
             Self::EventTime | Self::ProcessingTime | Self::Never | Self::Custom(_) => Ok(()),
@@ -89,7 +90,7 @@ impl<T> AnyTrigger<T> {
         }
     }
 
-    /// Whether session windows can have it.
+    /// Returns whether the trigger supports session windows.
     pub(super) fn can_merge(&self) -> bool {
         match self {
             Self::Delta(..) => false,
@@ -104,7 +105,6 @@ impl<T> AnyTrigger<T> {
         }
     }
 
-    /// Whether it is the user's own.
     pub(super) fn is_custom(&self) -> bool {
         match self {
             Self::Custom(_) => true,
@@ -133,7 +133,6 @@ impl<T> AnyTrigger<T> {
         }
     }
 
-    /// A record came into the window.
     pub(super) fn on_element(
         &self,
         value: &T,
@@ -168,7 +167,7 @@ impl<T> AnyTrigger<T> {
         }
     }
 
-    /// The clock of this domain reached a time; `passed` is what event time had reached before.
+    /// Handles a timer. `passed` is the event time reached before it.
     pub(super) fn on_timer(
         &self,
         (domain, time): (TimeDomain, i64),
@@ -187,7 +186,7 @@ impl<T> AnyTrigger<T> {
                 fire_if(state.take_planned(time, Some(*interval), end) || ends)
             }
             Self::ContinuousProcessingTime(interval) if domain == TimeDomain::Processing => {
-                // A window of event time may lie in the past; it goes on firing for as long as it is kept.
+                // An event-time window may lie in the past. It keeps firing until it expires.
                 let last = if state.next_fire().is_some_and(|planned| planned < end) { end } else { i64::MAX };
                 fire_if(state.take_planned(time, Some(*interval), last))
             }
@@ -201,7 +200,7 @@ impl<T> AnyTrigger<T> {
         }
     }
 
-    /// When it wants to be asked next; ends of windows that event time has passed are over.
+    /// Returns the next timer, ignoring window ends at or before `passed`.
     pub(super) fn next_timer(
         &self,
         domain: TimeDomain,
@@ -222,7 +221,7 @@ impl<T> AnyTrigger<T> {
         }
     }
 
-    /// Windows became this one: `state` is that of the earliest, `others` those of the rest in order.
+    /// Merges trigger states. `state` belongs to the earliest window, and `others` to the rest in order.
     pub(super) fn on_merge(
         &self,
         window: TimeWindow,
@@ -251,7 +250,7 @@ impl<T> AnyTrigger<T> {
         }
     }
 
-    /// The window had another trigger before: what this one remembers is as if it had always been there.
+    /// Converts a previous trigger's state, as if this trigger had always applied.
     pub(super) fn take_over(&self, window: TimeWindow, state: &mut TriggerState, now: Now) {
         let before = std::mem::take(state);
         let end = window.max_timestamp();
@@ -272,7 +271,7 @@ impl<T> AnyTrigger<T> {
         }
     }
 
-    /// The window is forgotten.
+    /// Notifies the trigger that the window expired.
     pub(super) fn clear(&self, window: TimeWindow, state: &mut TriggerState, now: Now) {
         match self {
             Self::Purging(inner) => inner.clear(window, state, now),
@@ -310,9 +309,9 @@ fn purge(result: TriggerResult) -> TriggerResult {
     if result.fires() { TriggerResult::FireAndPurge } else { result }
 }
 
-/// Asks the user's trigger about each of its timers that is due.
+/// Delivers due timers to a user-defined trigger.
 ///
-/// At the end of time only those that were set before are: a trigger that always sets another would go on for ever.
+/// At the end of time, only existing timers fire. Otherwise, a trigger that always sets another would never terminate.
 fn custom_timers<T>(
     trigger: &dyn Trigger<T>,
     (domain, time): (TimeDomain, i64),

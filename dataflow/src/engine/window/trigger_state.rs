@@ -1,23 +1,19 @@
-//! What a trigger remembers for one window.
+//! Per-window trigger state.
 
 use serde::{Deserialize, Serialize};
 
 use super::time_window::{clamp, floor};
 use super::{CustomState, TimeDomain};
 
-/// What a trigger remembers for a window.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub(super) enum TriggerState {
-    /// Nothing.
     #[default]
     Empty,
-    /// How many records came since it last fired.
+    /// Records since the last firing.
     Count(u64),
-    /// When it fires next.
     NextFire(i64),
-    /// The position that the next ones are compared with.
+    /// Reference position of a delta trigger.
     Last(f64),
-    /// What the user's own trigger keeps.
     Custom(Box<CustomState>),
 }
 
@@ -30,7 +26,6 @@ impl TriggerState {
         }
     }
 
-    /// How many records are counted.
     pub(super) fn count(&self) -> u64 {
         match self {
             Self::Count(count) => *count,
@@ -38,7 +33,7 @@ impl TriggerState {
         }
     }
 
-    /// Counts one more; whether that makes the limit, after which it begins anew.
+    /// Increments the count. At the limit, resets it and returns `true`.
     pub(super) fn count_up_to(&mut self, limit: u64) -> bool {
         let count = self.count().saturating_add(1);
         let full = count >= limit;
@@ -46,8 +41,7 @@ impl TriggerState {
         full
     }
 
-    /// Plans the first fire: the next multiple of the interval, but not after the window's end if that is still to
-    /// come.
+    /// Schedules the first firing at the next multiple of `interval`, capped at `end` unless that has passed.
     pub(super) fn plan(&mut self, interval: i64, time: i64, end: i64) {
         if self.next_fire().is_none() {
             let next = clamp(floor(time, interval, 0) + i128::from(interval));
@@ -55,7 +49,7 @@ impl TriggerState {
         }
     }
 
-    /// Whether a planned fire is due; plans the one after it, if there is to be one.
+    /// Returns whether a firing is due, and schedules the next one, if any.
     pub(super) fn take_planned(&mut self, time: i64, interval: Option<i64>, end: i64) -> bool {
         let Some(planned) = self.next_fire().filter(|planned| *planned <= time) else { return false };
         let next = interval.map(|interval| planned.saturating_add(interval).min(end)).filter(|next| *next > planned);
@@ -63,7 +57,7 @@ impl TriggerState {
         true
     }
 
-    /// Whether a position is farther than the threshold from the last; if so, or if it is the first, it is the last now.
+    /// Returns whether `position` is beyond the threshold. Such a position, or the first, becomes the reference.
     pub(super) fn move_to(&mut self, position: f64, threshold: f64) -> bool {
         let far = match self {
             Self::Last(last) => (position - *last).abs() > threshold,
@@ -78,7 +72,6 @@ impl TriggerState {
         far
     }
 
-    /// The earliest timer of a user's own trigger in this domain.
     pub(super) fn next_custom_timer(&self, domain: TimeDomain) -> Option<i64> {
         match self {
             Self::Custom(state) => state.next_timer(domain),
@@ -86,7 +79,6 @@ impl TriggerState {
         }
     }
 
-    /// When it fires next, if that is planned.
     pub(super) fn next_fire(&self) -> Option<i64> {
         match self {
             Self::NextFire(time) => Some(*time),
@@ -94,7 +86,7 @@ impl TriggerState {
         }
     }
 
-    /// The state of a user's own trigger, made now if there is none.
+    /// Returns the user-defined trigger's state, creating it if absent.
     pub(super) fn custom(&mut self) -> &mut CustomState {
         if !matches!(self, Self::Custom(_)) {
             *self = Self::Custom(Box::default());

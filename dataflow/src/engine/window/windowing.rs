@@ -1,4 +1,4 @@
-//! Windowing as a job defines it: what a record or a timer does to the windows of its key.
+//! Applies records and timers to a key's windows according to the job's definition.
 
 use super::assigner::{Assigner, Kind};
 use super::key_layouts::KeyLayouts;
@@ -8,31 +8,31 @@ use super::key_windows::KeyEntries;
 use super::panes::Panes;
 use super::{Added, AnyTrigger, Error, Host, Now, TimeDomain, TimeWindow, WindowLayout};
 
-/// Whether windows may share what they hold.
+/// Whether windows may share contents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sharing {
-    /// Contents can be merged, and nobody changes what a fired window holds: overlapping windows share panes.
+    /// Overlapping windows share panes. Contents must be mergeable and unchanged by firing.
     Panes,
-    /// Each window has contents of its own, as evictors need it.
+    /// Each window has separate contents, as evictors require.
     Windows,
 }
 
-/// Which windows there are, when they fire, and for how long they are kept.
+/// A window definition: assigner, trigger and allowed lateness.
 #[derive(Debug, Clone)]
 pub struct Windowing<T> {
     assigner: Assigner,
     trigger: AnyTrigger<T>,
     lateness: i64,
-    /// Present when the fast path serves.
+    /// Pane layout. `None` if the fast path does not apply.
     panes: Option<Panes>,
 }
 
 impl<T: Clone> Windowing<T> {
-    /// Windows that fire by this trigger, or by their own default, and are kept for `lateness` milliseconds of event
-    /// time after their end.
+    /// Defines windows retained for `lateness` milliseconds of event time after their end. `None` selects the default
+    /// trigger.
     ///
     /// # Errors
-    /// A setting of the trigger or the lateness is senseless, or the windows merge and the trigger cannot.
+    /// The trigger or lateness is invalid, or the windows merge and the trigger cannot.
     pub fn new(
         assigner: Assigner,
         trigger: Option<AnyTrigger<T>>,
@@ -61,7 +61,7 @@ impl<T: Clone> Windowing<T> {
         Ok(Self { assigner, trigger, lateness, panes })
     }
 
-    /// One window after the other of this many records each.
+    /// Creates tumbling windows of `count` records.
     ///
     /// # Errors
     /// The count is zero.
@@ -69,7 +69,7 @@ impl<T: Clone> Windowing<T> {
         Self::new(Assigner::global(), Some(AnyTrigger::Count(count).purging()), 0, Sharing::Windows)
     }
 
-    /// A window that fires with every `slide` records; an evictor bounds how many records it looks back on.
+    /// Creates a window that fires every `slide` records. An evictor bounds its size.
     ///
     /// # Errors
     /// The slide is zero.
@@ -92,7 +92,7 @@ impl<T: Clone> Windowing<T> {
         self.add_with_gap(keys, value, timestamp, 0, now, host)
     }
 
-    /// The same for a record that brings its own session gap; other windows do not look at it.
+    /// Adds a record with its own gap, which only dynamic sessions use.
     #[inline]
     pub fn add_with_gap<A: Clone>(
         &self,
@@ -123,7 +123,7 @@ impl<T: Clone> Windowing<T> {
         }
     }
 
-    /// A timer of this key has come: emits the windows that fire, forgets those whose time is over.
+    /// Handles a key's timer: emits due windows and discards expired ones.
     pub fn on_timer<A: Clone>(
         &self,
         keys: &mut KeyWindows<A>,
@@ -147,9 +147,9 @@ impl<T: Clone> Windowing<T> {
         }
     }
 
-    /// Has a key go on under these windows that was kept by others before, which [become](WindowLayout::becomes) these;
-    /// answers whether that changed anything. Windows in progress end with the bounds that they had, unless all windows that
-    /// they touch contain them. The caller sets the timers that are [armed](Self::armed) then.
+    /// Migrates a key's state from a [compatible](WindowLayout::becomes) layout. Returns whether the state changed.
+    /// Open windows retain their bounds, unless every new window that they touch contains them. The caller then
+    /// registers the [armed](Self::armed) timers.
     pub fn take_over<A: Clone>(
         &self,
         keys: &mut KeyWindows<A>,
@@ -182,7 +182,7 @@ impl<T: Clone> Windowing<T> {
         }
     }
 
-    /// Has event time begin anew for a key, which had reached `watermark`: what it had ended is forgotten.
+    /// Resets a key's event time, discarding windows that had ended at `watermark`.
     pub fn begin_anew<A>(&self, keys: &mut KeyWindows<A>, watermark: i64) {
         if self.assigner.domain == TimeDomain::Processing {
             return;
@@ -197,7 +197,7 @@ impl<T: Clone> Windowing<T> {
         }
     }
 
-    /// Whether this state can have been made by these windows; to be asked after a restore.
+    /// Returns whether the state matches this definition. Call after a restore.
     #[must_use]
     pub fn fits<A>(&self, keys: &KeyWindows<A>) -> bool {
         match &keys.form {
@@ -208,7 +208,7 @@ impl<T: Clone> Windowing<T> {
         }
     }
 
-    /// The timers that these windows wait for: after a restore they are set again.
+    /// Returns the pending timers, to register again after a restore.
     #[must_use]
     pub fn armed<A>(&self, keys: &KeyWindows<A>) -> Vec<(TimeDomain, i64)> {
         match &keys.form {
@@ -245,20 +245,20 @@ impl<T: Clone> Windowing<T> {
 }
 
 impl<T> Windowing<T> {
-    /// Which clock ends the windows.
+    /// Returns the time domain that ends the windows.
     #[must_use]
     pub fn domain(&self) -> TimeDomain {
         self.assigner.domain
     }
 
-    /// What these windows are, to be stored beside what they hold.
+    /// Returns the definition to store with the state.
     #[must_use]
     pub fn layout(&self) -> WindowLayout {
         let trigger = self.panes.is_none().then(|| format!("{:?}", self.trigger));
         WindowLayout { assigner: self.assigner, lateness: self.lateness, trigger }
     }
 
-    /// How these windows of event time are cut into panes, if what they hold can be kept by pane.
+    /// Returns the pane layout, if these are event-time windows that use panes.
     pub(crate) fn panes(&self) -> Option<Panes> {
         self.panes.filter(|panes| panes.domain == TimeDomain::Event)
     }
@@ -269,7 +269,7 @@ impl<T> Windowing<T> {
         matches!(self.assigner.kind, Kind::Session { .. }) && self.domain() == TimeDomain::Event && fires_once
     }
 
-    /// The session gap of a record that brings this one.
+    /// Returns the effective session gap for a record with the gap `own`.
     #[inline(always)]
     pub(crate) fn gap(&self, own: i64) -> i64 {
         match self.assigner.kind {
@@ -278,13 +278,13 @@ impl<T> Windowing<T> {
         }
     }
 
-    /// Whether there is one window that never ends, so that triggers may go on for ever.
+    /// Returns whether the window is global, so that triggers may fire indefinitely.
     #[must_use]
     pub fn is_endless(&self) -> bool {
         self.assigner.kind == Kind::Global
     }
 
-    /// Whether the user's own code decides when windows fire.
+    /// Returns whether the trigger is user-defined.
     #[must_use]
     pub fn has_custom_trigger(&self) -> bool {
         self.trigger.is_custom()
@@ -298,7 +298,7 @@ impl<T> Windowing<T> {
         &self.trigger
     }
 
-    /// When a window is forgotten, if ever.
+    /// Returns a window's expiry, or `None` for never.
     pub(super) fn forgets(&self, window: TimeWindow) -> Option<i64> {
         let lateness = match self.assigner.domain {
             TimeDomain::Event => self.lateness,
@@ -307,7 +307,7 @@ impl<T> Windowing<T> {
         Some(window.max_timestamp().saturating_add(lateness)).filter(|time| *time < i64::MAX)
     }
 
-    /// Whether a window of time has been forgotten: nothing comes into it any more.
+    /// Returns whether an event-time window has expired and accepts no more records.
     pub(super) fn is_late(&self, window: TimeWindow, now: Now) -> bool {
         self.assigner.domain == TimeDomain::Event && self.forgets(window).unwrap_or(i64::MAX) <= now.watermark
     }

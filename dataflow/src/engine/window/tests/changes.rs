@@ -1,4 +1,4 @@
-//! Windows that are others after a restore, against an oracle that looks at each by itself.
+//! Tests window changes on restore against a per-window oracle.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ fn tumbling_or_sliding(size: i64, slide: i64, offset: i64) -> Windowing<i64> {
 }
 
 impl Driver {
-    /// Goes on with other windows, as after a restore.
+    /// Switches the window definition, as on restore.
     fn change(&mut self, windowing: Windowing<i64>) {
         let before = std::mem::replace(&mut self.windowing, windowing).layout();
         assert!(before.becomes(&self.windowing.layout()));
@@ -18,13 +18,12 @@ impl Driver {
     }
 }
 
-/// The windows of a time.
 fn windows(windowing: &Windowing<i64>, time: i64) -> Vec<TimeWindow> {
     let Kind::Aligned(aligned) = windowing.kind() else { panic!("not aligned") };
     aligned.windows(time).collect()
 }
 
-/// Whether windows consist of whole other ones, none of which overlap: each of those is cut by none, nor outside of all.
+/// Returns whether the windows of `others` are disjoint, and `windowing` covers each without splitting it.
 fn consist_of(windowing: &Windowing<i64>, others: &Windowing<i64>) -> bool {
     (0..120).all(|time| {
         let others = windows(others, time);

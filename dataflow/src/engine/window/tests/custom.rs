@@ -1,11 +1,11 @@
-//! A trigger of the user's own: its timers, its state, its merging.
+//! Tests timers, state and merging of user-defined triggers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::*;
 
-/// Fires some event time after each record, if the record is positive; a zero purges at once.
+/// Fires a fixed event-time delay after each positive record. Zero purges immediately.
 struct After(i64);
 
 impl Trigger<i64> for After {
@@ -148,7 +148,7 @@ fn a_trigger_that_cannot_merge_is_refused_for_sessions() {
     assert!(driver.keys.is_empty());
 }
 
-/// Waits for the next ten milliseconds, again and again.
+/// Registers a timer every ten milliseconds, indefinitely.
 struct Again;
 
 impl Trigger<i64> for Again {

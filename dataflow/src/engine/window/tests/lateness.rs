@@ -1,8 +1,8 @@
-//! Late records one case at a time, and what a restart does to them.
+//! Tests late records, including after a restart.
 
 use super::*;
 
-/// Tumbling windows by panes and one by one, and sliding ones in both ways.
+/// Creates drivers with and without panes.
 fn drivers(size: i64, slide: i64, lateness: i64) -> [Driver; 2] {
     let assigner = Assigner::sliding(size, slide, 0).unwrap();
     [Driver::of(assigner, None, lateness), Driver::of(assigner, Some(AnyTrigger::EventTime), lateness)]

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use super::assigner::Kind;
 use super::*;
 
-/// What a stream does to an operator.
+/// An input event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
     /// A value with its timestamp and, for sessions that want one, its gap.
@@ -27,7 +27,7 @@ enum Step {
 /// A window that fired, with the values in it, sorted.
 type Fired = (TimeWindow, Vec<i64>);
 
-/// Everything that the engine did.
+/// Recorded engine callbacks.
 #[derive(Debug, Default)]
 struct Effects {
     timers: BTreeSet<(TimeDomain, i64)>,
@@ -117,7 +117,7 @@ impl Driver {
         self.tidy_up();
     }
 
-    /// Forgets the state of an empty key, and brings any other through a checkpoint.
+    /// Discards empty state and round-trips the state through serialization.
     fn tidy_up(&mut self) {
         if self.keys.is_empty() {
             self.keys = KeyWindows::default();
@@ -127,13 +127,13 @@ impl Driver {
         self.keys.check_invariants(matches!(self.windowing.kind(), Kind::Session { .. }));
     }
 
-    /// What has fired since this was last asked.
+    /// Takes the windows fired since the last call.
     fn fired(&mut self) -> Vec<(i64, i64, Vec<i64>)> {
         let fired = std::mem::take(&mut self.effects.fired);
         fired.into_iter().map(|(window, values)| (window.start, window.end, values)).collect()
     }
 
-    /// Plays a stream; answers what fired, and what was refused.
+    /// Replays a stream. Returns the fired windows and rejected records.
     fn play(&mut self, steps: &[Step]) -> (Vec<Fired>, Vec<Added<i64>>) {
         let mut refused = Vec::new();
         for step in steps {
@@ -148,7 +148,7 @@ impl Driver {
     }
 }
 
-/// A small generator of numbers that look random: splitmix64.
+/// A splitmix64 pseudo-random generator.
 struct Numbers(u64);
 
 impl Numbers {
@@ -165,7 +165,7 @@ impl Numbers {
         low + i64::try_from(self.next() % width).expect("it is below the width")
     }
 
-    /// A stream around a time: out of order, with repetitions, with watermarks that only grow, and an end.
+    /// Generates a bounded, out-of-order stream near `base`, with duplicate times and monotonic watermarks.
     fn stream(&mut self, base: i64, spread: i64) -> Vec<Step> {
         let mut watermark = i64::MIN;
         let mut now = base;

@@ -1,23 +1,22 @@
-//! Windows as one would write them down: every window by itself, looked for among all.
+//! Naive reference implementation that stores each window separately.
 
 use std::collections::BTreeMap;
 
 use super::{Added, Fired, Step, TimeWindow};
 
-/// Which windows a record has.
 pub(super) enum Windows {
     Aligned {
         size: i64,
         slide: i64,
         offset: i64,
     },
-    /// Without a gap, each record's own counts.
+    /// Sessions. `None`: each record supplies its gap.
     Session {
         gap: Option<i64>,
     },
 }
 
-/// What fires, and what is refused, in event time with the default trigger.
+/// Returns the fired windows and rejected records under the default event-time trigger.
 pub(super) fn play(windows: &Windows, lateness: i64, steps: &[Step]) -> (Vec<Fired>, Vec<Added<i64>>) {
     let mut kept: BTreeMap<TimeWindow, Vec<i64>> = BTreeMap::new();
     let mut fired = Vec::new();
@@ -75,7 +74,7 @@ fn aligned(size: i64, slide: i64, offset: i64, time: i64) -> Vec<TimeWindow> {
     covering.map(|start| TimeWindow::clamped(start, start + size)).collect()
 }
 
-/// The session of a new record, with all that it overlaps taken into it, unless it is late.
+/// Merges a record's session with overlapping sessions, and stores it unless late.
 fn session(
     kept: &mut BTreeMap<TimeWindow, Vec<i64>>,
     time: i64,

@@ -1,4 +1,4 @@
-//! What released versions have stored of windows is read for ever.
+//! Tests that window state from released versions stays readable.
 
 use super::*;
 use crate::engine::snapshot::Form;
