@@ -1,4 +1,4 @@
-//! How a record's key is found: computed anew, or borrowed from the record.
+//! Key selectors that compute a key or borrow it from the record.
 
 use std::borrow::Borrow;
 
@@ -8,15 +8,15 @@ use tidemill_model::key::Key;
 pub trait KeySelector<T>: Clone + Send + Sync + 'static {
     /// The key.
     type Key: Key;
-    /// The key as it is found in a record.
+    /// The selected key, owned or borrowed.
     type Found<'a>: Borrow<Self::Key>
     where
         T: 'a;
 
-    /// The record's key.
+    /// Returns the record's key.
     fn select<'a>(&mut self, record: &'a T) -> Self::Found<'a>;
 
-    /// The key, to be kept.
+    /// Converts a selected key into an owned key.
     fn into_key(found: Self::Found<'_>) -> Self::Key;
 }
 
@@ -28,7 +28,7 @@ pub struct ComputedKey<F, K> {
 }
 
 impl<F, K> ComputedKey<F, K> {
-    /// The selector that calls `function`.
+    /// Creates a selector that calls `function`.
     pub fn new(function: F) -> Self {
         Self { function, key: std::marker::PhantomData }
     }
@@ -60,7 +60,7 @@ pub struct BorrowedKey<F, K> {
 }
 
 impl<F, K> BorrowedKey<F, K> {
-    /// The selector that calls `function`.
+    /// Creates a selector that calls `function`.
     pub fn new(function: F) -> Self {
         Self { function, key: std::marker::PhantomData }
     }

@@ -1,6 +1,6 @@
-//! The bug that a run of tests is to find: `make mutants`.
+//! Bug injection for `make mutants`.
 
-/// Puts the bug back that the environment names, in builds that have bugs to put back.
+/// Activates the bug named in the environment, if the `mutants` feature is enabled.
 pub(crate) fn put_back() {
     #[cfg(feature = "mutants")]
     if let Ok(name) = std::env::var(tidemill_model::mutant::VARIABLE) {

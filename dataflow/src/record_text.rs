@@ -1,16 +1,16 @@
-//! A record as text for people, by way of its serde form, so that records need not be `Debug`.
+//! Renders records as text through serde, so that they need not implement `Debug`.
 
 use std::fmt::{self, Display, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::ser::{self, Serialize};
 
-/// The most bytes of a record's text; the rest is left out.
+/// Longer text is truncated.
 const TEXT_BYTES_MAX: usize = 512;
 
-/// The record as `Debug` would show it, as far as it fits.
+/// Renders a record like `Debug`, up to the size limit.
 ///
-/// It may be called while the thread unwinds: a record whose own code fails, or panics, has no text.
+/// Safe to call during unwinding. Returns a placeholder if serialization fails or panics.
 #[cold]
 pub(crate) fn record_text<T: Serialize>(record: &T) -> String {
     let mut text = String::new();
@@ -24,9 +24,9 @@ pub(crate) fn record_text<T: Serialize>(record: &T) -> String {
 /// Why rendering ended early.
 #[derive(Debug)]
 enum Stop {
-    /// The text is long enough.
+    /// The size limit was reached.
     Full,
-    /// The record's own code says that it cannot be serialized.
+    /// The record's `Serialize` implementation failed.
     Failed,
 }
 
@@ -52,7 +52,7 @@ impl<'a> Renderer<'a> {
         write!(Bounded(self.0), "{text}").map_err(|_| Stop::Full)
     }
 
-    /// Opens a compound value; what stands between its parts and at its end is known from now on.
+    /// Opens a compound value and stores its closing delimiter.
     fn open(mut self, name: &str, open: &str, close: &'static str) -> Result<Compound<'a>, Stop> {
         self.put(name)?;
         self.put(open)?;
@@ -60,7 +60,7 @@ impl<'a> Renderer<'a> {
     }
 }
 
-/// Takes no more than fits.
+/// A writer that stops at the size limit.
 struct Bounded<'a>(&'a mut String);
 
 impl Write for Bounded<'_> {
@@ -76,7 +76,7 @@ impl Write for Bounded<'_> {
     }
 }
 
-/// A value of several parts, some of which are written.
+/// A partially rendered compound value.
 struct Compound<'a> {
     renderer: Renderer<'a>,
     close: &'static str,

@@ -1,29 +1,29 @@
-//! What bitcode sees of values: it has a column for each place in a type, and panics where another kind of value comes to one.
+//! Models bitcode's columns, one per position in a type. bitcode panics if a column receives different kinds of values.
 
 use std::collections::BTreeMap;
 
-/// What comes to a place, and how many parts it has if that is fixed.
+/// Kind of a value, and its number of parts if fixed.
 pub(super) type Kind = (&'static str, usize);
 
 /// How the parts of a value are laid out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Parts {
-    /// Each has a column.
+    /// One column per part.
     Fixed(usize),
-    /// All share one.
+    /// One column for all parts.
     List,
-    /// Keys have one, and values.
+    /// One column for keys and one for values.
     Map,
 }
 
-/// The columns of a type, as far as values have shown them.
+/// Columns of a type, inferred from the values seen so far.
 #[derive(Debug)]
 pub(super) struct Columns {
     places: Vec<Place>,
     at: usize,
-    /// Values that are not complete: their places, and how many parts they have got.
+    /// Incomplete values: position, layout and number of parts seen.
     open: Vec<(usize, Parts, usize)>,
-    /// Whether only one kind of value came to each place.
+    /// Whether each position received only one kind of value.
     pub(super) are_steady: bool,
 }
 
@@ -40,13 +40,13 @@ impl Default for Columns {
 }
 
 impl Columns {
-    /// Another value begins.
+    /// Starts a top-level value.
     pub(super) fn begin(&mut self) {
         self.at = 0;
         self.open.clear();
     }
 
-    /// This comes to the place.
+    /// Records a value of `kind` at the current position.
     pub(super) fn see(&mut self, kind: Kind) {
         let known = *self.places[self.at].kind.get_or_insert(kind);
         self.are_steady &= known == kind;
@@ -61,16 +61,16 @@ impl Columns {
         part
     }
 
-    /// What comes next is in this variant.
+    /// Enters an enum variant.
     pub(super) fn variant(&mut self, index: usize) {
         self.see(("enum", 0));
         self.at = self.part(self.at, index);
     }
 
-    /// A value with parts begins.
+    /// Starts a compound value.
     pub(super) fn open(&mut self, parts: Parts) {
         match parts {
-            // It has the column of its only part.
+            // A single-part value shares the column of its part.
             Parts::Fixed(1) => {}
             Parts::Fixed(count) => self.see(("fields", count)),
             Parts::List => self.see(("list", 0)),
@@ -79,7 +79,7 @@ impl Columns {
         self.open.push((self.at, parts, 0));
     }
 
-    /// Its next part begins.
+    /// Advances to the next part of the open value.
     pub(super) fn next(&mut self) {
         let Some((place, parts, count)) = self.open.last_mut() else { return };
         let of = *place;
@@ -93,7 +93,6 @@ impl Columns {
         };
     }
 
-    /// It ends.
     pub(super) fn close(&mut self) {
         if let Some((place, ..)) = self.open.pop() {
             self.at = place;

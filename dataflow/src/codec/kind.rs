@@ -1,4 +1,4 @@
-//! What this process knows of each type whose values it encodes.
+//! Process-wide cache of the encoding chosen for each type.
 
 use std::any::TypeId;
 use std::collections::HashMap;
@@ -10,32 +10,31 @@ use super::texts::Texts;
 use super::trial::{Found, attempt, explore};
 use crate::record::{Data, Error};
 
-/// How many values are looked at when a type leaves something open.
+/// Maximum number of values sampled per list while the encoding is undecided.
 const LOOKED_AT: usize = 1024;
 
-/// How values of a type are encoded, from the fastest to what takes the most types.
+/// Encoding of a type, ordered from fastest to most general.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Carrier {
-    /// By the position of their fields.
+    /// By field position.
     Position,
-    /// The same, also where others go by name: it has other names for them when it is read.
+    /// Always by position, because the type reads and writes different field names.
     PositionOnly,
     /// By position, if no field is left out.
     PositionWithoutGaps,
-    /// By position, if they come back so.
+    /// By position, if a round trip succeeds.
     TriedPosition,
-    /// With the names of their fields.
+    /// By field name.
     Name,
 }
 
-/// One type.
 #[derive(Debug, Default)]
 struct Kind {
-    /// None: something is open that only values can tell. An error: why no value comes back.
+    /// Unset while the choice depends on real values. An error explains why no value round-trips.
     known: OnceLock<Result<Carrier, String>>,
-    /// Whether it was looked at without values.
+    /// Set once the type has been probed without real values.
     is_begun: OnceLock<()>,
-    /// What values have shown, while something is open.
+    /// Samples collected while the encoding is undecided.
     seen: Mutex<Seen>,
 }
 
@@ -51,7 +50,7 @@ fn kind(of: TypeId) -> &'static Kind {
     let known = KINDS.read().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(|kinds| kinds.get(&of).copied());
     known.unwrap_or_else(|| {
         let mut kinds = KINDS.write().unwrap_or_else(PoisonError::into_inner);
-        // As many are never freed as the program has types.
+        // The leak is bounded by the number of types in the program.
         kinds.get_or_insert_default().entry(of).or_insert_with(|| Box::leak(Box::default()))
     })
 }
@@ -70,7 +69,7 @@ impl Kind {
         Some(self.known.get_or_init(|| found))
     }
 
-    /// What can be told without a value.
+    /// Probes the type without real values. Returns `None` if undecided.
     fn begin<T: Data>(&self) -> Option<&Result<Carrier, String>> {
         self.is_begun.get_or_init(|| {
             self.find::<T>(&Texts::default());
@@ -78,7 +77,7 @@ impl Kind {
         self.known.get()
     }
 
-    /// What lists of values tell, of which the first is looked at, the second, the fourth and so on.
+    /// Probes the type with samples from the first, second, fourth list, and so on.
     #[cold]
     fn look<'a, T: Data>(&self, values: impl Iterator<Item = &'a T>) -> &Result<Carrier, String> {
         static UNKNOWN: Result<Carrier, String> = Ok(Carrier::TriedPosition);
@@ -100,10 +99,10 @@ impl Kind {
     }
 }
 
-/// Whether values of a type come back, as far as can be told without one.
+/// Checks that generated values of a type round-trip.
 ///
 /// # Errors
-/// None does.
+/// No value round-trips.
 pub(crate) fn check<T: Data>() -> Result<(), Error> {
     match kind(TypeId::of::<T>()).begin::<T>() {
         Some(Err(reason)) => Err(lost::<T>(reason)),
@@ -111,7 +110,7 @@ pub(crate) fn check<T: Data>() -> Result<(), Error> {
     }
 }
 
-/// How values of a type are encoded; these are some.
+/// Returns the encoding of a type, sampling `values` if undecided.
 pub(crate) fn carrier<'a, T: Data>(values: impl Iterator<Item = &'a T>) -> Result<Carrier, Error> {
     let kind = kind(TypeId::of::<T>());
     let known = kind.known.get().unwrap_or_else(|| kind.look(values));

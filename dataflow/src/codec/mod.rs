@@ -1,14 +1,14 @@
-//! How values become bytes, and come back.
+//! Serialization of values.
 //!
-//! Most types go by the position of their fields, in the form of bitcode: it is small and fast, and says nothing of itself.
-//! Types that ask what comes (`#[serde(tag)]`, `untagged`, `flatten`, `serde_json::Value`), and those that write other fields
-//! than they read, go by [name](named) instead. What a type needs is found out once, by values that are invented for it
-//! ([`trial`], [`inventor`]); where only a value can tell, by the list that has it.
+//! Most types are encoded by field position with bitcode, which is compact and fast but not self-describing. Types that
+//! need a self-describing format (`#[serde(tag)]`, `untagged`, `flatten`, `serde_json::Value`) are encoded by
+//! [name](named). So are types that read and write different fields. The encoding is chosen once per type, using
+//! generated values ([`trial`], [`inventor`]). If these are inconclusive, it is chosen per list.
 //!
 //! ```text
 //! list := a list in the form of bitcode | 0 (the same in the named form)
 //! ```
-//! bitcode begins a list with its length, so none that has elements begins with 0.
+//! bitcode starts a list with its length, so a non-empty list never starts with 0.
 
 mod columns;
 mod inventor;
@@ -24,22 +24,22 @@ pub(crate) use self::kind::{Carrier, carrier, check};
 pub(crate) use self::trial::example;
 use crate::erased::Error;
 
-/// What stands before the named form.
+/// Prefix of the named form.
 const NAMED: u8 = 0;
 
-/// What becomes of encoded values.
+/// Intended use of encoded values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// They are read at once: who cannot read them says so.
+    /// Decoded immediately. The receiver reports decoding errors.
     Sent,
-    /// They may be all that is left one day: they are read again before anyone relies on them.
+    /// Persisted, possibly as the only copy. The encoder verifies that the named form decodes.
     Kept,
 }
 
-/// The bytes of a list that is read as a `B`.
+/// Encodes a list that will be decoded as `B`.
 ///
 /// # Errors
-/// A value has no form, or does not come back from it.
+/// A value cannot be serialized or does not round-trip.
 pub(crate) fn encode_list<B>(list: &impl Serialize, carrier: Carrier, purpose: Purpose) -> Result<Vec<u8>, Error>
 where
     B: Serialize + DeserializeOwned,
@@ -47,18 +47,18 @@ where
     by_position::<B>(list, carrier).map_or_else(|| encode_named::<B>(list, purpose), Ok)
 }
 
-/// The list that [`encode_list`] wrote.
+/// Decodes the output of [`encode_list`].
 ///
 /// # Errors
-/// The bytes are something else.
+/// The bytes do not encode a `B`.
 pub(crate) fn decode_list<B: DeserializeOwned>(bytes: &[u8]) -> Result<B, Error> {
     if is_named(bytes) { named::decode(&bytes[1..]) } else { decode_value(bytes) }
 }
 
-/// The bytes of a value with the names of its fields, behind a mark.
+/// Encodes a value in the named form, with its prefix.
 ///
 /// # Errors
-/// It has no form, or does not come back from it.
+/// The value cannot be serialized or does not round-trip.
 pub(crate) fn encode_named<B: DeserializeOwned>(value: &impl Serialize, purpose: Purpose) -> Result<Vec<u8>, Error> {
     let bytes = named::encode(value, vec![NAMED])?;
     if purpose == Purpose::Kept {
@@ -67,13 +67,13 @@ pub(crate) fn encode_named<B: DeserializeOwned>(value: &impl Serialize, purpose:
     Ok(bytes)
 }
 
-/// Whether [`encode_named`] wrote these bytes, or a list in the same form: an empty list has another 0, or nothing, behind
-/// the first.
+/// Returns whether the bytes have the form of [`encode_named`]. An empty bitcode list also starts with 0, followed by
+/// another 0 or nothing.
 pub(crate) fn is_named(bytes: &[u8]) -> bool {
     matches!(bytes, [NAMED, next, ..] if *next != 0)
 }
 
-/// The bytes of a value by the position of its fields; none: it goes by their names.
+/// Encodes a value by field position. Returns `None` if it needs the named form.
 pub(crate) fn encode_value<T: Serialize + DeserializeOwned>(value: &T, carrier: Carrier) -> Option<Vec<u8>> {
     by_position::<T>(value, carrier)
 }
@@ -91,16 +91,16 @@ fn by_position<B: Serialize + DeserializeOwned>(value: &impl Serialize, carrier:
 /// Appends a value by the position of its fields.
 ///
 /// # Errors
-/// It has no such form.
+/// bitcode cannot serialize the value.
 pub(crate) fn encode_by_position(value: &impl Serialize, mut bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
     bytes.extend(bitcode::serialize(value).map_err(Error::custom)?);
     Ok(bytes)
 }
 
-/// The value that [`encode_value`] wrote, or [`encode_by_position`].
+/// Decodes the output of [`encode_value`] or [`encode_by_position`].
 ///
 /// # Errors
-/// The bytes are something else.
+/// The bytes do not encode a `T`.
 pub(crate) fn decode_value<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     bitcode::deserialize(bytes).map_err(Error::custom)
 }

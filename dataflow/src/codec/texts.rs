@@ -1,10 +1,10 @@
-//! Texts and lengths for types that do not take any: those of usual formats, and what real values had.
+//! Candidate strings and lengths for validating types, taken from common formats and real values.
 
 use std::collections::BTreeMap;
 
 use super::named;
 
-/// What text stands for in types that many programs use.
+/// Valid strings for widely used types.
 const COMMON: [&str; 36] = [
     "",
     "0",
@@ -44,18 +44,18 @@ const COMMON: [&str; 36] = [
     "AA==",
 ];
 
-/// How many bytes there are in what is written as bytes: first any, then ids, addresses, hashes and keys.
+/// Byte string lengths: an arbitrary one, then those of ids, addresses, hashes and keys.
 const LENGTHS: [usize; 10] = [3, 16, 4, 6, 8, 12, 20, 32, 64, 0];
 
-/// How many texts of each field are remembered.
+/// Maximum number of strings retained per field.
 const SEEN_MAX: usize = 16;
 
-/// Texts to try, by the field that they are for.
+/// Candidate strings by field name.
 #[derive(Debug, Default)]
 pub(super) struct Texts(BTreeMap<String, Vec<String>>);
 
 impl Texts {
-    /// Remembers what a value has, in its named form.
+    /// Records the strings of a value in the named form.
     pub(super) fn see(&mut self, value: &[u8]) {
         named::texts(value, &mut |field, text| {
             let seen = self.0.entry(field.to_owned()).or_default();
@@ -69,19 +69,17 @@ impl Texts {
         self.0.get(field).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// How many there are for a field.
+    /// Returns the number of candidates for a field.
     pub(super) fn count(&self, field: &str) -> usize {
         self.seen(field).len() + COMMON.len()
     }
 
-    /// One of them.
     pub(super) fn get(&self, field: &str, index: usize) -> &str {
         let seen = self.seen(field);
         seen.get(index).map_or_else(|| COMMON[(index - seen.len()) % COMMON.len()], String::as_str)
     }
 }
 
-/// The lengths to try.
 pub(super) fn lengths() -> impl Iterator<Item = usize> {
     LENGTHS.into_iter()
 }

@@ -1,4 +1,4 @@
-//! Finds out how values of a type come back, from values that are invented for it.
+//! Determines the encoding of a type by round-tripping generated values.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -11,55 +11,55 @@ use super::named::{self, Writer};
 use super::texts::Texts;
 use crate::erased::{Awaited, Error, Format, Seed};
 
-/// The most values that are invented in one style. A type that may have more is large, and was seen nearly whole.
+/// Maximum number of values generated per style. A type that reaches the limit counts as covered.
 const VALUES_MAX: usize = 2048;
 
-/// How a value came back.
+/// Outcome of one value's round trip.
 #[derive(Debug)]
 pub(super) enum Trip {
-    /// By the position of its fields.
+    /// Succeeded by field position.
     ByPosition,
-    /// The same, and not by their names: it writes them under others than it reads.
+    /// Succeeded only by position: the type reads and writes different names.
     ByPositionOnly,
-    /// With their names, as it leaves some out.
+    /// Succeeded by name, with skipped fields.
     ByNameWithGaps,
-    /// Only with the names of its fields.
+    /// Succeeded only by name.
     ByName,
-    /// It was written, and not read.
+    /// Encoding succeeded but decoding failed.
     Lost(Error),
-    /// It was not written: a job may never have such a value, so this says nothing of the type.
+    /// Encoding failed. Inconclusive, because a job may never produce this value.
     Refused,
 }
 
-/// What is known of a type.
+/// Outcome for a whole type.
 #[derive(Debug)]
 pub(super) enum Found {
-    /// All its values come back by position.
+    /// All values round-trip by position.
     ByPosition,
-    /// The same, and some do not by name.
+    /// All values round-trip by position, but some fail by name.
     ByPositionOnly,
-    /// All that leave out no field do.
+    /// Values without skipped fields round-trip by position.
     ByPositionWithoutGaps,
-    /// Some do not.
+    /// Some values do not round-trip by position.
     ByName,
-    /// None comes back.
+    /// No value round-trips.
     Lost(Error),
-    /// Not all that it may have could be invented, and what could be comes back by position.
+    /// The generated values round-trip by position, but do not cover the type.
     Unsure,
 }
 
-/// Whether a value leaves out fields, or has no form at all.
+/// Returns whether a value skips fields or cannot be serialized.
 pub(super) fn leaves_out(value: &impl Serialize) -> bool {
     value.serialize(&mut Writer::looking(None)).is_err()
 }
 
-/// The bytes of a value by position.
+/// Encodes a value by position. Returns `None` on failure.
 pub(super) fn serialize(value: &impl Serialize) -> Option<Vec<u8>> {
-    // It panics where a type writes something else from value to value.
+    // bitcode panics if a type's layout differs between values.
     catch_unwind(AssertUnwindSafe(|| bitcode::serialize(value).ok())).unwrap_or(None)
 }
 
-/// The same, if the value comes back from them.
+/// Encodes a value by position. Returns `None` unless it round-trips.
 pub(super) fn round_trip<B: Serialize + DeserializeOwned>(value: &impl Serialize) -> Option<Vec<u8>> {
     let trip = || {
         let bytes = bitcode::serialize(value).ok()?;
@@ -69,13 +69,13 @@ pub(super) fn round_trip<B: Serialize + DeserializeOwned>(value: &impl Serialize
     if leaves_out(value) { None } else { catch_unwind(AssertUnwindSafe(trip)).unwrap_or(None) }
 }
 
-/// Sends a value on its way, and back; the columns are those of all values of its type.
+/// Round-trips a value. `columns` accumulates over all values of the type.
 fn trip<T: Serialize + DeserializeOwned>(value: &T, columns: &mut Columns) -> Trip {
     let has_gaps = leaves_out(value);
     if !has_gaps {
         columns.begin();
         let mut writer = Writer::looking(Some(std::mem::take(columns)));
-        // It did so before without an error.
+        // `leaves_out` already serialized this value without an error.
         let _ = value.serialize(&mut writer);
         *columns = writer.into_columns();
         if columns.are_steady && round_trip::<T>(value).is_some() {
@@ -90,7 +90,7 @@ fn trip<T: Serialize + DeserializeOwned>(value: &T, columns: &mut Columns) -> Tr
     }
 }
 
-/// Makes a value out of what a format has for it, and sends it on its way.
+/// Generates a value from a format and round-trips it.
 pub(super) fn attempt<T: Serialize + DeserializeOwned>(
     from: &mut dyn Format<'static>,
     columns: &mut Columns,
@@ -108,7 +108,7 @@ fn catching<R>(work: impl FnOnce() -> Result<R, Error>) -> Result<R, Error> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(Error::custom("the type panicked")))
 }
 
-/// Some value of a type; none: it asks for what only a real one has.
+/// Generates a sample value. Returns `None` if the type needs real data.
 pub(crate) fn example<T: DeserializeOwned>() -> Option<T> {
     let texts = Texts::default();
     STYLES.into_iter().find_map(|style| {
@@ -124,7 +124,7 @@ pub(crate) fn example<T: DeserializeOwned>() -> Option<T> {
     })
 }
 
-/// How values came back.
+/// Accumulated round-trip outcomes.
 #[derive(Default)]
 struct Trips {
     by_position: bool,
@@ -159,7 +159,7 @@ impl Trips {
     }
 }
 
-/// What is known of a type of which values are made by `attempt`.
+/// Classifies the type whose values `attempt` generates.
 pub(super) fn explore(
     texts: &Texts,
     attempt: &mut dyn FnMut(&mut dyn Format<'static>) -> Result<Trip, Error>,
@@ -183,12 +183,12 @@ pub(super) fn explore(
                 Err(_) => break,
             }
         }
-        // The second has other truth values than the first.
+        // Always run the second style, which inverts the booleans.
         if is_whole && number > 0 {
             break;
         }
     }
-    // That such a value comes back, or does not, says nothing of others.
+    // Success or failure of the minimal value does not generalize to other values.
     if let Ok(trip @ (Trip::ByName | Trip::ByNameWithGaps)) = attempt(&mut Inventor::new(EMPTY, texts)) {
         trips.add(trip);
     }

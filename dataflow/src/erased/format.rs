@@ -1,4 +1,4 @@
-//! The side of the formats: compiled once for each, whatever types are read.
+//! Adapters for serde formats, compiled once per format.
 
 use std::fmt;
 
@@ -9,13 +9,13 @@ use super::{Elements, Entries, Error, Format, Item, Seed, Variant, Visit, Wanted
 /// How a format is asked for the name of a field or variant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Names {
-    /// As a name.
+    /// With `deserialize_identifier`.
     Own,
-    /// As text: some formats do not take what was written as text for a name, such as the tag of an enum.
+    /// With `deserialize_str`. Some formats reject strings, such as enum tags, as identifiers.
     Text,
 }
 
-/// Has a format read the value of a seed.
+/// Adapts an erased seed to `DeserializeSeed`.
 pub(crate) struct BySeed<'a, 'de>(pub(crate) &'a mut dyn Seed<'de>, pub(crate) Names);
 
 impl<'de> DeserializeSeed<'de> for BySeed<'_, 'de> {
@@ -26,7 +26,7 @@ impl<'de> DeserializeSeed<'de> for BySeed<'_, 'de> {
     }
 }
 
-/// What can be used once.
+/// A single-use deserializer.
 struct Once<D>(Option<D>, Names);
 
 impl<D> Once<D> {
@@ -85,7 +85,7 @@ impl<'de, D: Deserializer<'de>> Format<'de> for Once<D> {
     }
 }
 
-/// Shows a format what wants its value.
+/// Adapts an erased visitor to `Visitor`.
 struct Visiting<'a, 'de>(&'a mut dyn Visit<'de>, Names);
 
 macro_rules! pass {

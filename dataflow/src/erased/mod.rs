@@ -1,8 +1,7 @@
-//! Reads values of any type with a format that is compiled once, where speed matters less than the time that a program
-//! takes to build.
+//! Type-erased deserialization, for paths where build time matters more than speed.
 //!
-//! serde makes a copy of a format's code for each type that is read. Here types and formats meet in traits that name neither:
-//! `reader.rs` is the side of the types, of which a program has many, `format.rs` that of the formats.
+//! serde monomorphizes a format's code for each type. These traits decouple the two: `reader.rs` adapts the types and
+//! `format.rs` the formats.
 //!
 //! ```text
 //! let mut value = Awaited::new(PhantomData::<T>);
@@ -44,7 +43,7 @@ impl serde::ser::Error for Error {
     }
 }
 
-/// What a type asks of a format.
+/// The `deserialize_*` method that a type calls.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Wanted {
     Any,
@@ -80,7 +79,7 @@ pub(crate) enum Wanted {
     Enum(&'static str, &'static [&'static str]),
 }
 
-/// What a format has.
+/// A value supplied by a format.
 pub(crate) enum Item<'a, 'de> {
     Bool(bool),
     I8(i8),
@@ -109,18 +108,18 @@ pub(crate) enum Item<'a, 'de> {
     Enum(&'a mut dyn Variant<'de>),
 }
 
-/// A format that has one value.
+/// An erased deserializer for one value.
 pub(crate) trait Format<'de> {
-    /// Gives the value to what wants it.
+    /// Passes the value to a visitor.
     fn read(&mut self, wanted: Wanted, into: &mut dyn Visit<'de>) -> Result<(), Error>;
 
-    /// Whether types are to take the forms that they have for people, such as text for an address.
+    /// Returns whether types use their human-readable form, such as text for an address.
     fn is_human_readable(&self) -> bool;
 }
 
-/// Takes what a format has.
+/// An erased visitor.
 pub(crate) trait Visit<'de> {
-    /// The name of the type that is made of it.
+    /// Returns the name of the produced type.
     fn value_type(&self) -> &'static str;
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result;
     fn visit(&mut self, item: Item<'_, 'de>) -> Result<(), Error>;
@@ -133,20 +132,20 @@ pub(crate) trait Seed<'de> {
 
 /// The elements of a sequence.
 pub(crate) trait Elements<'de> {
-    /// Answers whether there was one.
+    /// Reads an element. Returns `false` at the end.
     fn next(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error>;
     fn size_hint(&self) -> Option<usize>;
 }
 
 /// The entries of a map, or the fields of a struct.
 pub(crate) trait Entries<'de> {
-    /// Answers whether there was one.
+    /// Reads a key. Returns `false` at the end.
     fn next_key(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error>;
     fn next_value(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error>;
     fn size_hint(&self) -> Option<usize>;
 }
 
-/// A variant of an enum: its name, then what it has.
+/// An enum variant, read as its name and then its contents.
 pub(crate) trait Variant<'de> {
     fn name(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error>;
     fn unit(&mut self) -> Result<(), Error>;

@@ -1,4 +1,4 @@
-//! The side of the types: what they see as a format of serde's. It is compiled for each type, so it is small.
+//! Presents erased formats as serde deserializers. Kept small because it is compiled per type.
 
 use std::fmt;
 
@@ -17,7 +17,6 @@ impl<S, T> Awaited<S, T> {
         Self { seed: Some(seed), value: None }
     }
 
-    /// What was read.
     pub(crate) fn take(self) -> Result<T, Error> {
         self.value.ok_or_else(missing)
     }
@@ -41,10 +40,10 @@ impl<'de, S: DeserializeSeed<'de>> Seed<'de> for Awaited<S, S::Value> {
     }
 }
 
-/// Hands a visitor what a format has: of all that could come, only what the visitor has asked for.
+/// Passes an item to a visitor, accepting only the requested kind.
 type Hand<'de, V> = for<'i> fn(V, Item<'i, 'de>) -> Result<<V as Visitor<'de>>::Value, Error>;
 
-/// A visitor that waits for what a format has.
+/// A visitor and its result.
 struct Visited<'de, V: Visitor<'de>> {
     visitor: Option<V>,
     hand: Hand<'de, V>,
@@ -122,7 +121,7 @@ fn variant<'de, V: Visitor<'de>>(visitor: V, item: Item<'_, 'de>) -> Result<V::V
     }
 }
 
-/// Everything that is a part of others.
+/// Visits a boolean, unit, option or newtype.
 fn simple<'de, V: Visitor<'de>>(visitor: V, item: Item<'_, 'de>) -> Result<V::Value, Error> {
     match item {
         Item::Bool(value) => visitor.visit_bool(value),
@@ -145,7 +144,7 @@ fn any<'de, V: Visitor<'de>>(visitor: V, item: Item<'_, 'de>) -> Result<V::Value
     }
 }
 
-/// A format, as a type sees it.
+/// Adapts an erased format to `Deserializer`.
 struct Reader<'a, 'de>(&'a mut dyn Format<'de>);
 
 impl<'de> Reader<'_, 'de> {

@@ -1,18 +1,18 @@
-//! Input that is no record: what is wrong, and where it stands.
+//! Parse errors and their positions in the input.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// How much of a bad line is kept.
+/// Maximum retained length of a bad line.
 const TEXT_BYTES_MAX: usize = 4096;
 
-/// What is wrong with a line.
+/// A parse error in a line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BadLine {
-    /// The field, where one is to blame.
+    /// The offending field, if any.
     pub field: Option<String>,
-    /// What is wrong with it.
+    /// Description of the error.
     pub reason: String,
 }
 
@@ -22,20 +22,20 @@ impl BadLine {
     }
 }
 
-/// A line of an input file that is no record.
+/// An input line that could not be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub struct BadRecord {
     /// The file.
     pub file: String,
-    /// The byte of the file at which the line begins.
+    /// Byte offset of the line in the file.
     pub byte: u64,
-    /// The number of the line, from 1; unknown in the later parts of a file that is read in parallel.
+    /// One-based line number. `None` in later splits of a file read in parallel.
     pub line: Option<u64>,
-    /// The field that is to blame, where there is one: its name, or its number from 1.
+    /// Name or one-based number of the offending field, if any.
     pub field: Option<String>,
-    /// What is wrong.
+    /// Description of the error.
     pub reason: String,
-    /// The line, at most its first 4096 bytes, with U+FFFD for what is no UTF-8.
+    /// First 4096 bytes of the line, with U+FFFD for invalid UTF-8.
     pub text: String,
 }
 

@@ -1,4 +1,4 @@
-//! A JSON value a line.
+//! The JSON Lines format.
 
 use std::io::Write;
 
@@ -8,10 +8,10 @@ use serde::de::DeserializeOwned;
 use super::{BadLine, LineDecoder, LineFormat, text};
 use crate::runtime::sink::Format;
 
-/// How much of what is no JSON a message shows.
+/// Maximum length of invalid JSON in error messages.
 const SHOWN_CHARS: usize = 20;
 
-/// Records as JSON values, one a line.
+/// Records as JSON values, one per line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct JsonLines;
 
@@ -43,7 +43,7 @@ impl<T: Serialize> Format<T> for JsonLines {
 #[cold]
 fn bad_line(line: &str, error: &serde_json::Error) -> BadLine {
     let reason = error.to_string();
-    // A record is one line, so the line number that the parser counts says nothing.
+    // A record is one line, so the parser's line number is meaningless.
     let mut reason = reason.replace(" at line 1 column ", " at column ");
     if error.is_eof() {
         reason += "; each line must hold a whole JSON value";
@@ -56,7 +56,7 @@ fn bad_line(line: &str, error: &serde_json::Error) -> BadLine {
     BadLine::new(field, reason)
 }
 
-/// The last key before a place, in the object that is open there or within its value.
+/// Returns the last key in a JSON prefix, unless an object closed after it.
 fn last_key(json: &[u8]) -> Option<String> {
     let mut key = None;
     let mut string = None;
@@ -72,7 +72,7 @@ fn last_key(json: &[u8]) -> Option<String> {
             }
             (None, b'"') => begin = Some(index),
             (None, b':') => key = string,
-            // Behind a closing brace the fault is in no field of that object.
+            // An error after a closing brace belongs to no field of that object.
             (None, b'}') => key = None,
             (Some(_) | None, _) => {}
         }

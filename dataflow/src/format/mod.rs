@@ -1,4 +1,4 @@
-//! How a line of text becomes a record, and a record a line.
+//! Line-based text formats for records.
 
 mod bad_record;
 mod csv;
@@ -9,39 +9,39 @@ pub use bad_record::{BadLine, BadRecord};
 pub use csv::{CsvDecoder, CsvLines, Extent, Quoting, Values};
 pub use json_lines::JsonLines;
 
-/// How the lines of files become records.
+/// A format that decodes lines into records.
 pub trait LineFormat<T>: Clone + Send + Sync + 'static {
-    /// What decodes the records of one file.
+    /// Decoder for one file.
     type Decoder: LineDecoder<T> + 'static;
 
-    /// Which records may go over several lines; none: each is a line.
+    /// Returns the quoting rules for multi-line records. `None`: one record per line.
     fn quoting(&self) -> Option<Quoting> {
         None
     }
 
-    /// Whether the begin of a file says something of its records.
+    /// Returns whether decoding depends on the first lines of a file.
     fn learns(&self) -> bool {
         false
     }
 
-    /// What decodes the records of a file.
+    /// Creates a decoder for one file.
     fn decoder(&self) -> Self::Decoder;
 }
 
-/// What a line at the begin of a file says of the records.
+/// Classification of a line at the start of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Learned {
-    /// Nothing, and it is none: the next line may say something.
+    /// Skip the line and inspect the next.
     Nothing,
-    /// All that there is to know; it is no record.
+    /// The line is the header, which ends the inspection.
     Header,
-    /// All that there is to know; it is the first record.
+    /// The line is the first record, which ends the inspection.
     Record,
 }
 
 /// Decodes the records of one file.
 pub trait LineDecoder<T> {
-    /// Looks at a line at the begin of the file, if the format learns from it, or at why there is none.
+    /// Inspects a leading line, or the error from reading it, if the format needs this.
     ///
     /// # Errors
     /// No record of the file can be read.
@@ -49,14 +49,13 @@ pub trait LineDecoder<T> {
         Ok(Learned::Record)
     }
 
-    /// The record of a line; none: the line is empty.
+    /// Decodes a line. Returns `None` if it holds no record, such as an empty line.
     ///
     /// # Errors
-    /// The line is no record.
+    /// The line is malformed.
     fn decode(&mut self, line: &[u8]) -> Result<Option<T>, BadLine>;
 }
 
-/// A line as text.
 fn text(line: &[u8]) -> Result<&str, BadLine> {
     std::str::from_utf8(line).map_err(|error| {
         let at = error.valid_up_to();

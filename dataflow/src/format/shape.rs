@@ -1,4 +1,4 @@
-//! What a type wants to be made of: named fields, a list, or something else.
+//! Detects whether a type deserializes from named fields or a list.
 
 use std::marker::PhantomData;
 
@@ -6,10 +6,10 @@ use serde::de::{DeserializeOwned, Error as _};
 
 use crate::erased::{Awaited, Error, Format, Item, Seed, Visit, Wanted};
 
-/// What a type wants first, through whatever it wraps.
+/// A type's outermost structure, ignoring options and newtypes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
-    /// The fields of a struct, by all their names.
+    /// Struct field names, including aliases.
     Fields(&'static [&'static str]),
     /// Any number of elements.
     List,
@@ -17,15 +17,14 @@ pub(crate) enum Shape {
     Other,
 }
 
-/// What a type wants to be made of.
 pub(crate) fn shape<T: DeserializeOwned>() -> Shape {
     let mut asked = Asked(Shape::Other);
-    // It gets nothing, so there is nothing but an error.
+    // The probe supplies no value, so an error is expected.
     let _ = Awaited::new(PhantomData::<T>).read(&mut asked);
     asked.0
 }
 
-/// Hears what it is asked for, and has none of it.
+/// A format that records the request and then fails.
 struct Asked(Shape);
 
 impl Format<'static> for Asked {

@@ -1,15 +1,13 @@
-//! Batches: records in order with their times, and how many make a full one.
+//! Record batches and their size limits.
 
 use super::{NO_TIME, Timestamp};
 
-/// The most records of one batch.
 const BATCH_RECORDS_MAX: usize = 2048;
 
-/// About how many bytes of records (without what they point to) make a batch: half of a first-level cache.
+/// Target batch size, excluding the records' heap data: half of an L1 cache.
 const BATCH_BYTES: usize = 32 * 1024;
 
-/// About how many bytes a batch may have on the wire, where several wait for each channel. Those of small records are far
-/// from it.
+/// Target limit of an encoded batch, since each channel queues several. Small records stay far below it.
 const ENCODED_BYTES: usize = 1024 * 1024;
 
 /// Records in order, and their event times where something downstream needs them.
@@ -19,31 +17,31 @@ const ENCODED_BYTES: usize = 1024 * 1024;
 pub struct Batch<T> {
     /// The records.
     pub records: Vec<T>,
-    /// Their event times; empty: none has one.
+    /// Event times. Empty if the records have none.
     pub times: Vec<Timestamp>,
 }
 
 impl<T> Batch<T> {
-    /// An empty batch with room for a full one; the times take room when there are any.
+    /// Creates an empty batch with full capacity. Timestamps are allocated on demand.
     #[must_use]
     pub fn with_capacity() -> Self {
         Self { records: Vec::with_capacity(batch_capacity::<T>()), times: Vec::new() }
     }
 
-    /// Without records.
+    /// Removes all records.
     pub fn clear(&mut self) {
         self.records.clear();
         self.times.clear();
     }
 
-    /// Keeps so many of its records; the others are the result.
+    /// Retains the first `kept` records and returns the rest.
     #[must_use]
     pub fn split_off(&mut self, kept: usize) -> Self {
         let times = if self.times.is_empty() { Vec::new() } else { self.times.split_off(kept) };
         Self { records: self.records.split_off(kept), times }
     }
 
-    /// The event time of the record at this place.
+    /// Returns the event time of the record at `index`.
     #[inline]
     #[must_use]
     pub fn time(&self, index: usize) -> Timestamp {
@@ -57,7 +55,7 @@ impl<T> From<Vec<T>> for Batch<T> {
     }
 }
 
-/// How many records of this type make a full batch.
+/// Returns the number of records in a full batch.
 #[must_use]
 pub const fn batch_capacity<T>() -> usize {
     let size = if size_of::<T>() == 0 { 1 } else { size_of::<T>() };
@@ -71,7 +69,7 @@ pub const fn batch_capacity<T>() -> usize {
     }
 }
 
-/// How many records of this type make a full batch, after so many had so many bytes on the wire.
+/// Returns the batch capacity, adapted to a measured encoded size.
 pub(crate) fn learned_capacity<T>(records: usize, encoded_bytes: usize) -> usize {
     (records.saturating_mul(ENCODED_BYTES) / encoded_bytes.max(1)).clamp(1, batch_capacity::<T>())
 }

@@ -1,4 +1,4 @@
-//! What may be a record, and what flows on a channel: batches of records with control in between.
+//! Record types, batches and control elements.
 
 mod batch;
 mod wire;
@@ -14,20 +14,20 @@ pub use self::wire::{decode, decode_batch, encode, encode_batch};
 pub(crate) use self::wire::{encode_batch_for, encoded_length, not_decoded, not_encoded};
 pub(crate) use crate::codec::check;
 
-/// A value that can flow, be a key and be kept in state: it can be copied, moved to another thread, read by one while
-/// another has a copy (a snapshot is written beside the task), and encoded for another process.
+/// A value usable as a record, key or state. It can be cloned, sent to another thread and encoded for another process.
+/// It must be `Sync` because snapshots are written concurrently with the task.
 ///
-/// Every type with serde's `Serialize` and `Deserialize` works whose values come back from JSON by serde_json: enums with
-/// `tag`, `content` or `untagged`, fields with `flatten`, `skip` or `skip_serializing_if`, `serde_json::Value`, decimals, dates.
-/// What JSON has no form for works, too: numbers that are not finite, keys of maps that are no text, options in options.
+/// Every `Serialize` and `Deserialize` type that round-trips through serde_json is supported. This includes `tag`,
+/// `content`, `untagged`, `flatten`, `skip`, `skip_serializing_if`, `serde_json::Value`, decimals and dates. Non-finite
+/// numbers, non-string map keys and nested options also work.
 ///
-/// - Plain types have the smallest and fastest encoding. Those that need the names of their fields take more: enums with one
-///   of the above attributes, `flatten`, `serde_json::Value`, and lists in which `skip_serializing_if` leaves something out.
-/// - A field that serde skips has its default value behind an exchange between processes, and after a restore. Within one
-///   process records are moved, and keep it.
-/// - A type whose values cannot be read again, such as one with `skip_serializing` and no `default`, is refused before the
-///   job starts; one that only a function with state knows, when that is opened.
-/// - A `Path` that is not UTF-8 has no form in serde; an `OsString` has one.
+/// - Plain types have the smallest and fastest encoding. Types that need field names cost more: enums with the above
+///   attributes, `flatten`, `serde_json::Value`, and lists in which `skip_serializing_if` omits a field.
+/// - A skipped field resets to its default after a network exchange or a restore. Within one process, records are moved
+///   and retain it.
+/// - Types that do not round-trip, such as `skip_serializing` without `default`, are rejected before the job starts.
+///   Types used only inside a stateful function are rejected when it opens.
+/// - serde cannot serialize a non-UTF-8 `Path`. Use `OsString`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be a record or a part of state",
     note = "it has to be `Clone`, `Send`, `Sync`, and derive `serde::Serialize` and `serde::Deserialize`"
@@ -39,47 +39,46 @@ impl<T: Clone + Send + Sync + 'static + Serialize + DeserializeOwned> Data for T
 /// A point in event or processing time, in milliseconds since the epoch.
 pub type Timestamp = i64;
 
-/// The time of a record that was given none.
+/// Marks a record without a timestamp.
 pub const NO_TIME: Timestamp = Timestamp::MIN;
 
 /// The watermark after which no record comes.
 pub const END_OF_TIME: Timestamp = Timestamp::MAX;
 
-/// What travels between batches, in band.
+/// An in-band control element between batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Control {
     /// No later record has an event time up to this one.
     Watermark(Timestamp),
     /// The mark between the records before and after this checkpoint.
     Barrier(u64),
-    /// Nothing comes for an unknown time: others need not wait for this input's watermark.
+    /// The input is idle and does not hold back the watermark.
     Idle,
-    /// Records come again.
+    /// The input is no longer idle.
     Active,
-    /// It is this late by the clock. For the operators of one chain only: it does not travel on channels.
+    /// Current processing time. Local to an operator chain, never sent on channels.
     ProcessingTime(Timestamp),
-    /// The records that follow are of another split of the source. For the operators of one chain only.
+    /// The following records belong to another split. Local to an operator chain.
     SplitBegins,
-    /// Whether splits wait to be read, of which nobody knows how far back they begin. For the operators of one chain only.
+    /// Whether splits with unknown earliest timestamps are pending. Local to an operator chain.
     SplitsWait(bool),
-    /// This checkpoint is committed: transactions up to it are published. For the operators of one chain only.
+    /// This checkpoint is committed, so transactions up to it are published. Local to an operator chain.
     Completed(u64),
-    /// The sub-task had come to the end of its input before the checkpoint that it starts from: operators do nothing of
-    /// what they do at the end, it is done. For the operators of one chain only.
+    /// The sub-task was restored as finished, so operators skip their end-of-input work. Local to an operator chain.
     FinishedBefore,
     /// Nothing follows.
     EndOfInput,
 }
 
-/// Why records could not be brought into, or out of, their encoded form.
+/// A record encoding or decoding error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The record type uses something that the codec has no form for.
+    /// The codec cannot serialize the record.
     #[error("encode records of type {record_type}: {reason}")]
     Encode {
         /// The Rust type.
         record_type: &'static str,
-        /// What the codec said.
+        /// The codec's message.
         reason: String,
     },
     /// One record alone does not fit into a frame.
@@ -90,10 +89,10 @@ pub enum Error {
     TooLarge {
         /// The Rust type.
         record_type: &'static str,
-        /// Its length in its wire form.
+        /// Encoded size in bytes.
         length: usize,
     },
-    /// No value of the type comes back from its encoded form.
+    /// No value of the type round-trips.
     #[error(
         "use {record_type} as a record, key or state: what is written of a value cannot be read again: {reason}; a field \
          that is not written needs #[serde(default)] or #[serde(skip)]"
@@ -101,25 +100,25 @@ pub enum Error {
     Lost {
         /// The Rust type.
         record_type: &'static str,
-        /// What reading it said.
+        /// The decoder's message.
         reason: String,
     },
-    /// The bytes are no batch of this type.
+    /// The bytes do not encode a batch of this type.
     #[error("decode records of type {record_type}: {reason}")]
     Decode {
         /// The Rust type.
         record_type: &'static str,
-        /// What the codec said.
+        /// The codec's message.
         reason: String,
     },
-    /// Another number of times than of records.
+    /// Record and timestamp counts differ.
     #[error("decode records of type {record_type}: {records} records with {times} times")]
     Times {
         /// The Rust type.
         record_type: &'static str,
-        /// How many records.
+        /// Number of records.
         records: usize,
-        /// How many times.
+        /// Number of timestamps.
         times: usize,
     },
 }

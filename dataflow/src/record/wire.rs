@@ -7,7 +7,7 @@ use crate::codec::{self, Carrier, Purpose, carrier};
 use crate::engine::frame::MAX_PAYLOAD_BYTES;
 use crate::erased;
 
-/// Records in their wire form, which never outlives the job.
+/// Encodes records in the wire form, which never outlives the job.
 ///
 /// # Errors
 /// The type cannot be encoded.
@@ -16,15 +16,15 @@ pub fn encode<T: Data>(records: &Vec<T>) -> Result<Bytes, Error> {
     bytes.map(Bytes::from).map_err(|error| not_encoded::<T>(&error))
 }
 
-/// The records that [`encode`] wrote.
+/// Decodes the output of [`encode`].
 ///
 /// # Errors
-/// The bytes are something else.
+/// The bytes do not encode records of this type.
 pub fn decode<T: Data>(bytes: &[u8]) -> Result<Vec<T>, Error> {
     codec::decode_list(bytes).map_err(|error| not_decoded::<T>(&error))
 }
 
-/// A batch in its wire form, which never outlives the job: in one part, or in several that fit into a frame each.
+/// Encodes a batch into parts that each fit a frame. The wire form never outlives the job.
 ///
 /// # Errors
 /// The type cannot be encoded, or a record is too large.
@@ -32,7 +32,7 @@ pub fn encode_batch<T: Data>(batch: &Batch<T>) -> Result<Vec<Bytes>, Error> {
     encode_batch_for(batch, carrier(batch.records.iter())?, Purpose::Sent)
 }
 
-/// The same where it is known how records of the type are encoded, and what becomes of them.
+/// Encodes a batch with a known carrier and purpose.
 pub(crate) fn encode_batch_for<T: Data>(
     batch: &Batch<T>,
     carrier: Carrier,
@@ -66,10 +66,10 @@ fn encode_parts<T: Data>(
     encode_parts(last, last_times, (how, bytes_max), parts)
 }
 
-/// A part that [`encode_batch`] wrote.
+/// Decodes one part from [`encode_batch`].
 ///
 /// # Errors
-/// The bytes are something else.
+/// The bytes do not encode a batch of this type.
 pub fn decode_batch<T: Data>(bytes: &[u8]) -> Result<Batch<T>, Error> {
     let (records, times): (Vec<T>, Vec<Timestamp>) =
         codec::decode_list(bytes).map_err(|error| not_decoded::<T>(&error))?;
@@ -79,10 +79,10 @@ pub fn decode_batch<T: Data>(bytes: &[u8]) -> Result<Batch<T>, Error> {
     Err(Error::Times { record_type: std::any::type_name::<T>(), records: records.len(), times: times.len() })
 }
 
-/// How many bytes a record has on the wire.
+/// Returns a record's encoded size in bytes.
 ///
 /// # Errors
-/// It has no form, or would not come back from it.
+/// The record cannot be serialized or does not round-trip.
 pub(crate) fn encoded_length<T: Data>(record: &T, carrier: Carrier, purpose: Purpose) -> Result<usize, Error> {
     let bytes = codec::encode_list::<Vec<T>>(&std::slice::from_ref(record), carrier, purpose);
     bytes.map(|bytes| bytes.len()).map_err(|error| not_encoded::<T>(&error))

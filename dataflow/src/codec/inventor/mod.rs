@@ -1,4 +1,4 @@
-//! Invents values of a type that nobody has shown yet: whatever the type asks for, in all its variants.
+//! Generates sample values of a type, in all its variants, by answering its deserializer's requests.
 
 mod parts;
 
@@ -10,8 +10,8 @@ use self::parts::{Chosen, Fields, Several};
 use super::texts::{Texts, lengths};
 use crate::erased::{Error, Format, Item, Seed, Visit, Wanted};
 
-/// How values are chosen: with different numbers first, so that fields which change places are noticed, then such as types
-/// with rules of their own take.
+/// Styles in trial order. Distinct numbers come first, to detect swapped fields. Later styles suit types that validate
+/// values.
 pub(super) const STYLES: [Style; 5] = [
     Style { most: 100, truth: true, is_filled: true },
     Style { most: 100, truth: false, is_filled: true },
@@ -20,76 +20,75 @@ pub(super) const STYLES: [Style; 5] = [
     Style { most: 0, truth: false, is_filled: true },
 ];
 
-/// Values that say as little as possible: fields may be left out for them.
+/// Minimal values, which may cause fields to be skipped.
 pub(super) const EMPTY: Style = Style { most: 0, truth: false, is_filled: false };
 
 /// How values are chosen.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Style {
-    /// Numbers count up to here, and begin again.
+    /// Upper bound at which generated numbers wrap around.
     most: u8,
     truth: bool,
-    /// Whether options, lists and maps have something.
+    /// Whether options, lists and maps are non-empty.
     is_filled: bool,
 }
 
-/// What is known of a variant in one place.
+/// Coverage of a variant at one position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Known {
     Nothing,
-    /// It was made, in a value that is not complete yet.
+    /// Generated in a value that is still incomplete.
     Made,
-    /// A value has had it.
+    /// Generated in a complete value.
     Whole,
-    /// None can be made.
+    /// Cannot be generated.
     Impossible,
 }
 
-/// Where something is in a value: which field of which field.
+/// Position in a value, as nested field indices.
 type Path = Vec<usize>;
 
-/// What may be left out when it cannot be made.
+/// A part that can be omitted if its generation fails.
 #[derive(Debug, Clone)]
 enum Choice {
-    /// What an option, a list or a map has.
+    /// Contents of an option, list or map.
     Filled(Path),
-    /// A variant of an enum.
     Variant(Path, usize),
 }
 
-/// Answers what a type asks of a format.
+/// A format that generates the values that a type requests.
 pub(super) struct Inventor<'a> {
     style: Style,
     texts: &'a Texts,
-    /// Which text, or length, each place gets; those without an entry the first.
+    /// Index of the string or length to use at each position. Defaults to 0.
     tried: BTreeMap<Path, usize>,
     /// Options, lists and maps that stay empty.
     empty: BTreeSet<Path>,
-    /// Fields that go by another name, too.
+    /// Field names to skip because they alias another field.
     doubled: BTreeSet<Path>,
-    /// The variants of each enum. In an enum that is in itself, and in that again, only one is made.
+    /// Variant coverage of each enum. From the third level of a recursive enum, only one variant is generated.
     variants: BTreeMap<Path, Vec<Known>>,
-    /// The first variant of each enum that was made: it needs no other one of the same enum.
+    /// First completed variant of each enum. This variant ends the recursion.
     ends: BTreeMap<&'static str, usize>,
-    /// Whether the type asked what there is, which only a value that says what it is can answer.
+    /// Whether the type requires a self-describing format.
     pub(super) asks: bool,
-    /// Whether a list has elements that take no room: the codec has a limit for them.
+    /// Whether a list has zero-sized elements, whose number the codec limits.
     pub(super) is_thin: bool,
-    /// How often the type asked for something that takes room.
+    /// Number of requests for values of non-zero size.
     asked: usize,
     path: Path,
     count: u8,
     field: &'static str,
-    /// The last place that got one of several texts or lengths, and how many there are.
+    /// Last position with a choice of strings or lengths, and the number of alternatives.
     last: Option<(Path, usize)>,
-    /// The field whose name was given last, until its value is asked for.
+    /// Last field named, until its value is requested.
     named: Option<Path>,
     choices: Vec<Choice>,
-    /// The enums that are being made, and their variants.
+    /// Enums under construction, with their variants.
     enums: Vec<(&'static str, usize)>,
-    /// Whether what is made now is in an enum that is in itself, and in that again.
+    /// Whether the current value is at least three levels deep in a recursive enum.
     is_deep: bool,
-    /// The types of options, lists and maps that are being made: none is put into itself.
+    /// Option, list and map types under construction. Recursive occurrences stay empty.
     open: Vec<&'static str>,
 }
 
@@ -132,13 +131,13 @@ impl<'a> Inventor<'a> {
         self.settle(Known::Nothing);
     }
 
-    /// The value was made; answers whether there is something that none has had yet.
+    /// Records a completed value. Returns whether uncovered variants remain.
     pub(super) fn made(&mut self) -> bool {
         self.settle(Known::Whole);
         self.variants.values().flatten().any(|known| *known == Known::Nothing)
     }
 
-    /// Whether nothing had to be left out.
+    /// Returns whether no part had to be omitted.
     pub(super) fn is_complete(&self) -> bool {
         self.empty.is_empty() && self.variants.values().flatten().all(|known| *known != Known::Impossible)
     }
@@ -152,7 +151,7 @@ impl<'a> Inventor<'a> {
         }
     }
 
-    /// The value could not be made: does something else next time. Answers whether there is something else to do.
+    /// Selects another alternative after a failure. Returns `false` if none remains.
     pub(super) fn learn(&mut self) -> bool {
         if let Some(name) = self.named.take() {
             return self.doubled.insert(name);
@@ -178,7 +177,7 @@ impl<'a> Inventor<'a> {
             }
             None => return false,
         };
-        // Nobody comes there any more.
+        // Positions below the omitted part are now unreachable.
         self.variants.retain(|place, _| !place.starts_with(&below));
         true
     }
@@ -188,7 +187,7 @@ impl<'a> Inventor<'a> {
         self.count.min(self.style.most)
     }
 
-    /// Which of so many alternatives this place gets.
+    /// Selects one of `count` alternatives for the current position.
     fn alternative(&mut self, count: usize) -> usize {
         self.last = Some((self.path.clone(), count));
         self.tried.get(&self.path).copied().unwrap_or_default()
@@ -197,13 +196,12 @@ impl<'a> Inventor<'a> {
     fn text(&mut self) -> String {
         let alternative = self.alternative(self.texts.count(self.field) + 1);
         match alternative.checked_sub(1) {
-            // As different as numbers.
+            // Numbering makes strings as distinct as numbers.
             None => format!("text {}", self.number()),
             Some(index) => self.texts.get(self.field, index).to_owned(),
         }
     }
 
-    /// Makes a part of a value.
     fn part(&mut self, index: usize, seed: &mut dyn Seed<'static>) -> Result<(), Error> {
         self.named = None;
         self.path.push(index);
@@ -212,7 +210,7 @@ impl<'a> Inventor<'a> {
         Ok(())
     }
 
-    /// Makes something that may be empty.
+    /// Generates an option, list or map.
     fn filled(
         &mut self,
         into: &mut dyn Visit<'static>,
@@ -230,7 +228,7 @@ impl<'a> Inventor<'a> {
         Ok(())
     }
 
-    /// Which variant comes next in this place, and whether it is new.
+    /// Returns the next variant for the current position, and whether it is new.
     fn next_variant(&mut self, count: usize) -> Option<(usize, bool)> {
         let known = self.variants.entry(self.path.clone()).or_insert_with(|| vec![Known::Nothing; count]).clone();
         if let Some(new) = known.iter().position(|known| *known == Known::Nothing) {
@@ -245,7 +243,7 @@ impl<'a> Inventor<'a> {
         possible().find(is_unfinished).or_else(|| possible().next()).map(|index| (index, false))
     }
 
-    /// A variant that comes to an end without another one of its enum, or at least is not in itself.
+    /// Returns a variant known to end the recursion, or else a variant that is not under construction.
     fn last_variant(&self, of: &'static str, count: usize) -> Option<usize> {
         let is_open = |index: &usize| self.enums.contains(&(of, *index));
         self.ends.get(of).copied().or_else(|| (0..count).find(|index| !is_open(index)))
@@ -336,7 +334,7 @@ impl Format<'static> for Inventor<'_> {
     }
 
     fn is_human_readable(&self) -> bool {
-        // As the codec of the wire says.
+        // Matches the wire codec.
         false
     }
 }

@@ -1,4 +1,4 @@
-//! What a type sees of the parts of an invented value: elements, fields, variants.
+//! Access to the elements, fields and variants of a generated value.
 
 use super::Inventor;
 use crate::erased::{Elements, Entries, Error, Format, Item, Seed, Variant, Visit, Wanted};
@@ -43,7 +43,7 @@ impl Entries<'static> for Several<'_, '_> {
 pub(super) struct Fields<'a, 'b> {
     pub(super) inventor: &'a mut Inventor<'b>,
     pub(super) names: &'static [&'static str],
-    /// The number behind that of the field whose turn it is.
+    /// Index of the current field, plus one.
     pub(super) next: usize,
 }
 
@@ -75,7 +75,7 @@ impl Entries<'static> for Fields<'_, '_> {
     }
 }
 
-/// A variant.
+/// The selected enum variant.
 pub(super) struct Chosen<'a, 'b> {
     pub(super) inventor: &'a mut Inventor<'b>,
     pub(super) name: &'static str,

@@ -1,7 +1,7 @@
-//! The named form: values that say what they are, with the names of their fields and variants, as JSON has them.
+//! The named form: a self-describing encoding with field and variant names, like JSON.
 //!
-//! Whatever serde_json brings back comes back from it, and more: `None` beside `Some(None)`, numbers that are not finite,
-//! keys of any type, 128 bits.
+//! Round-trips every value that serde_json does. Also supports `Some(None)`, non-finite numbers, keys of any type and
+//! 128-bit integers.
 //!
 //! ```text
 //! value := UNIT | NONE | SOME value | FALSE | TRUE | WHOLE n | NEGATIVE n | F32 x | F64 x | TEXT string | BYTES n byte*
@@ -10,7 +10,7 @@
 //!        | n                              the (n - 3)th of those before
 //! key   := name | 2 value                 fields and texts are names
 //! ```
-//! Numbers and strings are postcard's.
+//! Numbers and strings use postcard's encoding.
 
 mod reader;
 mod tokens;
@@ -23,7 +23,7 @@ use self::tokens::Reader;
 pub(super) use self::writer::Writer;
 use crate::erased::{Awaited, Error, Seed};
 
-/// Declares what stands before each value. The numbers are the format.
+/// Declares the tags that precede values. The numbers are part of the format.
 macro_rules! tags {
     ($($tag:ident = $number:literal,)*) => {
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,31 +43,31 @@ tags! {
     Bytes = 12, List = 13, Map = 14, Word = 15, Variant = 16,
 }
 
-/// What a name begins with, or a key, or the end of a map.
+/// Prefixes of a name, a key or the end of a map.
 mod name {
     pub(super) const END: usize = 0;
     pub(super) const NEW: usize = 1;
     pub(super) const OTHER: usize = 2;
-    /// From here on: one of those before.
+    /// First prefix that refers to an earlier name.
     pub(super) const KNOWN: usize = 3;
-    /// The most that are remembered: what a program has fields for, and some keys of maps.
+    /// Capacity of the name table: enough for a program's fields and some map keys.
     pub(super) const COUNT_MAX: usize = 4096;
 }
 
 /// Appends a value.
 ///
 /// # Errors
-/// Its type says why it has no form.
+/// The value's `Serialize` implementation fails.
 pub(super) fn encode<T: Serialize + ?Sized>(value: &T, bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
     let mut writer = Writer::new(bytes, true);
     value.serialize(&mut writer)?;
     Ok(writer.into_bytes())
 }
 
-/// The value that [`encode`] appended, perhaps of another version of its type.
+/// Decodes the output of [`encode`], possibly written by another version of the type.
 ///
 /// # Errors
-/// The bytes are no such value.
+/// The bytes do not encode a `T`.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     decode_as(bytes, true)
 }
@@ -78,7 +78,7 @@ fn decode_as<T: DeserializeOwned>(bytes: &[u8], is_human_readable: bool) -> Resu
     value.take()
 }
 
-/// Whether a value comes back by the names of its fields, in the forms that bitcode asks for.
+/// Returns whether a value round-trips by field name, in the non-human-readable representation that bitcode uses.
 pub(super) fn has_names<T: Serialize + DeserializeOwned>(value: &T) -> bool {
     let encode = |value: &T| {
         let mut writer = Writer::new(Vec::new(), false);
@@ -93,9 +93,9 @@ fn read<'de>(mut reader: Reader<'de>, value: &mut dyn Seed<'de>) -> Result<(), E
     reader.end()
 }
 
-/// Shows the texts of a value that [`Writer`] wrote, and of which field each is.
+/// Calls `each` with the field name and content of every string in the output of [`Writer`].
 pub(super) fn texts(bytes: &[u8], each: &mut dyn FnMut(&str, &str)) {
-    // What cannot be read has no more of them.
+    // Malformed input ends the scan.
     let _ = Reader::new(bytes, false).texts("", each);
 }
 

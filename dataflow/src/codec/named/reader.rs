@@ -1,5 +1,5 @@
-//! Reads values in the named form, as serde_json would: numbers have whatever type fits, `None` and `()` are null, and who
-//! asks for no option gets what is in it.
+//! Decodes the named form with serde_json's conventions. Numbers take any type that fits, and `None` and `()` are null.
+//! `Some` is unwrapped if the target is not an option.
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "what is not asked for is refused, whatever it is")]
 
@@ -11,7 +11,7 @@ use super::tokens::{Reader, Token};
 use crate::erased::{Elements, Entries, Error, Format, Item, Seed, Variant, Visit, Wanted};
 
 impl<'de> Reader<'de> {
-    /// Gives a variant to what wants one.
+    /// Passes an enum variant to the visitor.
     fn choose(&mut self, token: Token<'de>, into: &mut dyn Visit<'de>) -> Result<(), Error> {
         let (name, content) = match token {
             Token::Word(name) | Token::Text(name) => (name, Content::Nothing),
@@ -68,7 +68,7 @@ impl Wanted {
         matches!(self, Self::Bytes | Self::ByteBuf)
     }
 
-    /// Whether it asks for this; what wants anything takes all.
+    /// Returns whether `token` satisfies the request. `Any` accepts every value.
     fn takes(self, token: Token<'_>) -> bool {
         let is_list = matches!(self, Self::Seq | Self::Tuple(_) | Self::TupleStruct(..));
         match token {
@@ -86,7 +86,7 @@ impl Wanted {
     }
 }
 
-/// A number in the type that serde_json would give it.
+/// Converts a number to the type that serde_json would use.
 fn number<'a, 'de>(wanted: Wanted, token: Token<'de>) -> Item<'a, 'de> {
     match (wanted, token) {
         (Wanted::U128, Token::Whole(value)) => Item::U128(value),
@@ -226,14 +226,14 @@ impl<'de> Entries<'de> for Named<'_, 'de> {
     }
 }
 
-/// Whether something stands behind the name of a variant.
+/// Whether a value follows the variant name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Content {
     Nothing,
     Value,
 }
 
-/// A variant.
+/// The enum variant being decoded.
 struct Chosen<'a, 'de> {
     reader: &'a mut Reader<'de>,
     name: &'de str,

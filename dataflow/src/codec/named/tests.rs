@@ -1,4 +1,4 @@
-//! The bytes of the named form, and what is read out of them.
+//! Tests encoding and decoding of the named form.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ fn orders() -> Vec<Order> {
     vec![order(-300, Status::Open), order(300, Status::Paid { cents: 5 }), order(0, Status::Sent(Some(None)))]
 }
 
-/// Durable bytes: what they mean never changes.
+/// These bytes are persisted, so their meaning must never change.
 #[test]
 fn the_named_form_does_not_change() {
     let bytes = encode(&orders(), Vec::new()).unwrap();

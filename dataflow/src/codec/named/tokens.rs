@@ -1,4 +1,4 @@
-//! The bytes of the named form, one value or part of one at a time.
+//! Tokenizer for the named form.
 
 use serde::Deserialize;
 use serde::de::Error as _;
@@ -6,7 +6,6 @@ use serde::de::Error as _;
 use super::{Tag, name};
 use crate::erased::Error;
 
-/// What comes next.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Token<'de> {
     End,
@@ -25,11 +24,10 @@ pub(super) enum Token<'de> {
     Variant(&'de str),
 }
 
-/// Gives values.
 pub(super) struct Reader<'de> {
     left: &'de [u8],
     names: Vec<&'de str>,
-    /// What was looked at and not taken.
+    /// Lookahead token, if any.
     pub(super) ahead: Option<Token<'de>>,
     pub(super) is_human_readable: bool,
 }
@@ -39,12 +37,12 @@ impl<'de> Reader<'de> {
         Self { left: bytes, names: Vec::new(), ahead: None, is_human_readable }
     }
 
-    /// Nothing but this.
+    /// Creates a reader that yields only `token`.
     pub(super) fn of(token: Token<'de>) -> Self {
         Self { left: &[], names: Vec::new(), ahead: Some(token), is_human_readable: true }
     }
 
-    /// Nothing is left.
+    /// Checks that all bytes were consumed.
     pub(super) fn end(&self) -> Result<(), Error> {
         if self.left.is_empty() { Ok(()) } else { Err(Error::custom("there are bytes behind the value")) }
     }
@@ -99,7 +97,7 @@ impl<'de> Reader<'de> {
         })
     }
 
-    /// Goes on to the next key of a map; answers whether there is one.
+    /// Advances to the next map key. Returns `false` at the end of the map.
     pub(super) fn key(&mut self) -> Result<bool, Error> {
         match self.take()? {
             name::END => Ok(false),
@@ -111,7 +109,7 @@ impl<'de> Reader<'de> {
         }
     }
 
-    /// Shows the texts of a value, and of which field they are.
+    /// Calls `each` with the field name and content of every string in the next value.
     pub(super) fn texts(&mut self, field: &str, each: &mut dyn FnMut(&str, &str)) -> Result<(), Error> {
         match self.token()? {
             Token::Text(text) => each(field, text),
@@ -129,7 +127,7 @@ impl<'de> Reader<'de> {
                         self.texts(field, each)?;
                         continue;
                     };
-                    // A field's name, or a key of the user's.
+                    // A field name or a user's map key.
                     self.texts(field, each)?;
                     self.texts(name, each)?;
                 }
@@ -145,7 +143,7 @@ impl<'de> Reader<'de> {
         self.texts("", &mut |_, _| {})
     }
 
-    /// Whether a list ends here.
+    /// Consumes the end of a list, if it comes next.
     pub(super) fn at_end(&mut self) -> Result<bool, Error> {
         let token = self.token()?;
         if matches!(token, Token::End) {

@@ -1,4 +1,4 @@
-//! Writes values in the named form, or only looks at them.
+//! Encodes values in the named form, or inspects them without output.
 
 use std::collections::HashMap;
 
@@ -12,24 +12,24 @@ use super::{Tag, name};
 use crate::codec::columns::{Columns, Parts};
 use crate::erased::Error;
 
-/// Takes values. They are compiled for it once each, whatever it does with them.
+/// One serializer for both encoding and inspection, so that each type is monomorphized once.
 pub(in crate::codec) struct Writer {
-    /// None: nothing is written, and a value that leaves out a field is an error.
+    /// Output. `None`: inspection only, where a skipped field is an error.
     bytes: Option<Vec<u8>>,
     names: HashMap<String, usize>,
-    /// Whether what comes next is the key of a map.
+    /// Whether the next value is a map key.
     is_key: bool,
     is_human_readable: bool,
     columns: Option<Columns>,
 }
 
 impl Writer {
-    /// Appends values to bytes.
+    /// Creates a writer that appends to `bytes`.
     pub(in crate::codec) fn new(bytes: Vec<u8>, is_human_readable: bool) -> Self {
         Self { bytes: Some(bytes), names: HashMap::new(), is_key: false, is_human_readable, columns: None }
     }
 
-    /// Looks at values as bitcode would.
+    /// Creates a writer that inspects values as bitcode would see them.
     pub(in crate::codec) fn looking(columns: Option<Columns>) -> Self {
         Self { bytes: None, columns, ..Self::new(Vec::new(), false) }
     }
@@ -59,7 +59,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A value without parts.
+    /// Writes a scalar.
     fn plain(&mut self, kind: &'static str, tag: Tag, value: &(impl Serialize + ?Sized)) -> Result<(), Error> {
         if let Some(columns) = &mut self.columns {
             columns.see((kind, 0));
@@ -107,7 +107,7 @@ impl Writer {
         Ok(self)
     }
 
-    /// A list or map that may not know how long it is, which bitcode has no form for.
+    /// Starts a list or map. An unknown length rules out bitcode.
     fn open_counted(&mut self, tag: Tag, parts: Parts, length: Option<usize>) -> Result<&mut Self, Error> {
         if let (None, Some(columns)) = (length, &mut self.columns) {
             columns.are_steady = false;

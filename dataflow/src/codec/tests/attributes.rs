@@ -130,7 +130,7 @@ pub(super) struct Defaulted {
     pub(super) hidden: u64,
 }
 
-/// A text with a rule of its own, that nobody can guess.
+/// A string whose validation rejects all generated values.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(super) struct Email(String);
@@ -167,7 +167,7 @@ mod seconds {
     }
 }
 
-/// A list that does not say how long it is.
+/// A list serialized without a length.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Evens {
     #[serde(serialize_with = "evens")]
@@ -178,7 +178,7 @@ fn evens<S: Serializer>(numbers: &[u64], serializer: S) -> Result<S::Ok, S::Erro
     serializer.collect_seq(numbers.iter().filter(|number| *number % 2 == 0))
 }
 
-/// More variants than bitcode has.
+/// More variants than bitcode supports.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[rustfmt::skip]
 pub(super) enum Many {

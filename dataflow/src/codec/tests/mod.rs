@@ -1,4 +1,4 @@
-//! Values of many types go all ways that Tidemill has for them, and come back the same.
+//! Round-trips values of many types through every serialization path.
 
 mod attributes;
 mod refused;
@@ -30,7 +30,7 @@ impl<T: Data + PartialEq> Key for AsKey<T> {
     }
 }
 
-/// Each of some values is a key, and has the value itself.
+/// Inserts each value under itself as the key.
 fn fill<T: Data + PartialEq>(mut table: KeyedTable<AsKey<T>, T>, values: &[T]) -> KeyedTable<AsKey<T>, T> {
     for (number, value) in (0..).zip(values) {
         let key = AsKey(number, value.clone());
@@ -55,7 +55,7 @@ fn check_frozen<T: Data + PartialEq + Debug>(frozen: &dyn FrozenState, values: &
     }
 }
 
-/// Over the wire.
+/// Round trip through the wire format.
 struct Wire;
 
 impl Way for Wire {
@@ -71,7 +71,7 @@ impl Way for Wire {
     }
 }
 
-/// To the program that called `execute`.
+/// Round trip of results collected for the caller of `execute`.
 struct Collected;
 
 impl Way for Collected {
@@ -80,7 +80,7 @@ impl Way for Collected {
     }
 }
 
-/// As keys and values of a state in memory, in checkpoints and savepoints.
+/// Round trip as heap state, in checkpoints and savepoints.
 struct Heap;
 
 impl Way for Heap {
@@ -90,7 +90,7 @@ impl Way for Heap {
     }
 }
 
-/// The same on disk.
+/// Round trip as RocksDB state.
 #[cfg(feature = "rocksdb")]
 struct Disk;
 
@@ -105,7 +105,7 @@ impl Way for Disk {
     }
 }
 
-/// As values of a whole sub-task.
+/// Round trip as non-keyed state of a sub-task.
 struct Single;
 
 impl Way for Single {
@@ -117,7 +117,7 @@ impl Way for Single {
     }
 }
 
-/// Whether a type is as fast as it can be.
+/// Asserts whether a type is encoded by position.
 struct Fast(bool);
 
 impl Way for Fast {

@@ -1,11 +1,11 @@
-//! Types whose values do not come back are refused, with the reason.
+//! Tests that types which do not round-trip are rejected with a reason.
 
 use serde::{Deserialize, Serialize};
 
 use super::*;
 use crate::record::{Error, check};
 
-/// What is written lacks a field that is asked for.
+/// Serialization skips a field that deserialization requires.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Secret {
     #[serde(skip_serializing)]
@@ -27,7 +27,7 @@ fn a_type_that_does_not_come_back_is_known_before_there_is_a_value() {
     check::<serde_json::Value>().unwrap();
 }
 
-/// Odd numbers are not written, though they are read.
+/// Deserializes odd numbers but refuses to serialize them.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 struct Even(u64);
 

@@ -1,4 +1,4 @@
-//! Types as programs have them, with values.
+//! Typical user types, with sample values.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::fmt::Debug;
@@ -12,7 +12,7 @@ use super::attributes::*;
 use crate::function::Either;
 use crate::record::Data;
 
-/// What is tried with the values of a type.
+/// A check applied to the values of each type.
 pub(super) trait Way {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>);
 }
@@ -58,7 +58,7 @@ enum Expression {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Floats(f32, f64);
 
-/// Numbers that are none are equal here.
+/// Compares bits, so that NaN equals itself.
 impl PartialEq for Floats {
     fn eq(&self, other: &Self) -> bool {
         (self.0.to_bits(), self.1.to_bits()) == (other.0.to_bits(), other.1.to_bits())
@@ -69,7 +69,7 @@ fn text(text: &str) -> String {
     text.to_owned()
 }
 
-/// Types that are encoded by the position of their fields.
+/// Checks types that are encoded by field position.
 pub(super) fn plain(way: &mut impl Way) {
     way.go(vec![(u8::MAX, i8::MIN, u16::MAX, i16::MIN, u32::MAX, i32::MIN, u64::MAX, i64::MIN)]);
     way.go(vec![(u128::MAX, i128::MIN), (0, -1), (7, 7)]);
@@ -111,7 +111,7 @@ pub(super) fn plain(way: &mut impl Way) {
     way.go(vec![Seconds { at: Duration::from_secs(3) }]);
 }
 
-/// Types that need the names of their fields, or something else than bitcode.
+/// Checks types that need field names or that bitcode does not support.
 pub(super) fn described(way: &mut impl Way) {
     let click = Event::Click { user: text("a"), page: None };
     way.go(vec![

@@ -1,4 +1,4 @@
-//! Makes a value of a record's fields.
+//! Deserializes a value from CSV fields.
 
 use std::fmt;
 
@@ -8,13 +8,12 @@ use serde::de::{DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess,
 use super::row::Row;
 use super::values::{Values, is_time};
 
-/// How much of a field a message shows.
+/// Maximum field length in error messages.
 const SHOWN_CHARS: usize = 100;
 
-/// Why no value can be made.
 #[derive(Debug)]
 pub(super) struct Error {
-    /// The index of the field that is to blame.
+    /// Index of the offending field, if any.
     pub(super) field: Option<usize>,
     pub(super) reason: String,
 }
@@ -36,7 +35,7 @@ impl serde::de::Error for Error {
 /// The fields of a record that are left to read.
 pub(super) struct Fields<'a> {
     row: &'a Row,
-    /// What the columns are called; none: they go by their places.
+    /// Column names. `None`: fields are positional.
     names: Option<&'a [String]>,
     values: &'a Values,
     next: usize,
@@ -61,7 +60,7 @@ impl<'a> Fields<'a> {
         Error { field: None, reason: format!("there are only {} fields", self.row.len()) }
     }
 
-    /// Blames the field that was taken last, and shows what is in it.
+    /// Builds an error that quotes the last field read.
     #[cold]
     fn bad(&self, reason: &dyn fmt::Display) -> Error {
         let field = self.next.saturating_sub(1);
@@ -76,7 +75,7 @@ impl<'a> Fields<'a> {
         Error { field: Some(field), reason: format!("{reason}: {shown:?}{rest}{hint}") }
     }
 
-    /// Blames a field for what its type says, if none is blamed yet.
+    /// Attributes a deserialization error to the field just read, unless it already names one.
     #[cold]
     fn blame(&self, before: usize, error: Error, type_name: &str) -> Error {
         if error.field.is_some() || self.next != before + 1 {
@@ -138,10 +137,10 @@ impl<'de> Deserializer<'de> for &mut Fields<'de> {
         deserialize_f64: visit_f64;
     }
 
-    /// What the field looks like.
+    /// Infers the type from the field's text.
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         let field = self.take()?;
-        // Blanks make a text of a number here, where nobody says what it is to be.
+        // Without a target type, a padded number stays a string unless decimal commas are enabled.
         let number = if self.values.decimal_comma { self.values.number(field) } else { field.into() };
         if field.eq_ignore_ascii_case("true") || field.eq_ignore_ascii_case("false") {
             visitor.visit_bool(field.eq_ignore_ascii_case("true"))
@@ -266,7 +265,7 @@ impl<'de> Deserializer<'de> for &mut Fields<'de> {
         self.deserialize_str(visitor)
     }
 
-    /// A column that the type has no field for.
+    /// Skips a column without a matching field.
     #[inline]
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         self.take()?;
@@ -306,7 +305,7 @@ impl<'de> MapAccess<'de> for &mut Fields<'de> {
     }
 }
 
-/// A field names the variant; what it has stands in the fields behind.
+/// One field names the variant, and the following fields hold its contents.
 impl<'de> EnumAccess<'de> for &mut Fields<'de> {
     type Error = Error;
     type Variant = Self;

@@ -1,18 +1,17 @@
-//! Which column is which field of a type.
+//! Maps CSV columns to struct fields.
 
 use super::row::Row;
 use crate::format::shape::Shape;
 
-/// How many names a message shows.
+/// Maximum number of names in error messages.
 const NAMES_MAX: usize = 10;
 
-/// What may stand between fields, and so in a header that was cut with another delimiter.
+/// Common delimiters, used to diagnose a header split with the wrong one.
 const DELIMITERS: [char; 4] = [';', ',', '\t', '|'];
 
-/// The name of each column: that of the type's field which it is.
+/// Returns the field name for each column.
 ///
-/// A column is a field if they have the same name, or else the same but for blanks around it and the case of letters, if
-/// no other column and no other field could be meant.
+/// Exact matches win. Otherwise, case and surrounding whitespace are ignored if the match is unambiguous.
 pub(super) fn names(header: &Row, shape: Shape) -> Result<Vec<String>, String> {
     let columns: Vec<&str> = header.fields().collect();
     let mut names: Vec<String> = columns.iter().map(|column| (*column).to_owned()).collect();
@@ -44,7 +43,7 @@ pub(super) fn names(header: &Row, shape: Shape) -> Result<Vec<String>, String> {
     Err(format!("the header has {}, and the record {}{hint}", shown(&columns), shown(fields)))
 }
 
-/// Names for a message.
+/// Formats names for an error message.
 pub(super) fn shown<S: AsRef<str>>(names: &[S]) -> String {
     let mut shown: Vec<String> = names.iter().take(NAMES_MAX).map(|name| format!("{:?}", name.as_ref())).collect();
     if names.len() > NAMES_MAX {

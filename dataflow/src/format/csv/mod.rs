@@ -1,4 +1,4 @@
-//! Delimited text after RFC 4180, as spreadsheets and people write it.
+//! RFC 4180 CSV, with tolerance for spreadsheet exports and manually edited files.
 
 mod fields;
 mod header;
@@ -17,21 +17,21 @@ pub use self::values::Values;
 use super::shape::{Shape, shape};
 use super::{BadLine, Learned, LineDecoder, LineFormat, text};
 
-/// What begins the line with which some programs tell a spreadsheet the delimiter.
+/// Prefix of the line that declares the delimiter to spreadsheets.
 const DELIMITER_LINE: &str = "sep=";
 
 /// Records of delimited fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CsvLines {
-    /// Stands between two fields.
+    /// Field separator.
     pub delimiter: char,
     /// Whether the first record of each file names the fields.
     pub header: bool,
     /// Whether fields in quotes may hold line ends.
     pub multiline: bool,
-    /// How many lines each file has above its header, or its first record.
+    /// Number of lines to skip before the header or first record.
     pub title_rows: u32,
-    /// Begins lines that are no records.
+    /// Prefix of comment lines. `None`: no comments.
     pub comment: Option<char>,
     /// How values are written.
     pub values: Values,
@@ -45,10 +45,10 @@ impl Default for CsvLines {
 }
 
 impl CsvLines {
-    /// Looks whether the options make sense.
+    /// Validates the options.
     ///
     /// # Errors
-    /// They do not; the message says why.
+    /// The delimiter or date format is invalid.
     pub fn check(&self) -> Result<(), String> {
         if matches!(self.delimiter, '"' | '\n' | '\r') {
             return Err(format!("{:?} cannot be a delimiter", self.delimiter));
@@ -88,11 +88,11 @@ impl<T: DeserializeOwned + 'static> LineFormat<T> for CsvLines {
 /// Decodes the records of one file.
 pub struct CsvDecoder<T> {
     format: CsvLines,
-    /// How many lines are still to be passed over.
+    /// Number of lines still to skip.
     title_rows: u32,
-    /// What the columns are called.
+    /// Column names, once a header has been read.
     names: Option<Vec<String>>,
-    /// How many fields each record has; 0: any number.
+    /// Fields per record, or 0 for any number.
     columns: usize,
     shape: Shape,
     row: Row,
@@ -104,7 +104,7 @@ impl<T: DeserializeOwned> CsvDecoder<T> {
         self.format.comment.is_some_and(|comment| line.starts_with(comment))
     }
 
-    /// Cuts a record; answers whether it is one: editors and people leave blanks behind at the end.
+    /// Splits a record. Returns `false` for comments and blank lines, which editors often append.
     #[inline]
     fn cut(&mut self, record: &str) -> Result<bool, BadLine> {
         if record.is_empty() || self.is_comment(record) {
@@ -119,7 +119,7 @@ impl<T: DeserializeOwned> CsvDecoder<T> {
         T::deserialize(&mut Fields::new(&self.row, self.names.as_deref(), &self.format.values))
     }
 
-    /// What a field is called.
+    /// Returns a field's quoted name or one-based number.
     fn name(&self, index: usize) -> String {
         let name = self.names.as_ref().and_then(|names| names.get(index));
         name.map_or_else(|| (index + 1).to_string(), |name| format!("{name:?}"))
@@ -170,7 +170,7 @@ impl<T: DeserializeOwned> LineDecoder<T> for CsvDecoder<T> {
             Ok(false) => return Ok(Learned::Nothing),
             Ok(true) => {}
             Err(bad) if self.format.header => return Err(bad),
-            // It is reported in its turn, and no example to anybody.
+            // `decode` reports this line later. It must not determine the column count.
             Err(_) => return Ok(Learned::Record),
         }
         if self.format.header {

@@ -1,27 +1,27 @@
-//! Where a record ends whose fields may hold line ends, since they stand in quotes.
+//! Finds record boundaries when quoted fields may contain line breaks.
 
 use memchr::{memchr, memchr2};
 
-/// What stands around fields and between them.
+/// Rules for quoting and separating fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Quoting {
-    /// Stands between two fields.
+    /// Field separator.
     pub delimiter: char,
 }
 
-/// How far the record goes that begins a text.
+/// Extent of the first record in a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
-    /// To the end of its first line: what looks like a quoted field that goes on is not closed as one is.
+    /// The first line only, because a quoted field is not properly closed.
     Line,
-    /// To this place, behind which is a line end or nothing.
+    /// Ends at this offset, followed by a line break or the end of input.
     Record(usize),
     /// More text is needed to know.
     Open,
 }
 
 impl Quoting {
-    /// How far the record goes that begins `text`, behind which nothing comes if that is all.
+    /// Finds the end of the first record. `is_all` means that no input follows `text`.
     #[must_use]
     pub fn extent(&self, text: &[u8], is_all: bool) -> Extent {
         let mut delimiter = [0; 4];
@@ -54,14 +54,14 @@ impl Quoting {
             } else if is_quoted {
                 return Extent::Line;
             } else {
-                // The first byte of a delimiter of several is that of another character.
+                // Another character shares its first byte with the multi-byte delimiter.
                 at += 1;
             }
         }
     }
 }
 
-/// The place behind the quote that closes a field; none: it is not closed here.
+/// Returns the offset after the closing quote, or `None` if it is missing.
 fn behind_quotes(text: &[u8], mut at: usize) -> Option<usize> {
     loop {
         at += memchr(b'"', &text[at..])? + 1;
@@ -85,7 +85,7 @@ mod tests {
             ("x,\"say \"\"\n\"\"\"\nd", Extent::Record(13)),
             ("5\" pipe,\"a\"\nd", Extent::Record(11)),
             ("\"a\nb\"", Extent::Record(5)),
-            // No field is closed so: the first line is bad, and spoils no other.
+            // An improperly closed field invalidates only the first line.
             ("\"a,1\n\"b\",2\n", Extent::Line),
             ("\"a,1\nb,2\n", Extent::Line),
         ];

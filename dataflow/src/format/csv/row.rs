@@ -3,11 +3,11 @@
 use super::quoting::Quoting;
 use crate::format::BadLine;
 
-/// The fields of a record, one behind the other.
+/// The concatenated fields of a record.
 #[derive(Debug, Default)]
 pub(super) struct Row {
     text: String,
-    /// Where each field ends.
+    /// End offset of each field.
     ends: Vec<usize>,
 }
 
@@ -16,7 +16,6 @@ impl Row {
         self.ends.len()
     }
 
-    /// A field, if there are so many.
     #[inline]
     pub(super) fn get(&self, index: usize) -> Option<&str> {
         let end = *self.ends.get(index)?;
@@ -28,7 +27,7 @@ impl Row {
         (0..self.len()).filter_map(|index| self.get(index))
     }
 
-    /// Adds empty fields until there are so many, or takes away those at the end, as far as they are empty.
+    /// Adds or removes trailing empty fields to approach `count`.
     pub(super) fn fit(&mut self, count: usize) {
         while self.len() > count && self.get(self.len() - 1) == Some("") {
             self.ends.pop();
@@ -40,7 +39,7 @@ impl Row {
 
     /// Cuts a record into its fields.
     ///
-    /// A field that begins with `"` goes on to the next single `"`; within it `""` stands for `"`.
+    /// A field that begins with `"` extends to the next single `"`. Inside, `""` escapes `"`.
     pub(super) fn cut(&mut self, record: &str, quoting: Quoting) -> Result<(), BadLine> {
         self.text.clear();
         self.ends.clear();
@@ -67,7 +66,7 @@ impl Row {
         }
     }
 
-    /// Takes a field whose opening quote is passed; answers what follows the closing one.
+    /// Reads a field after its opening quote. Returns the text after the closing quote.
     fn unquote<'a>(&mut self, mut quoted: &'a str) -> Result<&'a str, BadLine> {
         loop {
             let Some((text, behind)) = quoted.split_once('"') else {

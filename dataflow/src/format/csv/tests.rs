@@ -1,4 +1,4 @@
-//! Records of the text that people and programs write, and what is said of the rest.
+//! Tests CSV decoding and its error messages.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ struct Order {
     open: Option<bool>,
 }
 
-/// All records of a text whose lines are records.
+/// Decodes a text with one record per line.
 fn read<T: DeserializeOwned + 'static>(format: &CsvLines, text: &str) -> Result<Vec<T>, String> {
     format.check()?;
     let described = |bad: BadLine| format!("{}: {}", bad.field.unwrap_or_default(), bad.reason);
@@ -122,7 +122,7 @@ fn a_wrong_value_is_shown_with_its_column_and_the_option_that_may_help() {
     assert!(read::<Order>(&format, "").unwrap_err().contains("needs a day, a month and a year"));
 }
 
-/// What the `csv` crate makes of the same fields; an earlier release used it.
+/// Decodes with the `csv` crate, the reference for compatibility.
 fn by_crate<T: DeserializeOwned>(header: Option<&str>, record: &str) -> Option<T> {
     let header = header.map(|header| csv::StringRecord::from(header.split(',').collect::<Vec<_>>()));
     csv::StringRecord::from(record.split(',').collect::<Vec<_>>()).deserialize(header.as_ref()).ok()

@@ -1,15 +1,15 @@
-//! How numbers, dates and missing values are written in a file, and what they are.
+//! Parsing of numbers, dates and missing values in CSV fields.
 
 use std::borrow::Cow;
 
 /// How values are written.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Values {
-    /// Whether numbers have a decimal comma; thousands may then be set apart by points.
+    /// Whether numbers use a decimal comma, with optional points as thousands separators.
     pub decimal_comma: bool,
-    /// How dates are written, in the signs of `strftime`; none: as ISO 8601 says.
+    /// Date format in `strftime` syntax. `None`: ISO 8601.
     pub date_format: Option<String>,
-    /// What stands for an empty field.
+    /// Strings treated as an empty field.
     pub missing: Vec<String>,
 }
 
@@ -18,27 +18,27 @@ impl Values {
         field.is_empty() || self.missing.iter().any(|missing| missing == field)
     }
 
-    /// A number as Rust reads it.
+    /// Normalizes a number for `str::parse`.
     #[inline]
     pub(super) fn number<'a>(&self, field: &'a str) -> Cow<'a, str> {
         if self.decimal_comma { with_point(field.trim()) } else { Cow::Borrowed(field.trim()) }
     }
 
-    /// A date in the form of ISO 8601, if the field is one in the file's form and wanted by a type for dates.
+    /// Converts a field to ISO 8601 if it matches the date format and `wanted` is a date type.
     pub(super) fn date(&self, field: &str, wanted: &str) -> Option<String> {
         let format = self.date_format.as_ref().filter(|_| is_time(wanted))?;
         let date = parse_date(field.trim(), format)?;
-        // A moment needs a zone, and the file says none.
+        // `DateTime` needs a time zone and the file has none, so assume UTC.
         Some(if wanted.starts_with("chrono::datetime::DateTime<") { date + "Z" } else { date })
     }
 }
 
-/// Whether a type is one for dates or times of a crate that many use.
+/// Returns whether a type belongs to a common date and time crate.
 pub(super) fn is_time(type_name: &str) -> bool {
     ["chrono::", "time::", "jiff::"].iter().any(|owner| type_name.starts_with(owner))
 }
 
-/// `1.234,5` as `1234.5`; points that set no thousands apart stay, so that the number is none.
+/// Converts `1.234,5` to `1234.5`. Misplaced points make the result unparsable.
 fn with_point(number: &str) -> Cow<'_, str> {
     let (whole, fraction) = number.split_once(',').map_or((number, None), |(whole, fraction)| (whole, Some(fraction)));
     if fraction.is_none() && !whole.contains('.') {
@@ -49,14 +49,13 @@ fn with_point(number: &str) -> Cow<'_, str> {
     let is_grouped = groups.all(|group| group.len() == 3 && group.bytes().all(|byte| byte.is_ascii_digit()));
     if !is_grouped || first.is_empty() && whole.contains('.') || fraction.is_some_and(|fraction| fraction.contains('.'))
     {
-        // Neither is it one with a decimal point, which the file does not have.
+        // Prevent the point from being parsed as a decimal point.
         return Cow::Owned(number.replace('.', " "));
     }
     let whole = whole.replace('.', "");
     Cow::Owned(fraction.map_or_else(|| whole.clone(), |fraction| format!("{whole}.{fraction}")))
 }
 
-/// Why a format for dates is none.
 pub(super) fn check_date_format(format: &str) -> Result<(), String> {
     let mut signs = format.chars();
     while let Some(sign) = signs.next() {
@@ -75,7 +74,7 @@ pub(super) fn check_date_format(format: &str) -> Result<(), String> {
     if is_whole { Ok(()) } else { Err(format!("date format {format:?}: it needs a day, a month and a year")) }
 }
 
-/// A date in this form, with a time where the form has one, as ISO 8601 writes it.
+/// Converts a date, and its time if the format has one, to ISO 8601.
 fn parse_date(mut text: &str, format: &str) -> Option<String> {
     let mut date = [0_u32; 3];
     let mut time = [0_u32; 3];
