@@ -5,27 +5,20 @@
 //! ended: what a directory has become stands in its `IDENTITY`, and the rest in the membership.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::join_all;
 use tidemill_model::id::NodeId;
 
-use super::blob_exchange::ask_to_sync;
 use super::bootstrap::{Identified, adopt, identify};
 use super::node::{Node, Replica};
 use crate::runtime::raft::{Member, MemberView, MembershipError};
 use crate::runtime::spawn::spawn;
 
 mod error;
+mod learner;
 
 pub use error::Error;
-use error::STALLED;
-
-/// How often a learner's progress is looked at.
-const POLL: Duration = Duration::from_millis(50);
-
-/// A learner that lacks no more entries than this has caught up: it will not hold up a commit.
-const LAG_MAX: u64 = 256;
+use learner::{catch_up, settle_in};
 
 /// What shall change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -238,75 +231,6 @@ async fn number(
     Ok(replica.log.allot_node().await?)
 }
 
-/// How far a learner has come.
-#[derive(Debug, Default)]
-struct Progress {
-    matched: Option<u64>,
-    missing: Option<usize>,
-}
-
-impl Progress {
-    /// Whether it has come further. Once it has the log, only blobs count: a log that grows is followed, whatever else it
-    /// cannot take.
-    fn goes_on(&mut self, matched: Option<u64>, missing: Option<usize>) -> bool {
-        let further = match (missing, self.missing) {
-            (Some(now), Some(before)) => now < before,
-            (Some(_), None) => true,
-            (None, Some(_)) => false,
-            (None, None) => matched > self.matched,
-        };
-        if further {
-            self.matched = matched;
-            self.missing = missing;
-        }
-        further
-    }
-}
-
-/// Waits until a learner has the log, and then every registered blob.
-async fn catch_up(node: &Node, replica: &Replica, id: NodeId, member: &Member) -> Result<(), Error> {
-    let clock = node.clock();
-    let mut progress = Progress::default();
-    let mut since = clock.now();
-    loop {
-        let view = replica.log.member_views().remove(&id);
-        let matched = view.and_then(|view| view.matched_index);
-        let end = replica.log.status().last_log_index;
-        let lag = end.saturating_sub(matched.unwrap_or(0));
-        let (lacks, missing) = if matched.is_some() && lag <= LAG_MAX {
-            match ask_to_sync(replica, id, member).await {
-                Ok(missing) if missing.is_empty() => return Ok(()),
-                Ok(missing) => {
-                    (format!("it lacks {} blobs: {}", missing.len(), missing.join("; ")), Some(missing.len()))
-                }
-                Err(status) => (format!("it does not say which blobs it has: {}", status.message()), Some(usize::MAX)),
-            }
-        } else {
-            (format!("it lacks {lag} log entries of {end}"), None)
-        };
-        if progress.goes_on(matched, missing) {
-            since = clock.now();
-        }
-        if clock.now().since(since) > STALLED {
-            return Err(Error::Stalled { name: member.name.clone(), node: id, lacks });
-        }
-        if !replica.log.leads() {
-            return Err(Error::NotLeading);
-        }
-        tokio::time::sleep(POLL).await;
-    }
-}
-
-/// Blobs that were registered between the learner's last look and its promotion lie on a majority of the voters
-/// before it: have it fetch them too. What fails here is repaired by its own regular sweep.
-async fn settle_in(replica: &Replica, id: NodeId, found: &Identified) {
-    match ask_to_sync(replica, id, &found.member).await {
-        Ok(missing) if missing.is_empty() => {}
-        Ok(missing) => tracing::warn!(node_id = %id, ?missing, "a new voter lacks blobs"),
-        Err(status) => tracing::warn!(node_id = %id, reason = status.message(), "a new voter lacks blobs"),
-    }
-}
-
 /// Finishes what an earlier leader had begun, at each beginning of a leadership here.
 pub(super) async fn settle_regularly(replica: Replica) {
     let mut leader = replica.leader.clone();
@@ -317,21 +241,5 @@ pub(super) async fn settle_regularly(replica: Replica) {
         if leader.wait_for(Option::is_none).await.is_err() {
             return;
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_learner_that_only_follows_a_growing_log_comes_no_further() {
-        let mut progress = Progress::default();
-        assert!(progress.goes_on(Some(5), None) && progress.goes_on(Some(900), None));
-        assert!(!progress.goes_on(Some(900), None));
-        assert!(progress.goes_on(Some(1000), Some(3)), "it has the log");
-        assert!(!progress.goes_on(Some(2000), Some(3)) && !progress.goes_on(Some(3000), None));
-        assert!(progress.goes_on(Some(3000), Some(2)), "a program has come");
-        assert!(!progress.goes_on(Some(4000), Some(usize::MAX)), "it is silent");
     }
 }
