@@ -328,14 +328,7 @@ impl World {
                 JobMasterAction::Propose(body) => {
                     self.propose(node, epoch, body, Proposer::Master { epoch, job });
                 }
-                JobMasterAction::RequestSlots { request, requirements, former } => {
-                    let event = ResourceManagerEvent::SlotsRequested { job, request, requirements, former };
-                    self.post(node, epoch, Actor::ResourceManager, Mail::Resources(event));
-                }
-                JobMasterAction::ReturnSlots { slots } => {
-                    let event = ResourceManagerEvent::SlotsReturned { job, slots };
-                    self.post(node, epoch, Actor::ResourceManager, Mail::Resources(event));
-                }
+                JobMasterAction::Ask(event) => self.post(node, epoch, Actor::ResourceManager, Mail::Resources(event)),
                 JobMasterAction::DeleteFiles(garbage) => {
                     let delay = self.moment();
                     let boot = self.coordinators[node].life.boot;
@@ -354,10 +347,6 @@ impl World {
                     let boot = self.coordinators[node].life.boot;
                     let request = StorageRequest::List;
                     self.after(delay, Event::AskStorage { node, boot, epoch, job, request });
-                }
-                JobMasterAction::ReleaseSlots => {
-                    let event = ResourceManagerEvent::SlotsReleased { job };
-                    self.post(node, epoch, Actor::ResourceManager, Mail::Resources(event));
                 }
                 JobMasterAction::Send { task_manager, command } => {
                     self.post(node, epoch, Actor::ResourceManager, Mail::Send { task_manager, command });

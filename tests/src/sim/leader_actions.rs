@@ -2,8 +2,8 @@
 //! sessions, probed ports.
 
 use tidemill_coordinator::engine::leader::{
-    AddressedCommand, CheckpointNote, Grant, JobMasterEvent, ResourceManagerAction, ResourceManagerEvent, SessionId,
-    StorageAnswer, TaskManagerCommand, TaskManagerMessage,
+    AddressedCommand, CheckpointNote, JobMasterEvent, ResourceManagerAction, ResourceManagerEvent, SessionId,
+    StorageAnswer, TaskManagerCommand,
 };
 use tidemill_coordinator::engine::replicated::{CommandBody, Garbage, JobState};
 use tidemill_model::id::{JobId, LeaderEpoch, TaskManagerId};
@@ -31,28 +31,13 @@ impl World {
                     self.send_down(connection, Downward::End);
                 }
             }
-            ResourceManagerAction::Registered { job, location, report } => {
-                self.tell(node, epoch, job, JobMasterEvent::TaskManagerRegistered { location, report });
-            }
+            ResourceManagerAction::Tell(job, event) => self.tell(node, epoch, job, event),
             ResourceManagerAction::Lost { task_manager, reason } => {
                 let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
                 for job in leadership.known.clone() {
                     let reason = reason.clone();
                     self.tell(node, epoch, job, JobMasterEvent::TaskManagerLost { task_manager, reason });
                 }
-            }
-            ResourceManagerAction::Forward { job, task_manager, message } => {
-                self.forward(node, epoch, job, task_manager, message);
-            }
-            ResourceManagerAction::DrainingChanged { job, task_manager, draining } => {
-                self.tell(node, epoch, job, JobMasterEvent::DrainingChanged { task_manager, draining });
-            }
-            ResourceManagerAction::Granted { grant, locations } => {
-                let Grant { job, request, slots } = grant;
-                self.tell(node, epoch, job, JobMasterEvent::SlotsGranted { request, slots, locations });
-            }
-            ResourceManagerAction::SlotsHeld { job, slots, last_request } => {
-                self.tell(node, epoch, job, JobMasterEvent::SlotsHeld { slots, last_request });
             }
             ResourceManagerAction::Straggled { job } => {
                 let jobs = &self.coordinators[node].state.jobs;
@@ -120,36 +105,6 @@ impl World {
             }
         };
         self.post(node, epoch, Actor::Master(job), Mail::Master(JobMasterEvent::StorageAnswered(answer)));
-    }
-
-    fn forward(
-        &mut self,
-        node: Node,
-        epoch: LeaderEpoch,
-        job: JobId,
-        task_manager: TaskManagerId,
-        message: TaskManagerMessage,
-    ) {
-        match message {
-            TaskManagerMessage::Attempt(report) => {
-                self.tell(node, epoch, job, JobMasterEvent::AttemptChanged { task_manager, report });
-            }
-            TaskManagerMessage::Finalized(report) => {
-                self.tell(node, epoch, job, JobMasterEvent::Finalized { task_manager, report });
-            }
-            TaskManagerMessage::Executor(executor) => {
-                self.tell(node, epoch, job, JobMasterEvent::ExecutorStarted { task_manager, executor });
-            }
-            TaskManagerMessage::Heartbeat { progress, .. } => {
-                for (_, records_in, records_out) in progress {
-                    self.tell(node, epoch, job, JobMasterEvent::Progressed { task_manager, records_in, records_out });
-                }
-            }
-            TaskManagerMessage::Checkpoint(report) => {
-                self.tell(node, epoch, job, JobMasterEvent::CheckpointReported { report });
-            }
-            TaskManagerMessage::Report(_) | TaskManagerMessage::JobReport(..) => {}
-        }
     }
 
     fn tell(&mut self, node: Node, epoch: LeaderEpoch, job: JobId, event: JobMasterEvent) {

@@ -17,8 +17,9 @@ use tidemill_model::time::Instant;
 use self::names::Names;
 pub use event::{DetectorSettings, ResourceManagerAction, ResourceManagerEvent, TaskManagerObservation};
 
+use super::job_master::JobMasterEvent;
 use super::message::{SessionId, TaskManagerCommand, TaskManagerHello};
-use super::slot_pool::{SlotPlacement, SlotPool};
+use super::slot_pool::{Grant, SlotPlacement, SlotPool};
 
 #[derive(Debug, Clone)]
 enum Link {
@@ -212,10 +213,10 @@ impl ResourceManager {
 
     fn grant(&mut self, actions: &mut Vec<ResourceManagerAction>) {
         let awaits_reports = |job: JobId| self.task_managers.values().any(|known| known.asked.contains_key(&job));
-        for grant in self.pool.grant(awaits_reports) {
+        for Grant { job, request, slots } in self.pool.grant(awaits_reports) {
             let location = |slot: &SlotId| self.task_managers.get(&slot.task_manager).map(|k| k.hello.location.clone());
-            let locations = grant.slots.iter().filter_map(location).map(|location| (location.id, location)).collect();
-            actions.push(ResourceManagerAction::Granted { grant, locations });
+            let locations = slots.iter().filter_map(location).map(|location| (location.id, location)).collect();
+            actions.push(ResourceManagerAction::Tell(job, JobMasterEvent::SlotsGranted { request, slots, locations }));
         }
     }
 }

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use super::context::{LeaderContext, MAILBOX_CAPACITY, MAILBOX_PER_SUBTASK};
 use super::job_master::{self, Decided, JobMasterActor, Retired, Undecided, deliver, keeps_up};
 use super::resource_manager::{self, ResourceManagerActor};
-use crate::engine::leader::{JobMasterEvent, Succession, calls_for_master};
+use crate::engine::leader::{JobMasterEvent, ResourceManagerEvent, Succession, calls_for_master};
 use crate::engine::replicated::{ClusterState, CommandBody, Response};
 use crate::runtime::replicated_log::AppliedCommand;
 use crate::runtime::spawn::spawn;
@@ -269,7 +269,7 @@ impl Message<AppliedCommand> for Dispatcher {
             return;
         }
         if let CommandBody::SetDraining { task_manager, draining } = body {
-            let changed = resource_manager::SetDraining { task_manager, draining };
+            let changed = resource_manager::Step(ResourceManagerEvent::DrainingSet { task_manager, draining });
             return deliver(self.resource_manager.tell(changed).try_send());
         }
         // One that has no master yet will be started from a state that contains this.

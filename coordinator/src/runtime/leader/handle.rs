@@ -16,8 +16,8 @@ use super::job_master;
 use super::resource_manager::{self, ResourceManagerActor};
 use super::storage;
 use crate::engine::leader::{
-    AddressedCommand, AttemptObservation, CheckpointActivity, JobMasterEvent, Kept, SessionId, TaskManagerHello,
-    TaskManagerMessage, TaskManagerObservation,
+    AddressedCommand, AttemptObservation, CheckpointActivity, JobMasterEvent, Kept, ResourceManagerEvent, SessionId,
+    TaskManagerHello, TaskManagerMessage, TaskManagerObservation,
 };
 use crate::engine::replicated::{ChaosAnswer, ChaosCommand, ClusterState, CommandBody, Response};
 use crate::runtime::spawn::spawn;
@@ -365,7 +365,7 @@ impl SessionInbox {
     ///
     /// When the leadership is over.
     pub async fn deliver(&self, message: TaskManagerMessage) -> Result<(), Error> {
-        let inbound = resource_manager::Inbound { session: self.session, message };
+        let inbound = resource_manager::Step(ResourceManagerEvent::Message { session: self.session, message });
         self.resource_manager.tell(inbound).await.map_err(|_| Error::NotLeader)
     }
 }

@@ -222,13 +222,7 @@ impl JobMasterActor {
                 let proposed = self.arguments.undecided.begin();
                 spawn("propose", propose(self.arguments.context.clone(), body, proposed));
             }
-            JobMasterAction::RequestSlots { request, requirements, former } => {
-                let requested = resource_manager::RequestSlots { job, request, requirements, former };
-                deliver(resource_manager.tell(requested).try_send());
-            }
-            JobMasterAction::ReturnSlots { slots } => {
-                deliver(resource_manager.tell(resource_manager::ReturnSlots { job, slots }).try_send());
-            }
+            JobMasterAction::Ask(event) => deliver(resource_manager.tell(resource_manager::Step(event)).try_send()),
             JobMasterAction::DeleteFiles(garbage) => self.ask_storage(Request::Delete(garbage), me),
             JobMasterAction::Describe { checkpoint, states, marks } => {
                 let context = &self.arguments.context;
@@ -240,9 +234,6 @@ impl JobMasterActor {
             }
             JobMasterAction::Note(note) => self.note(note),
             JobMasterAction::ListFiles => self.ask_storage(Request::List, me),
-            JobMasterAction::ReleaseSlots => {
-                deliver(resource_manager.tell(resource_manager::ReleaseSlots(job)).try_send());
-            }
             JobMasterAction::Send { task_manager, command } => {
                 tracing::debug!(task_manager_id = %task_manager, %command, "send");
                 deliver(resource_manager.tell(resource_manager::Send { task_manager, command }).try_send());

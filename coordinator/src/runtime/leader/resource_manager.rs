@@ -10,8 +10,6 @@ use kameo::actor::{ActorRef, WeakActorRef};
 use kameo::error::{Infallible, SendError};
 use kameo::message::{Context, Message};
 use tidemill_model::id::{JobId, TaskManagerId};
-use tidemill_model::job_graph::SlotRequirements;
-use tidemill_model::slot::SlotId;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
@@ -19,8 +17,8 @@ use super::context::LeaderContext;
 use super::dispatcher::{Dispatcher, Overwhelmed};
 use super::job_master::{Happened, JobMasterActor, deliver, keeps_up};
 use crate::engine::leader::{
-    AddressedCommand, Grant, JobMasterEvent, ResourceManager, ResourceManagerAction, ResourceManagerEvent, SessionId,
-    SlotRequestId, TaskManagerCommand, TaskManagerHello, TaskManagerMessage, TaskManagerObservation,
+    AddressedCommand, JobMasterEvent, ResourceManager, ResourceManagerAction, ResourceManagerEvent, SessionId,
+    TaskManagerCommand, TaskManagerHello, TaskManagerObservation,
 };
 use crate::engine::replicated::{CommandBody, JobState};
 use crate::runtime::spawn::{OwnedTask, spawn};
@@ -45,11 +43,8 @@ pub(super) struct Open {
     pub(super) outbound: mpsc::Sender<AddressedCommand>,
 }
 
-/// A task manager says something.
-pub(super) struct Inbound {
-    pub(super) session: SessionId,
-    pub(super) message: TaskManagerMessage,
-}
+/// An event that the actor passes to its engine unchanged.
+pub(super) struct Step(pub(super) ResourceManagerEvent);
 
 /// A session's stream has ended.
 pub(super) struct Closed(pub(super) SessionId);
@@ -64,29 +59,6 @@ pub(super) struct JobStarted {
 /// A job has ended.
 pub(super) struct JobEnded(pub(super) JobId);
 
-/// A task manager is to be left, or may be used again.
-pub(super) struct SetDraining {
-    pub(super) task_manager: TaskManagerId,
-    pub(super) draining: bool,
-}
-
-/// A job needs slots.
-pub(super) struct RequestSlots {
-    pub(super) job: JobId,
-    pub(super) request: SlotRequestId,
-    pub(super) requirements: SlotRequirements,
-    pub(super) former: Vec<Option<TaskManagerId>>,
-}
-
-/// A job has no use for some of its slots.
-pub(super) struct ReturnSlots {
-    pub(super) job: JobId,
-    pub(super) slots: BTreeMap<SlotId, SlotRequestId>,
-}
-
-/// A job needs no slots.
-pub(super) struct ReleaseSlots(pub(super) JobId);
-
 /// A job master has something to say to a task manager.
 pub(super) struct Send {
     pub(super) task_manager: TaskManagerId,
@@ -98,13 +70,6 @@ pub(super) struct Waiting(pub(super) JobId);
 
 /// Asks for all task managers.
 pub(super) struct Observe;
-
-struct Probed {
-    task_manager: TaskManagerId,
-    refused: bool,
-}
-
-struct Tick;
 
 impl Actor for ResourceManagerActor {
     type Args = Arc<LeaderContext>;
@@ -128,7 +93,9 @@ async fn tick(resource_manager: WeakActorRef<ResourceManagerActor>, interval: Du
     loop {
         tokio::time::sleep(interval).await;
         let Some(resource_manager) = resource_manager.upgrade() else { return };
-        if let Err(SendError::ActorNotRunning(_) | SendError::ActorStopped) = resource_manager.tell(Tick).try_send() {
+        if let Err(SendError::ActorNotRunning(_) | SendError::ActorStopped) =
+            resource_manager.tell(Step(ResourceManagerEvent::Tick)).try_send()
+        {
             return;
         }
     }
@@ -149,15 +116,14 @@ impl ResourceManagerActor {
             ResourceManagerAction::Close { session } => {
                 self.sessions.remove(&session);
             }
-            ResourceManagerAction::Registered { job, location, report } => {
-                tracing::debug!(
-                    job_id = %job, task_manager_id = %location.id, leader_epoch = %self.context.epoch,
-                    attempts = report.attempts.len(), "task manager reported"
-                );
-                self.tell(job, JobMasterEvent::TaskManagerRegistered { location, report });
-            }
-            ResourceManagerAction::DrainingChanged { job, task_manager, draining } => {
-                self.tell(job, JobMasterEvent::DrainingChanged { task_manager, draining });
+            ResourceManagerAction::Tell(job, event) => {
+                if let JobMasterEvent::TaskManagerRegistered { location, report } = &event {
+                    tracing::debug!(
+                        job_id = %job, task_manager_id = %location.id, leader_epoch = %self.context.epoch,
+                        attempts = report.attempts.len(), "task manager reported"
+                    );
+                }
+                self.tell(job, event);
             }
             ResourceManagerAction::Lost { task_manager, reason } => {
                 tracing::warn!(task_manager_id = %task_manager, leader_epoch = %self.context.epoch, reason);
@@ -165,14 +131,6 @@ impl ResourceManagerActor {
                     let reason = reason.clone();
                     self.tell(job, JobMasterEvent::TaskManagerLost { task_manager, reason });
                 }
-            }
-            ResourceManagerAction::Forward { job, task_manager, message } => self.forward(job, task_manager, message),
-            ResourceManagerAction::Granted { grant, locations } => {
-                let Grant { job, request, slots } = grant;
-                self.tell(job, JobMasterEvent::SlotsGranted { request, slots, locations });
-            }
-            ResourceManagerAction::SlotsHeld { job, slots, last_request } => {
-                self.tell(job, JobMasterEvent::SlotsHeld { slots, last_request });
             }
             ResourceManagerAction::Straggled { job } => {
                 let state = self.context.log.state();
@@ -185,26 +143,6 @@ impl ResourceManagerActor {
             ResourceManagerAction::ProbePort { task_manager, data_address } => {
                 spawn("probe-port", probe(me.clone(), task_manager, data_address));
             }
-        }
-    }
-
-    fn forward(&mut self, job: JobId, task_manager: TaskManagerId, message: TaskManagerMessage) {
-        match message {
-            TaskManagerMessage::Attempt(report) => {
-                self.tell(job, JobMasterEvent::AttemptChanged { task_manager, report });
-            }
-            TaskManagerMessage::Finalized(report) => self.tell(job, JobMasterEvent::Finalized { task_manager, report }),
-            TaskManagerMessage::Checkpoint(report) => self.tell(job, JobMasterEvent::CheckpointReported { report }),
-            TaskManagerMessage::Executor(executor) => {
-                self.tell(job, JobMasterEvent::ExecutorStarted { task_manager, executor });
-            }
-            TaskManagerMessage::Heartbeat { progress, .. } => {
-                for (_, records_in, records_out) in progress {
-                    self.tell(job, JobMasterEvent::Progressed { task_manager, records_in, records_out });
-                }
-            }
-            // Split by the engine before it gets here.
-            TaskManagerMessage::Report(_) | TaskManagerMessage::JobReport(..) => {}
         }
     }
 
@@ -231,7 +169,7 @@ async fn probe(me: ActorRef<ResourceManagerActor>, task_manager: TaskManagerId, 
     let connect = tokio::time::timeout(PROBE_TIMEOUT, TcpStream::connect(&data_address)).await;
     let refused = matches!(connect, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused);
     // An error means that the leadership is over.
-    let _ = me.tell(Probed { task_manager, refused }).await;
+    let _ = me.tell(Step(ResourceManagerEvent::PortProbed { task_manager, refused })).await;
 }
 
 impl Message<Open> for ResourceManagerActor {
@@ -314,25 +252,10 @@ impl Message<Observe> for ResourceManagerActor {
     }
 }
 
-macro_rules! events {
-    ($($message:ident $pattern:pat => $event:expr;)*) => {$(
-        impl Message<$message> for ResourceManagerActor {
-            type Reply = ();
+impl Message<Step> for ResourceManagerActor {
+    type Reply = ();
 
-            async fn handle(&mut self, $pattern: $message, context: &mut Context<Self, ()>) {
-                let me = context.actor_ref().clone();
-                self.step($event, &me);
-            }
-        }
-    )*};
-}
-events! {
-    Inbound Inbound { session, message } => ResourceManagerEvent::Message { session, message };
-    RequestSlots RequestSlots { job, request, requirements, former } =>
-        ResourceManagerEvent::SlotsRequested { job, request, requirements, former };
-    ReturnSlots ReturnSlots { job, slots } => ResourceManagerEvent::SlotsReturned { job, slots };
-    SetDraining SetDraining { task_manager, draining } => ResourceManagerEvent::DrainingSet { task_manager, draining };
-    ReleaseSlots ReleaseSlots(job) => ResourceManagerEvent::SlotsReleased { job };
-    Probed Probed { task_manager, refused } => ResourceManagerEvent::PortProbed { task_manager, refused };
-    Tick Tick => ResourceManagerEvent::Tick;
+    async fn handle(&mut self, Step(event): Step, context: &mut Context<Self, ()>) {
+        self.step(event, context.actor_ref());
+    }
 }

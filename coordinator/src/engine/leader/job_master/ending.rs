@@ -9,6 +9,7 @@ use tidemill_model::time::Instant;
 
 use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::message::{FinalizationKind, FinalizationReport, TaskManagerCommand};
+use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::replicated::{CommandBody, Ending};
 
 /// Where the publishing or dropping of staged output stands.
@@ -234,7 +235,7 @@ impl JobMaster {
             for &task_manager in self.registered.keys() {
                 actions.push(JobMasterAction::Send { task_manager, command: TaskManagerCommand::Release { job } });
             }
-            actions.push(JobMasterAction::ReleaseSlots);
+            actions.push(JobMasterAction::Ask(ResourceManagerEvent::SlotsReleased { job }));
         }
         if self.job.needs_master() || self.has_unlisted() {
             return self.drive_garbage(now, actions);

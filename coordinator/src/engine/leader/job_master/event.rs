@@ -6,13 +6,13 @@ use std::time::Duration;
 use tidemill_model::checkpoint::{AbortReason, CheckpointReport, SubtaskState};
 use tidemill_model::execution::{AttemptReport, TaskManagerLocation};
 use tidemill_model::id::{CheckpointId, ExecutionVertexId, TaskManagerId, TaskManagerName};
-use tidemill_model::job_graph::SlotRequirements;
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::Timestamp;
 
 use super::folders::Marks;
 use crate::engine::leader::checkpoint_coordinator::Kept;
 use crate::engine::leader::message::{ExecutorProcess, FinalizationReport, JobReport, TaskManagerCommand};
+use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::leader::slot_pool::SlotRequestId;
 use crate::engine::replicated::{CommandBody, Garbage, Response};
 
@@ -157,20 +157,8 @@ pub enum StorageAnswer {
 pub enum JobMasterAction {
     /// Have this decided by Raft; the answer comes as [`JobMasterEvent::Applied`].
     Propose(CommandBody),
-    /// Ask the resource manager for these slots, all at once, beside those that the job holds.
-    RequestSlots {
-        /// Replaces the one before, unless that has been granted already.
-        request: SlotRequestId,
-        /// How many for which slot sharing group; none withdraws the one before.
-        requirements: SlotRequirements,
-        /// Where the sub-tasks of each slot last were, in the order of the grant.
-        former: Vec<Option<TaskManagerId>>,
-    },
-    /// Give back slots that the job has no use for.
-    ReturnSlots {
-        /// Which, each with the request that brought it.
-        slots: BTreeMap<SlotId, SlotRequestId>,
-    },
+    /// Deliver an event to the resource manager: request, return or release slots.
+    Ask(ResourceManagerEvent),
     /// Delete what nothing needs any more in the job's folder of the checkpoint storage.
     DeleteFiles(Garbage),
     /// Describe a checkpoint in its folder, if that is the one that others have written into; the answer is [`StorageAnswer::Described`], whatever happens.
@@ -186,8 +174,6 @@ pub enum JobMasterAction {
     Note(CheckpointNote),
     /// List the files in the job's folder of the checkpoint storage, unfinished ones among them.
     ListFiles,
-    /// Give back whatever slots the job holds.
-    ReleaseSlots,
     /// Send to a task manager.
     Send {
         /// Whom it is for.

@@ -13,6 +13,7 @@ use tidemill_model::time::Instant;
 use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::message::TaskManagerCommand;
 use crate::engine::leader::placement::{HeldSlots, SlotKey, place};
+use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::leader::slot_pool::SlotRequestId;
 use crate::engine::replicated::{CommandBody, JobState};
 
@@ -169,7 +170,8 @@ impl JobMaster {
     pub(super) fn return_surplus(&mut self, actions: &mut Vec<JobMasterAction>) {
         let slots = self.slots.surplus(self.job.schedule.as_ref());
         if !slots.is_empty() {
-            actions.push(JobMasterAction::ReturnSlots { slots });
+            let job = self.job.spec.id;
+            actions.push(JobMasterAction::Ask(ResourceManagerEvent::SlotsReturned { job, slots }));
         }
     }
 
@@ -226,7 +228,8 @@ impl JobMaster {
     ) {
         let request = SlotRequestId(self.slots.last_request.0 + 1);
         self.slots.last_request = request;
-        actions.push(JobMasterAction::RequestSlots { request, requirements, former });
+        let job = self.job.spec.id;
+        actions.push(JobMasterAction::Ask(ResourceManagerEvent::SlotsRequested { job, request, requirements, former }));
     }
 
     /// The slots that these sub-tasks need for their next attempts and the job does not hold, group by group.

@@ -27,6 +27,7 @@ use tidemill_model::time::{Instant, Timestamp};
 use super::{JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings, StorageAnswer};
 use crate::engine::fixture::{attempt, failure, report, schedule, spec, task_manager};
 use crate::engine::leader::message::{FinalizationKind, FinalizationReport, JobReport};
+use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::leader::slot_pool::SlotRequestId;
 use crate::engine::replicated::{CommandBody, JobState, Response};
 
@@ -94,7 +95,7 @@ impl Harness {
                     lines += &describe(&action);
                     lines.push('\n');
                 }
-                if let JobMasterAction::RequestSlots { request, .. } = action {
+                if let JobMasterAction::Ask(ResourceManagerEvent::SlotsRequested { request, .. }) = action {
                     self.request = request;
                 }
                 if let JobMasterAction::Describe { checkpoint, .. } = action {
@@ -245,8 +246,10 @@ fn describe(action: &JobMasterAction) -> String {
             | CommandBody::RecordStraggler { .. }
             | CommandBody::Chaos(_) => format!("propose {}", body.name()),
         },
-        JobMasterAction::RequestSlots { requirements, .. } => format!("request {requirements}"),
-        JobMasterAction::ReturnSlots { slots } => {
+        JobMasterAction::Ask(ResourceManagerEvent::SlotsRequested { requirements, .. }) => {
+            format!("request {requirements}")
+        }
+        JobMasterAction::Ask(ResourceManagerEvent::SlotsReturned { slots, .. }) => {
             let slots: Vec<String> =
                 slots.keys().map(|slot| format!("{}/{}", name(slot.task_manager), slot.index)).collect();
             format!("return {}", slots.join(" "))
@@ -255,7 +258,8 @@ fn describe(action: &JobMasterAction) -> String {
         JobMasterAction::ListFiles => "list files".to_owned(),
         JobMasterAction::Describe { checkpoint, .. } => format!("describe checkpoint {checkpoint}"),
         JobMasterAction::Note(note) => format!("note {note:?}"),
-        JobMasterAction::ReleaseSlots => "release slots".to_owned(),
+        JobMasterAction::Ask(ResourceManagerEvent::SlotsReleased { .. }) => "release slots".to_owned(),
+        JobMasterAction::Ask(event) => panic!("a job master asks only about slots: {event:?}"),
         JobMasterAction::Ended => "ended".to_owned(),
         JobMasterAction::Send { task_manager, command } => {
             format!("{} <- {command}", name(*task_manager))

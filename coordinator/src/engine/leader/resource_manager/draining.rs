@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use tidemill_model::id::{JobId, TaskManagerId};
 
 use super::{ResourceManager, ResourceManagerAction};
+use crate::engine::leader::job_master::JobMasterEvent;
 
 impl ResourceManager {
     /// These drain already.
@@ -34,7 +35,8 @@ impl ResourceManager {
         let changed = if draining { self.draining.insert(id) } else { self.draining.remove(&id) };
         if changed {
             self.pool.set_draining(id, draining);
-            let tell = |&job| ResourceManagerAction::DrainingChanged { job, task_manager: id, draining };
+            let tell =
+                |&job| ResourceManagerAction::Tell(job, JobMasterEvent::DrainingChanged { task_manager: id, draining });
             actions.extend(self.jobs.keys().map(tell));
         }
     }

@@ -8,8 +8,9 @@ use tidemill_model::id::{JobId, TaskManagerId};
 use tidemill_model::job_graph::SlotRequirements;
 use tidemill_model::slot::{SlotId, SlotOffer};
 
-use crate::engine::leader::message::{JobReport, SessionId, TaskManagerCommand, TaskManagerHello, TaskManagerMessage};
-use crate::engine::leader::slot_pool::{Grant, SlotRequestId};
+use crate::engine::leader::job_master::JobMasterEvent;
+use crate::engine::leader::message::{SessionId, TaskManagerCommand, TaskManagerHello, TaskManagerMessage};
+use crate::engine::leader::slot_pool::SlotRequestId;
 
 /// When a silent task manager is given up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,56 +119,14 @@ pub enum ResourceManagerAction {
         /// The session.
         session: SessionId,
     },
-    /// Tell one job's master that a task manager is here, and what it runs of the job.
-    Registered {
-        /// The job.
-        job: JobId,
-        /// The task manager.
-        location: TaskManagerLocation,
-        /// What it says of the job.
-        report: JobReport,
-    },
-    /// Tell one job's master that a task manager is to be left, or may be used again.
-    DrainingChanged {
-        /// The job.
-        job: JobId,
-        /// The task manager.
-        task_manager: TaskManagerId,
-        /// Whether it drains.
-        draining: bool,
-    },
+    /// Deliver an event to a job's master.
+    Tell(JobId, JobMasterEvent),
     /// Tell every job master that a task manager is gone.
     Lost {
         /// Which.
         task_manager: TaskManagerId,
         /// Why, in words.
         reason: String,
-    },
-    /// Pass a message on to a job's master.
-    Forward {
-        /// The job.
-        job: JobId,
-        /// From whom.
-        task_manager: TaskManagerId,
-        /// What.
-        message: TaskManagerMessage,
-    },
-    /// Give a job its slots.
-    Granted {
-        /// The slots.
-        grant: Grant,
-        /// Where they are.
-        locations: BTreeMap<TaskManagerId, TaskManagerLocation>,
-    },
-    /// Tell a job's master that has begun anew what the job holds: its former self may have been given slots in which
-    /// nothing is scheduled.
-    SlotsHeld {
-        /// The job.
-        job: JobId,
-        /// Its slots, each with the request that brought it.
-        slots: BTreeMap<SlotId, SlotRequestId>,
-        /// The last request that its former self made, as far as it is known.
-        last_request: SlotRequestId,
     },
     /// A task manager has something of a job that nobody looks after any more: if it has ended and keeps no checkpoint,
     /// its folder is to be emptied once more.

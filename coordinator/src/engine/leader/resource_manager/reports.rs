@@ -7,6 +7,7 @@ use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::time::Instant;
 
 use super::{Link, ResourceManager, ResourceManagerAction, TaskManager};
+use crate::engine::leader::job_master::JobMasterEvent;
 use crate::engine::leader::message::{JobReport, Report, SessionId, TaskManagerCommand, TaskManagerMessage};
 
 impl ResourceManager {
@@ -38,31 +39,31 @@ impl ResourceManager {
             TaskManagerMessage::Heartbeat { sequence, progress } => {
                 let command = TaskManagerCommand::HeartbeatAnswer { sequence, avoided: self.pool.avoided(id) };
                 actions.push(ResourceManagerAction::Send { session, task_manager: id, command });
-                for entry in progress {
-                    let message = TaskManagerMessage::Heartbeat { sequence, progress: vec![entry] };
-                    actions.push(ResourceManagerAction::Forward { job: entry.0, task_manager: id, message });
+                for (job, records_in, records_out) in progress {
+                    let event = JobMasterEvent::Progressed { task_manager: id, records_in, records_out };
+                    actions.push(ResourceManagerAction::Tell(job, event));
                 }
             }
             TaskManagerMessage::Attempt(report) => {
                 self.pool.learn(id, &report);
                 let job = report.attempt.job;
-                let message = TaskManagerMessage::Attempt(report);
-                self.forward_or_release(session, id, job, message, actions);
+                let event = JobMasterEvent::AttemptChanged { task_manager: id, report };
+                self.tell_or_release(session, id, job, event, actions);
             }
             TaskManagerMessage::Finalized(report) => {
                 let job = report.job;
-                let message = TaskManagerMessage::Finalized(report);
-                self.forward_or_release(session, id, job, message, actions);
+                let event = JobMasterEvent::Finalized { task_manager: id, report };
+                self.tell_or_release(session, id, job, event, actions);
             }
             TaskManagerMessage::Checkpoint(report) => {
                 let job = report.attempt.job;
-                let message = TaskManagerMessage::Checkpoint(report);
-                self.forward_or_release(session, id, job, message, actions);
+                let event = JobMasterEvent::CheckpointReported { report };
+                self.tell_or_release(session, id, job, event, actions);
             }
             TaskManagerMessage::Executor(executor) => {
                 let job = executor.job;
-                let message = TaskManagerMessage::Executor(executor);
-                self.forward_or_release(session, id, job, message, actions);
+                let event = JobMasterEvent::ExecutorStarted { task_manager: id, executor };
+                self.tell_or_release(session, id, job, event, actions);
             }
         }
     }
@@ -97,31 +98,34 @@ impl ResourceManager {
         let Some(location) = self.task_managers.get(&id).map(|known| known.hello.location.clone()) else { return };
         for (job, report) in shares {
             if self.jobs.contains_key(&job) {
-                actions.push(ResourceManagerAction::Registered { job, location: location.clone(), report });
+                actions.push(ResourceManagerAction::Tell(
+                    job,
+                    JobMasterEvent::TaskManagerRegistered { location: location.clone(), report },
+                ));
             } else {
                 release_straggler(session, id, job, actions);
             }
         }
         for executor in executors.into_iter().filter(|executor| self.jobs.contains_key(&executor.job)) {
             let job = executor.job;
-            let message = TaskManagerMessage::Executor(executor);
-            actions.push(ResourceManagerAction::Forward { job, task_manager: id, message });
+            let event = JobMasterEvent::ExecutorStarted { task_manager: id, executor };
+            actions.push(ResourceManagerAction::Tell(job, event));
         }
     }
 
-    fn forward_or_release(
+    fn tell_or_release(
         &self,
         session: SessionId,
         task_manager: TaskManagerId,
         job: JobId,
-        message: TaskManagerMessage,
+        event: JobMasterEvent,
         actions: &mut Vec<ResourceManagerAction>,
     ) {
         if !self.jobs.contains_key(&job) {
             release_straggler(session, task_manager, job, actions);
         } else if !self.task_managers.get(&task_manager).is_some_and(|known| known.asked.contains_key(&job)) {
             // While a report of the job is on its way, all that comes before it is in it.
-            actions.push(ResourceManagerAction::Forward { job, task_manager, message });
+            actions.push(ResourceManagerAction::Tell(job, event));
         }
     }
 
@@ -129,11 +133,13 @@ impl ResourceManager {
     /// job was released, so they run nothing of it. Of a known job, whose master starts again, only new reports can say
     /// what they run.
     pub(super) fn job_started(&mut self, now: Instant, job: JobId, actions: &mut Vec<ResourceManagerAction>) {
-        let draining = |&task_manager| ResourceManagerAction::DrainingChanged { job, task_manager, draining: true };
+        let draining = |&task_manager| {
+            ResourceManagerAction::Tell(job, JobMasterEvent::DrainingChanged { task_manager, draining: true })
+        };
         actions.extend(self.draining.iter().map(draining));
         if self.jobs.contains_key(&job) {
             let (slots, last_request) = self.pool.begin_again(job);
-            actions.push(ResourceManagerAction::SlotsHeld { job, slots, last_request });
+            actions.push(ResourceManagerAction::Tell(job, JobMasterEvent::SlotsHeld { slots, last_request }));
             return self.ask_for_reports(now, job, actions);
         }
         self.jobs.insert(job, Default::default());
@@ -141,7 +147,8 @@ impl ResourceManager {
             if matches!(known.link, Link::Registered { .. }) {
                 let location = known.hello.location.clone();
                 let report = JobReport::default();
-                actions.push(ResourceManagerAction::Registered { job, location, report });
+                actions
+                    .push(ResourceManagerAction::Tell(job, JobMasterEvent::TaskManagerRegistered { location, report }));
             }
         }
     }

@@ -9,10 +9,11 @@ use tidemill_model::slot::{SlotId, SlotOffer};
 use tidemill_model::time::Instant;
 
 use super::super::{
-    Grant, JobReport, Report, SessionId, SlotRequestId, TaskManagerCommand, TaskManagerHello, TaskManagerMessage,
+    JobReport, Report, SessionId, SlotRequestId, TaskManagerCommand, TaskManagerHello, TaskManagerMessage,
 };
 use super::{DetectorSettings, ResourceManager, ResourceManagerAction as Action, ResourceManagerEvent as Event};
 use crate::engine::fixture::{attempt, job_id, report, spec, task_manager};
+use crate::engine::leader::job_master::JobMasterEvent;
 
 fn at(ms: u64) -> Instant {
     Instant::from_origin(Duration::from_millis(ms))
@@ -54,7 +55,10 @@ fn send(session: u64, n: u128, command: TaskManagerCommand) -> Action {
 }
 
 fn registered(location: TaskManagerLocation, attempts: Vec<AttemptReport>) -> Action {
-    Action::Registered { job: job_id(5), location, report: JobReport { attempts, ..JobReport::default() } }
+    Action::Tell(
+        job_id(5),
+        JobMasterEvent::TaskManagerRegistered { location, report: JobReport { attempts, ..JobReport::default() } },
+    )
 }
 
 /// Ticks every 100 ms from `from` to `to`; the last list of actions that is not empty.
@@ -79,7 +83,7 @@ fn a_task_manager_is_welcomed_first_and_counts_only_after_its_report() {
         manager.step(at(1), reported(1, vec![])),
         vec![
             registered(task_manager(1), vec![]),
-            Action::Granted { grant: Grant { job: job_id(5), request: SlotRequestId(1), slots }, locations }
+            Action::Tell(job_id(5), JobMasterEvent::SlotsGranted { request: SlotRequestId(1), slots, locations })
         ]
     );
 }
@@ -125,10 +129,8 @@ fn a_report_that_crosses_the_end_of_the_job_s_master_is_answered_by_a_release() 
 #[test]
 fn draining_is_told_to_every_job_and_to_each_that_starts_later() {
     let mut manager = manager().with_draining([task_manager(9).id]);
-    let changed = |job: u64, n: u128, draining| Action::DrainingChanged {
-        job: job_id(job),
-        task_manager: task_manager(n).id,
-        draining,
+    let changed = |job: u64, n: u128, draining| {
+        Action::Tell(job_id(job), JobMasterEvent::DrainingChanged { task_manager: task_manager(n).id, draining })
     };
     assert_eq!(manager.step(at(0), Event::JobStarted { job: job_id(5) }), vec![changed(5, 9, true)]);
     let set = |n, draining| Event::DrainingSet { task_manager: task_manager(n).id, draining };
@@ -277,10 +279,13 @@ fn slots_of_inherited_jobs_are_not_given_away_after_a_takeover() {
     manager.step(at(0), request(6, &[("default", 2)]));
     manager.step(at(0), hello(1, 1));
     let actions = manager.step(at(0), reported(1, vec![]));
-    assert!(!actions.iter().any(|action| matches!(action, Action::Granted { .. })), "{actions:?}");
+    assert!(
+        !actions.iter().any(|action| matches!(action, Action::Tell(_, JobMasterEvent::SlotsGranted { .. }))),
+        "{actions:?}"
+    );
     let actions = manager.step(at(1), Event::JobEnded { job: job_id(5) });
     assert!(
-        matches!(&actions[..], [Action::Granted { grant, .. }] if grant.slots == [slot(0), slot(1)]),
+        matches!(&actions[..], [Action::Tell(_, JobMasterEvent::SlotsGranted { slots, .. })] if *slots == [slot(0), slot(1)]),
         "{actions:?}"
     );
 }
@@ -294,7 +299,8 @@ fn the_restarted_master_of_a_job_learns_what_runs_from_fresh_reports_and_other_j
     manager.step(at(0), hello(1, 1));
     let running = report(attempt(&spec(5), 0, 0, 0), ExecutionState::Running);
     manager.step(at(0), reported(1, vec![running.clone()]));
-    let none = |last| Action::SlotsHeld { job, slots: [].into(), last_request: SlotRequestId(last) };
+    let none =
+        |last| Action::Tell(job, JobMasterEvent::SlotsHeld { slots: [].into(), last_request: SlotRequestId(last) });
     let ask = || send(1, 1, TaskManagerCommand::ReportJob { job });
     assert_eq!(manager.step(at(1), Event::JobStarted { job }), vec![none(0), ask()]);
     assert_eq!(manager.step(at(1), request(5, &[("default", 1)])), vec![], "it would not know the task manager");
@@ -307,13 +313,13 @@ fn the_restarted_master_of_a_job_learns_what_runs_from_fresh_reports_and_other_j
         message(TaskManagerMessage::Attempt(report))
     };
     assert_eq!(manager.step(at(2), changed(5)), vec![], "the report will say it");
-    assert!(matches!(&manager.step(at(2), changed(6))[..], [Action::Forward { .. }]));
+    assert!(matches!(&manager.step(at(2), changed(6))[..], [Action::Tell(_, JobMasterEvent::AttemptChanged { .. })]));
     let answer = |attempts| message(TaskManagerMessage::JobReport(job, Report { attempts, ..Report::default() }));
     assert_eq!(manager.step(at(2), answer(vec![])), vec![], "to the one that has panicked");
     let told = manager.step(at(3), answer(vec![running.clone()]));
     assert_eq!(told[0], registered(task_manager(1), vec![running]));
-    assert!(matches!(&told[1..], [Action::Granted { .. }]), "{told:?}");
-    assert!(matches!(&manager.step(at(4), changed(5))[..], [Action::Forward { .. }]));
+    assert!(matches!(&told[1..], [Action::Tell(_, JobMasterEvent::SlotsGranted { .. })]), "{told:?}");
+    assert!(matches!(&manager.step(at(4), changed(5))[..], [Action::Tell(_, JobMasterEvent::AttemptChanged { .. })]));
     assert_eq!(manager.step(at(4), answer(vec![])), vec![], "nobody has asked");
 }
 
@@ -329,7 +335,7 @@ fn a_task_manager_of_an_earlier_release_reports_to_a_restarted_master_over_a_new
     let running = report(attempt(&spec(5), 0, 0, 0), ExecutionState::Running);
     manager.step(at(0), reported(1, vec![running.clone()]));
     let again = manager.step(at(1), Event::JobStarted { job: job_id(5) });
-    let none = Action::SlotsHeld { job: job_id(5), slots: [].into(), last_request: SlotRequestId(0) };
+    let none = Action::Tell(job_id(5), JobMasterEvent::SlotsHeld { slots: [].into(), last_request: SlotRequestId(0) });
     assert_eq!(again, vec![none, Action::Close { session: SessionId(1) }]);
     manager.step(at(2), hello(1, 2));
     assert_eq!(
@@ -350,7 +356,7 @@ fn slots_of_a_broken_stream_are_granted_after_the_next_report_and_what_is_held_s
     manager.step(at(2), hello(1, 2));
     let actions = manager.step(at(3), reported(2, vec![]));
     assert!(
-        matches!(&actions[..], [Action::Registered { .. }, Action::Granted { grant, .. }] if grant.slots == [slot(1)]),
+        matches!(&actions[..], [Action::Tell(_, JobMasterEvent::TaskManagerRegistered { .. }), Action::Tell(_, JobMasterEvent::SlotsGranted { slots, .. })] if *slots == [slot(1)]),
         "{actions:?}"
     );
 }
@@ -368,10 +374,14 @@ fn a_job_whose_groups_need_more_slots_than_there_are_waits_with_the_reason_until
     manager.step(at(2), hello(2, 2));
     let actions = manager.step(at(3), reported(2, vec![]));
     let slot = |n, index| SlotId { task_manager: task_manager(n).id, index };
-    let granted = Action::Granted {
-        grant: Grant { job: job_id(5), request: SlotRequestId(1), slots: vec![slot(1, 0), slot(2, 0), slot(1, 1)] },
-        locations: [1, 2].map(|n| (task_manager(n).id, task_manager(n))).into(),
-    };
+    let granted = Action::Tell(
+        job_id(5),
+        JobMasterEvent::SlotsGranted {
+            request: SlotRequestId(1),
+            slots: vec![slot(1, 0), slot(2, 0), slot(1, 1)],
+            locations: [1, 2].map(|n| (task_manager(n).id, task_manager(n))).into(),
+        },
+    );
     assert_eq!(actions, vec![registered(task_manager(2), vec![]), granted]);
     assert!(manager.waiting().is_empty());
 }
@@ -390,6 +400,6 @@ fn the_restarted_master_of_a_job_is_told_which_slots_it_has_and_waits_for_none()
     assert_eq!(manager.waiting().len(), 1);
     let again = manager.step(at(1), Event::JobStarted { job });
     let slots = [(SlotId { task_manager: task_manager(1).id, index: 0 }, SlotRequestId(1))].into();
-    assert_eq!(again[0], Action::SlotsHeld { job, slots, last_request: SlotRequestId(2) });
+    assert_eq!(again[0], Action::Tell(job, JobMasterEvent::SlotsHeld { slots, last_request: SlotRequestId(2) }));
     assert_eq!(manager.waiting().len(), 0);
 }

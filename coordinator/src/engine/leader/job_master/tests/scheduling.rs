@@ -8,6 +8,7 @@ use tidemill_model::time::{Instant, Timestamp};
 
 use super::{Harness, JobMasterEvent, granted_slots, host};
 use crate::engine::fixture::{attempt, finished, report, schedule, task_manager};
+use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::leader::{JobMasterAction, SlotRequestId};
 use crate::engine::replicated::{CommandBody, Response};
 
@@ -220,8 +221,10 @@ fn a_job_that_waits_for_more_slots_lets_go_of_those_in_which_nothing_runs_and_as
     assert_eq!(harness.tick_after(Duration::from_secs(4)), "");
     let event = JobMasterEvent::Tick;
     let actions = harness.master.step(Instant::from_origin(harness.now + Duration::from_secs(1)), event);
-    let [JobMasterAction::ReturnSlots { slots }, JobMasterAction::RequestSlots { former, requirements, .. }] =
-        &actions[..]
+    let [
+        JobMasterAction::Ask(ResourceManagerEvent::SlotsReturned { slots, .. }),
+        JobMasterAction::Ask(ResourceManagerEvent::SlotsRequested { former, requirements, .. }),
+    ] = &actions[..]
     else {
         panic!("{actions:?}");
     };
