@@ -11,18 +11,15 @@ mod ending;
 mod event;
 mod failover;
 mod folders;
+mod hosts;
 mod reconciliation;
 mod relocation;
 mod scheduling;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use tidemill_model::execution::{AttemptReport, ExecutionState, Failure, FailureKind, TaskManagerLocation};
-use tidemill_model::id::{
-    AttemptNumber, CheckpointId, ExecutionAttemptId, ExecutionVertexId, TaskManagerId, TaskManagerName,
-};
+use tidemill_model::execution::{AttemptReport, ExecutionState, Failure, FailureKind};
+use tidemill_model::id::{CheckpointId, ExecutionAttemptId, TaskManagerId, TaskManagerName};
 use tidemill_model::job::JobStatus;
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::slot::SlotId;
@@ -32,11 +29,12 @@ pub use event::{
     AttemptObservation, CheckpointNote, JobMasterAction, JobMasterEvent, JobMasterSettings, StorageAnswer,
 };
 
+use self::attempts::Attempts;
 use self::committing::Committing;
-use self::ending::{Finalizing, Released};
-use self::failover::Failing;
+use self::ending::Teardown;
 use self::folders::Folders;
 pub use self::folders::Marks;
+use self::hosts::Hosts;
 use self::reconciliation::Reconciliation;
 use self::scheduling::Slots;
 use super::checkpoint_coordinator::{CheckpointCoordinator, Copies};
@@ -49,86 +47,50 @@ pub struct JobMaster {
     settings: JobMasterSettings,
     /// This leader's copy, advanced by the same `apply` as the replicas'.
     job: JobState,
-    registered: BTreeMap<TaskManagerId, TaskManagerLocation>,
-    /// Task managers that are to be left, whether they are here or not.
-    draining: BTreeSet<TaskManagerId>,
-    /// The scheduled attempts as last reported. Invariant: the sub-tasks of the replicated schedule.
-    executions: BTreeMap<ExecutionVertexId, ExecutionState>,
-    /// Replaced attempts that were told to stop: what replaces them waits, as long as their task manager is here.
-    stopping: BTreeMap<ExecutionAttemptId, TaskManagerId>,
-    /// Task managers that may have something of the job; those without a scheduled attempt are to drop it.
-    hosts: BTreeSet<TaskManagerId>,
-    process_ids: BTreeMap<(TaskManagerId, AttemptNumber), u32>,
-    progress: BTreeMap<TaskManagerId, (u64, u64)>,
+    hosts: Hosts,
+    attempts: Attempts,
     /// A command that changes the status is under way: nothing else is decided until it is applied.
     deciding: bool,
     slots: Slots,
-    /// The restart delay ends here.
-    start_at: Option<Instant>,
     reconciliation: Option<Reconciliation>,
-    failing: Failing,
-    /// Task managers that could not run their attempts, for reasons of their own: what replaces these looks for room
-    /// elsewhere first.
-    unfit: BTreeSet<TaskManagerId>,
-    /// Attempts that were told to drain. Invariant: only while the job is to.
-    drained: BTreeSet<ExecutionAttemptId>,
     /// None: the job takes no checkpoints.
     checkpoints: Option<CheckpointCoordinator>,
     /// The final checkpoint, while it is being described.
     last_described: Option<CheckpointId>,
     folders: Folders,
-    finalizing: Finalizing,
     committing: Committing,
-    released: Released,
-    /// A task manager came back with attempts although the job has ended: they may have written into the storage since.
-    straggled: bool,
+    teardown: Teardown,
 }
 
 impl JobMaster {
     /// The master of a job as the replicated state has it: new, or inherited from an earlier leadership.
     #[must_use]
     pub fn new(settings: JobMasterSettings, job: JobState, now: Instant) -> Self {
-        let inherited = |vertex: ExecutionVertexId| match job.terminal.get(&vertex) {
-            Some(state) => ExecutionState::Terminal(state.clone()),
-            None => ExecutionState::Reconciling,
-        };
-        let scheduled = job.schedule.iter().flat_map(|schedule| schedule.attempts.keys());
-        let executions: BTreeMap<_, _> = scheduled.map(|&vertex| (vertex, inherited(vertex))).collect();
-        let inherits = executions.values().any(|state| *state == ExecutionState::Reconciling);
+        let attempts = Attempts::inherit(&job);
+        let inherits = attempts.are_reconciling();
         let reconciliation = inherits.then(|| Reconciliation::new(now + settings.reconcile_timeout));
         let checkpoints = job.spec.settings.checkpointing.clone();
         let mut master = Self {
             settings,
-            registered: BTreeMap::new(),
-            draining: BTreeSet::new(),
-            executions,
-            stopping: BTreeMap::new(),
-            hosts: job.schedule.iter().flat_map(|schedule| schedule.task_managers.keys().copied()).collect(),
-            process_ids: BTreeMap::new(),
-            progress: BTreeMap::new(),
+            hosts: Hosts::inherit(&job),
+            attempts,
             deciding: false,
             slots: Slots::inherit(&job),
-            start_at: None,
             reconciliation,
-            failing: Failing::default(),
-            unfit: BTreeSet::new(),
-            drained: BTreeSet::new(),
             checkpoints: checkpoints
                 .map(|wanted| CheckpointCoordinator::new(wanted, settings.late_writes, Copies::inherit(now, &job))),
             last_described: None,
             folders: Folders::default(),
-            finalizing: Finalizing::default(),
             committing: Committing::default(),
-            released: Released::Nothing,
-            straggled: false,
+            teardown: Teardown::default(),
             job,
         };
         master.inherit_failure();
         if inherits && mutant::active(Mutant::RestartsAtTakeover) {
-            for vertex in master.executions.keys().copied().collect::<Vec<_>>() {
+            for vertex in master.attempts.vertices() {
                 let kind = FailureKind::TaskManagerLost;
                 let message = "the leader has changed".to_owned();
-                master.failing.note(vertex, Failure { kind, vertex: None, operator: None, message });
+                master.attempts.failing().note(vertex, Failure { kind, vertex: None, operator: None, message });
             }
         }
         master
@@ -156,11 +118,11 @@ impl JobMaster {
             JobMasterEvent::CheckpointReported { report } => self.checkpoint_reported(now, report, &mut actions),
             JobMasterEvent::Finalized { task_manager, report } => self.finalized(now, task_manager, &report),
             JobMasterEvent::ExecutorStarted { task_manager, executor } => {
-                self.process_ids.insert((task_manager, executor.attempt), executor.process_id);
+                self.hosts.note_process(task_manager, executor.attempt, executor.process_id);
             }
             JobMasterEvent::Progressed { task_manager, records_in, records_out } => {
                 let records = (records_in, records_out);
-                if self.progress.insert(task_manager, records) != Some(records) {
+                if self.hosts.note_progress(task_manager, records) {
                     self.checkpoints.iter_mut().for_each(|checkpoints| checkpoints.records_flow(now));
                 }
             }
@@ -198,13 +160,13 @@ impl JobMaster {
     pub fn observe(&self) -> Vec<AttemptObservation> {
         let Some(schedule) = &self.job.schedule else { return Vec::new() };
         let observe = |(attempt, slot): (ExecutionAttemptId, SlotId)| {
-            let state = self.executions.get(&attempt.vertex).cloned().unwrap_or(ExecutionState::Scheduled);
+            let state = self.attempts.state(attempt.vertex).cloned().unwrap_or(ExecutionState::Scheduled);
             let location = schedule.task_managers.get(&slot.task_manager);
             AttemptObservation {
                 report: AttemptReport { attempt, state },
                 task_manager: location.map(|location| location.name.clone()),
                 slot: slot.index,
-                process_id: self.process_ids.get(&(slot.task_manager, attempt.attempt)).copied(),
+                process_id: self.hosts.process_id(slot.task_manager, attempt.attempt),
             }
         };
         schedule.attempt_ids(self.job.spec.id).map(observe).collect()
@@ -213,7 +175,7 @@ impl JobMaster {
     /// Records that sources emitted and sinks took in the executors that run now.
     #[must_use]
     pub fn records(&self) -> (u64, u64) {
-        self.progress.values().fold((0, 0), |(all_in, all_out), (one_in, one_out)| (all_in + one_in, all_out + one_out))
+        self.hosts.records()
     }
 
     /// Compares the replicated status with what is observed, and wants the next step.
@@ -233,7 +195,7 @@ impl JobMaster {
     }
 
     fn drive_running(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
-        if let Some((failed, cause)) = self.failing.take() {
+        if let Some((failed, cause)) = self.attempts.failing().take() {
             return self.decide(CommandBody::FailOver { job: self.job.spec.id, failed, cause }, actions);
         }
         if !self.job.awaiting.is_empty() {
@@ -308,13 +270,13 @@ impl JobMaster {
             | CommandBody::Relocate { .. }
             | CommandBody::FailJob { .. }
             | CommandBody::CancelJob { .. } => {
-                self.finalizing = Finalizing::default();
+                self.teardown.reset_finalizing();
                 self.cancel_live(None, actions);
             }
             // It was the one to stop at: nothing else is decided of the job any more.
             CommandBody::CompleteCheckpoint { .. } if self.job.status == JobStatus::Cancelling => {
                 self.deciding = false;
-                self.finalizing = Finalizing::default();
+                self.teardown.reset_finalizing();
                 self.cancel_live(None, actions);
             }
             CommandBody::StartCommitting { .. }
@@ -335,7 +297,7 @@ impl JobMaster {
     }
 
     fn send(&self, task_manager: TaskManagerId, command: TaskManagerCommand, actions: &mut Vec<JobMasterAction>) {
-        if self.registered.contains_key(&task_manager) {
+        if self.hosts.is_registered(task_manager) {
             actions.push(JobMasterAction::Send { task_manager, command });
         }
     }
@@ -352,6 +314,6 @@ impl JobMaster {
     /// The stable name of a task manager, for people.
     fn name_of(&self, task_manager: TaskManagerId) -> Option<&TaskManagerName> {
         let scheduled = self.job.schedule.as_ref().and_then(|schedule| schedule.task_managers.get(&task_manager));
-        self.registered.get(&task_manager).or(scheduled).map(|location| &location.name)
+        self.hosts.location(task_manager).or(scheduled).map(|location| &location.name)
     }
 }

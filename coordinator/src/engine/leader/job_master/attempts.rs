@@ -1,6 +1,6 @@
 //! What is observed of single attempts: states as reported, task managers that are gone, acknowledgements.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidemill_model::execution::{
     AttemptReport, ExecutionState, Failure, FailureKind, TaskManagerLocation, TerminalState,
@@ -9,9 +9,107 @@ use tidemill_model::id::{ExecutionAttemptId, ExecutionVertexId, TaskManagerId};
 use tidemill_model::job::JobStatus;
 use tidemill_model::mutant::{self, Mutant};
 
+use super::failover::Failing;
 use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::message::TaskManagerCommand;
-use crate::engine::replicated::CommandBody;
+use crate::engine::replicated::{CommandBody, JobState};
+
+#[derive(Debug, Default)]
+pub(super) struct Attempts {
+    /// Last reported states. Invariant: the keys are the sub-tasks of the replicated schedule.
+    executions: BTreeMap<ExecutionVertexId, ExecutionState>,
+    /// Replaced attempts under cancellation. Their replacements wait while the task manager is registered.
+    stopping: BTreeMap<ExecutionAttemptId, TaskManagerId>,
+    /// Attempts that the master told to drain. Invariant: empty unless the job drains.
+    drained: BTreeSet<ExecutionAttemptId>,
+    failing: Failing,
+}
+
+impl Attempts {
+    pub(super) fn inherit(job: &JobState) -> Self {
+        let inherited = |vertex: ExecutionVertexId| match job.terminal.get(&vertex) {
+            Some(state) => ExecutionState::Terminal(state.clone()),
+            None => ExecutionState::Reconciling,
+        };
+        let scheduled = job.schedule.iter().flat_map(|schedule| schedule.attempts.keys());
+        let executions: BTreeMap<_, _> = scheduled.map(|&vertex| (vertex, inherited(vertex))).collect();
+        Self { executions, ..Self::default() }
+    }
+
+    /// Returns `None` for an unscheduled sub-task.
+    pub(super) fn state(&self, vertex: ExecutionVertexId) -> Option<&ExecutionState> {
+        self.executions.get(&vertex)
+    }
+
+    pub(super) fn states(&self) -> impl Iterator<Item = &ExecutionState> {
+        self.executions.values()
+    }
+
+    pub(super) fn vertices(&self) -> Vec<ExecutionVertexId> {
+        self.executions.keys().copied().collect()
+    }
+
+    pub(super) fn is_live(&self, vertex: ExecutionVertexId) -> bool {
+        self.state(vertex).is_some_and(|state| !state.is_terminal())
+    }
+
+    /// Returns whether any inherited attempt is still unreported.
+    pub(super) fn are_reconciling(&self) -> bool {
+        self.states().any(|state| *state == ExecutionState::Reconciling)
+    }
+
+    pub(super) fn set_state(&mut self, vertex: ExecutionVertexId, state: ExecutionState) {
+        self.executions.insert(vertex, state);
+    }
+
+    /// Marks an unreported attempt as scheduled.
+    pub(super) fn expect_deployment(&mut self, vertex: ExecutionVertexId) {
+        if self.state(vertex).is_none_or(|state| *state == ExecutionState::Reconciling) {
+            self.set_state(vertex, ExecutionState::Scheduled);
+        }
+    }
+
+    pub(super) fn remove(&mut self, vertex: ExecutionVertexId) -> Option<ExecutionState> {
+        self.executions.remove(&vertex)
+    }
+
+    pub(super) fn await_stop(&mut self, task_manager: TaskManagerId, attempts: &[ExecutionAttemptId]) {
+        self.stopping.extend(attempts.iter().map(|&attempt| (attempt, task_manager)));
+    }
+
+    pub(super) fn note_stopped(&mut self, attempt: &ExecutionAttemptId) {
+        self.stopping.remove(attempt);
+    }
+
+    /// Ends the wait for a task manager's replaced attempts, except for the reported attempts.
+    pub(super) fn retain_stopping(&mut self, task_manager: TaskManagerId, reported: &[ExecutionAttemptId]) {
+        self.stopping.retain(|attempt, host| *host != task_manager || reported.contains(attempt));
+    }
+
+    pub(super) fn are_stopping(&self) -> bool {
+        !self.stopping.is_empty()
+    }
+
+    pub(super) fn is_drained(&self, attempt: &ExecutionAttemptId) -> bool {
+        self.drained.contains(attempt)
+    }
+
+    pub(super) fn mark_drained(&mut self, attempts: BTreeSet<ExecutionAttemptId>) {
+        self.drained.extend(attempts);
+    }
+
+    pub(super) fn unmark_drained(&mut self, attempt: &ExecutionAttemptId) {
+        self.drained.remove(attempt);
+    }
+
+    pub(super) fn have_failures(&self) -> bool {
+        !self.failing.is_none()
+    }
+
+    pub(super) fn failing(&mut self) -> &mut Failing {
+        &mut self.failing
+    }
+}
 
 impl JobMaster {
     pub(super) fn attempt_changed(
@@ -27,7 +125,7 @@ impl JobMaster {
             }
             return;
         }
-        let Some(known) = self.executions.get_mut(&report.attempt.vertex) else { return };
+        let Some(known) = self.attempts.executions.get_mut(&report.attempt.vertex) else { return };
         // One that was only presumed dead, with its task manager, which is back: what has been decided about it must stop
         // it. What was replicated, or said by the attempt itself, never changes.
         let presumed = !self.job.terminal.contains_key(&report.attempt.vertex) && !report.state.is_terminal();
@@ -62,7 +160,7 @@ impl JobMaster {
         };
         if matches!(self.job.status, JobStatus::Running | JobStatus::Restarting) {
             tracing::info!(job_id = %attempt.job, attempt_id = %attempt, %failure, "attempt failed");
-            self.failing.note(attempt.vertex, failure);
+            self.attempts.failing().note(attempt.vertex, failure);
         }
     }
 
@@ -74,7 +172,7 @@ impl JobMaster {
         });
         let Some(TaskManagerLocation { id, name, .. }) = host else { return failure };
         if failure.is_of_machine() {
-            self.unfit.insert(*id);
+            self.slots.mark_unfit(*id);
         }
         Failure { message: format!("on task manager {name}: {}", failure.message), ..failure }
     }
@@ -92,13 +190,10 @@ impl JobMaster {
     }
 
     pub(super) fn lost(&mut self, task_manager: TaskManagerId, reason: &str) {
-        self.registered.remove(&task_manager);
-        self.process_ids.retain(|(host, _), _| *host != task_manager);
-        self.progress.remove(&task_manager);
-        self.hosts.remove(&task_manager);
-        self.stopping.retain(|_, host| *host != task_manager);
+        self.hosts.lose(task_manager);
+        self.attempts.retain_stopping(task_manager, &[]);
         self.slots.lose(task_manager);
-        self.finalizing.lost(task_manager);
+        self.teardown.finalizing().lost(task_manager);
         self.lose_attempts(task_manager, reason);
     }
 
@@ -114,7 +209,7 @@ impl JobMaster {
     /// The scheduled sub-tasks of a task manager that have not ended.
     pub(super) fn live_on(&self, task_manager: TaskManagerId) -> Vec<ExecutionVertexId> {
         let Some(schedule) = &self.job.schedule else { return Vec::new() };
-        let live = |vertex: &ExecutionVertexId| self.executions.get(vertex).is_some_and(|state| !state.is_terminal());
+        let live = |vertex: &ExecutionVertexId| self.attempts.is_live(*vertex);
         let here = schedule.attempts.iter().filter(|(_, scheduled)| scheduled.slot.task_manager == task_manager);
         here.map(|(&vertex, _)| vertex).filter(live).collect()
     }

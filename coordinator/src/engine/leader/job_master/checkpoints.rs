@@ -168,7 +168,7 @@ impl JobMaster {
         let finished =
             |state: &ExecutionState| matches!(state, ExecutionState::Terminal(TerminalState::Finished { .. }));
         let ready = |state: &ExecutionState| *state == ExecutionState::Running || finished(state);
-        let all = || self.executions.values();
+        let all = || self.attempts.states();
         all().all(ready).then(|| all().filter(|state| finished(state)).count())
     }
 
@@ -182,8 +182,8 @@ impl JobMaster {
         let mut participants = Participants::default();
         let schedule = self.job.schedule.as_ref()?;
         for (attempt, slot) in schedule.attempt_ids(self.job.spec.id) {
-            match self.executions.get(&attempt.vertex) {
-                Some(ExecutionState::Running) if self.registered.contains_key(&slot.task_manager) => {
+            match self.attempts.state(attempt.vertex) {
+                Some(ExecutionState::Running) if self.hosts.is_registered(slot.task_manager) => {
                     participants.running.insert(attempt.vertex, attempt);
                 }
                 Some(ExecutionState::Terminal(TerminalState::Finished { state, .. })) => {
@@ -273,7 +273,7 @@ impl JobMaster {
         let Some(schedule) = &self.job.schedule else { return };
         let mut groups: BTreeMap<(TaskManagerId, AttemptNumber), Vec<ExecutionAttemptId>> = BTreeMap::new();
         for (attempt, slot) in schedule.attempt_ids(self.job.spec.id) {
-            let live = self.executions.get(&attempt.vertex).is_some_and(|state| !state.is_terminal());
+            let live = self.attempts.is_live(attempt.vertex);
             if live && whom(&attempt) {
                 groups.entry((slot.task_manager, attempt.attempt)).or_default().push(attempt);
             }
@@ -291,7 +291,7 @@ impl JobMaster {
         for vertex in self.job.spec.graph.execution_vertices() {
             let kind = FailureKind::Checkpoint;
             let message = format!("{message}: execution.checkpointing.tolerable-failed-checkpoints allows no more");
-            self.failing.note(vertex, Failure { kind, vertex: None, operator: None, message });
+            self.attempts.failing().note(vertex, Failure { kind, vertex: None, operator: None, message });
         }
     }
 }

@@ -43,7 +43,7 @@ impl JobMaster {
             return self.end(Ending::Finished, actions);
         }
         self.committing.began.get_or_insert(now);
-        if let Some(published) = self.finalizing.take_outcome() {
+        if let Some(published) = self.teardown.finalizing().take_outcome() {
             return match published {
                 Ok(()) => self.end(Ending::Finished, actions),
                 Err(cause) => self.decide(CommandBody::FailJob { job, cause }, actions),
@@ -98,7 +98,7 @@ impl JobMaster {
     /// What ends a job that was cancelled while its output was being published. A try that is under way may still succeed.
     fn cancelled_commit(&self, now: Instant) -> Option<Failure> {
         let Committing { unwanted, began, last_failure, .. } = &self.committing;
-        if !unwanted || self.finalizing.is_under_way() {
+        if !unwanted || self.teardown.is_finalizing() {
             return None;
         }
         let nobody = || {
@@ -117,7 +117,7 @@ impl JobMaster {
         if self.job.status != JobStatus::Committing {
             return None;
         }
-        if self.registered.is_empty() {
+        if self.hosts.registered().next().is_none() {
             return Some("needs a task manager that publishes its output, and none is there".to_owned());
         }
         let failure = self.committing.last_failure.as_ref()?;

@@ -17,13 +17,13 @@ impl JobMaster {
             return;
         }
         let Some(schedule) = &self.job.schedule else { return };
-        let runs = |vertex: &ExecutionVertexId| self.executions.get(vertex) == Some(&ExecutionState::Running);
+        let runs = |vertex: &ExecutionVertexId| self.attempts.state(*vertex) == Some(&ExecutionState::Running);
         let untold: BTreeSet<_> = schedule
             .attempt_ids(self.job.spec.id)
             .filter(|(attempt, slot)| {
                 runs(&attempt.vertex)
-                    && self.registered.contains_key(&slot.task_manager)
-                    && !self.drained.contains(attempt)
+                    && self.hosts.is_registered(slot.task_manager)
+                    && !self.attempts.is_drained(attempt)
             })
             .map(|(attempt, _)| attempt)
             .collect();
@@ -31,7 +31,7 @@ impl JobMaster {
             return;
         }
         self.tell_attempts(CheckpointAction::Drain, CheckpointId(0), |attempt| untold.contains(attempt), actions);
-        self.drained.extend(untold);
+        self.attempts.mark_drained(untold);
     }
 
     /// A task manager's stream is new: what was sent over the former one may be lost.
@@ -39,7 +39,7 @@ impl JobMaster {
         let Some(schedule) = &self.job.schedule else { return };
         let there = schedule.attempt_ids(self.job.spec.id).filter(|(_, slot)| slot.task_manager == task_manager);
         for (attempt, _) in there {
-            self.drained.remove(&attempt);
+            self.attempts.unmark_drained(&attempt);
         }
     }
 }

@@ -12,6 +12,33 @@ use crate::engine::leader::message::{FinalizationKind, FinalizationReport, TaskM
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::replicated::{CommandBody, Ending};
 
+/// Progress of a job's end, from finalization to release.
+#[derive(Debug, Default)]
+pub(super) struct Teardown {
+    finalizing: Finalizing,
+    released: Released,
+    /// A task manager reported attempts after the job's end. The attempts may have written to the storage.
+    straggled: bool,
+}
+
+impl Teardown {
+    pub(super) fn finalizing(&mut self) -> &mut Finalizing {
+        &mut self.finalizing
+    }
+
+    pub(super) fn is_finalizing(&self) -> bool {
+        self.finalizing.running_on.is_some()
+    }
+
+    pub(super) fn reset_finalizing(&mut self) {
+        self.finalizing = Finalizing::default();
+    }
+
+    pub(super) fn note_straggler(&mut self) {
+        self.straggled = true;
+    }
+}
+
 /// Where the publishing or dropping of staged output stands.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Finalizing {
@@ -27,9 +54,10 @@ pub(super) struct Finalizing {
 }
 
 /// What an ended job has given back.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Released {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Released {
     /// Nothing yet.
+    #[default]
     Nothing,
     /// Slots and executors; files of its checkpoints may be left.
     TaskManagers,
@@ -42,11 +70,6 @@ impl Finalizing {
         if self.running_on == Some(task_manager) {
             self.running_on = None;
         }
-    }
-
-    /// Whether a task manager is at it.
-    pub(super) fn is_under_way(&self) -> bool {
-        self.running_on.is_some()
     }
 
     pub(super) fn take_outcome(&mut self) -> Option<Result<(), Failure>> {
@@ -67,7 +90,7 @@ impl JobMaster {
             JobStatus::Failing(_) | JobStatus::Failed(_) if self.job.is_unpublished() => None,
             JobStatus::Cancelling | JobStatus::Failing(_) => Some(FinalizationKind::Abort),
             // What was staged while the end was being decided.
-            JobStatus::Canceled | JobStatus::Failed(_) if self.released == Released::Nothing => {
+            JobStatus::Canceled | JobStatus::Failed(_) if self.teardown.released == Released::Nothing => {
                 Some(FinalizationKind::Abort)
             }
             JobStatus::Created
@@ -83,11 +106,11 @@ impl JobMaster {
         if self.wanted_finalization() != Some(report.kind) {
             return;
         }
-        let asked = self.finalizing.running_on == Some(task_manager);
-        if report.kind == FinalizationKind::Abort && (!asked || self.finalizing.overtaken) {
+        let asked = self.teardown.finalizing.running_on == Some(task_manager);
+        if report.kind == FinalizationKind::Abort && (!asked || self.teardown.finalizing.overtaken) {
             // Of an earlier time: it will be asked again.
             if asked {
-                self.finalizing.lost(task_manager);
+                self.teardown.finalizing.lost(task_manager);
             }
             return;
         }
@@ -96,7 +119,7 @@ impl JobMaster {
             // An outcome of before this leadership asked: it will ask again.
             Some(_) if !asked => return,
             Some(failure) => {
-                *self.finalizing.failed_on.entry(task_manager).or_default() += 1;
+                *self.teardown.finalizing.failed_on.entry(task_manager).or_default() += 1;
                 match report.kind {
                     FinalizationKind::Commit if failure.kind.recoverable() => {
                         self.commit_failed(now, task_manager, failure).map(Err)
@@ -107,26 +130,27 @@ impl JobMaster {
                         tracing::warn!(
                             job_id = %self.job.spec.id, task_manager_id = %task_manager, %failure, "staged output not removed"
                         );
-                        let everywhere = self.registered.keys().all(|id| self.finalizing.failed_on.contains_key(id));
+                        let everywhere =
+                            self.hosts.registered().all(|id| self.teardown.finalizing.failed_on.contains_key(id));
                         everywhere.then(|| Err(failure.clone()))
                     }
                 }
             }
         };
-        self.finalizing.running_on = None;
-        self.finalizing.outcome = outcome;
+        self.teardown.finalizing.running_on = None;
+        self.teardown.finalizing.outcome = outcome;
     }
 
     /// Wait until every attempt has stopped, drop what is staged, then end. One that was given up may come back.
     pub(super) fn drive_stopping(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
-        if self.executions.values().any(|state| !state.is_terminal()) || !self.stopping.is_empty() {
-            return self.finalizing.overtake();
+        if self.attempts.states().any(|state| !state.is_terminal()) || self.attempts.are_stopping() {
+            return self.teardown.finalizing.overtake();
         }
         let ending = if self.job.status == JobStatus::Cancelling { Ending::Canceled } else { Ending::Failed };
         if self.job.schedule.is_none() || self.wanted_finalization().is_none() {
             return self.end(ending, actions);
         }
-        match self.finalizing.outcome.take() {
+        match self.teardown.finalizing.outcome.take() {
             Some(Ok(())) => return self.end(ending, actions),
             Some(Err(failure)) => {
                 tracing::warn!(job_id = %self.job.spec.id, %failure, "staged output could not be removed");
@@ -134,8 +158,8 @@ impl JobMaster {
             }
             None => self.finalize(FinalizationKind::Abort, actions),
         }
-        if self.finalizing.running_on.is_none() {
-            let give_up_at = *self.finalizing.give_up_at.get_or_insert(now + self.settings.reconcile_timeout);
+        if self.teardown.finalizing.running_on.is_none() {
+            let give_up_at = *self.teardown.finalizing.give_up_at.get_or_insert(now + self.settings.reconcile_timeout);
             if now >= give_up_at {
                 tracing::warn!(job_id = %self.job.spec.id, "no task manager is left to remove staged output");
                 self.end(ending, actions);
@@ -145,20 +169,20 @@ impl JobMaster {
 
     /// Asks one task manager: one of the job's own if possible, one that has not failed at it before if possible.
     pub(super) fn finalize(&mut self, kind: FinalizationKind, actions: &mut Vec<JobMasterAction>) {
-        if self.finalizing.running_on.is_some() {
+        if self.teardown.finalizing.running_on.is_some() {
             return;
         }
         let finalization = self.finalization(kind);
         let own: BTreeSet<TaskManagerId> =
             self.job.schedule.iter().flat_map(|schedule| schedule.task_managers.keys().copied()).collect();
-        let failures = |id: &TaskManagerId| self.finalizing.failed_on.get(id).copied().unwrap_or_default();
+        let failures = |id: &TaskManagerId| self.teardown.finalizing.failed_on.get(id).copied().unwrap_or_default();
         let Some(&chosen) =
-            self.registered.keys().min_by_key(|id| (failures(id), !own.contains(id), self.draining.contains(id)))
+            self.hosts.registered().min_by_key(|id| (failures(id), !own.contains(id), self.hosts.is_draining(**id)))
         else {
             return;
         };
-        self.finalizing.running_on = Some(chosen);
-        self.finalizing.overtaken = false;
+        self.teardown.finalizing.running_on = Some(chosen);
+        self.teardown.finalizing.overtaken = false;
         let command = TaskManagerCommand::Finalize { spec: Box::new(self.job.spec.clone()), finalization };
         self.send(chosen, command, actions);
     }
@@ -166,7 +190,7 @@ impl JobMaster {
     /// The one that is at it has a new stream: the request may have been lost with the former one. It is asked again,
     /// and nobody else is, since it may be at it still.
     pub(super) fn repeat_finalization(&self, task_manager: TaskManagerId, actions: &mut Vec<JobMasterAction>) {
-        if self.finalizing.running_on != Some(task_manager) || self.finalizing.outcome.is_some() {
+        if self.teardown.finalizing.running_on != Some(task_manager) || self.teardown.finalizing.outcome.is_some() {
             return;
         }
         let Some(finalization) = self.wanted_finalization().map(|kind| self.finalization(kind)) else { return };
@@ -205,11 +229,11 @@ impl JobMaster {
                 .map(|(attempt, _)| attempt)
                 .filter(|attempt| live.contains(&attempt.vertex))
                 .collect();
-            if attempts.is_empty() || !self.registered.contains_key(&task_manager) {
+            if attempts.is_empty() || !self.hosts.is_registered(task_manager) {
                 continue;
             }
             for vertex in live {
-                self.executions.insert(vertex, ExecutionState::Canceling);
+                self.attempts.set_state(vertex, ExecutionState::Canceling);
             }
             self.send(task_manager, TaskManagerCommand::Cancel { attempts }, actions);
         }
@@ -218,21 +242,21 @@ impl JobMaster {
     /// A task manager that had been given up may have come back while the end was being decided: what it staged is removed
     /// first. That is tried once: the job has ended, and its slots are wanted.
     fn removes_late(&mut self, actions: &mut Vec<JobMasterAction>) -> bool {
-        if self.finalizing.overtaken && self.wanted_finalization() == Some(FinalizationKind::Abort) {
+        if self.teardown.finalizing.overtaken && self.wanted_finalization() == Some(FinalizationKind::Abort) {
             self.finalize(FinalizationKind::Abort, actions);
         }
-        self.finalizing.running_on.is_some()
+        self.teardown.finalizing.running_on.is_some()
     }
 
     /// `nothing-left`: every task manager drops what it has of the job, and its slots are free.
     pub(super) fn release(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         let job = self.job.spec.id;
-        if self.released == Released::Nothing {
+        if self.teardown.released == Released::Nothing {
             if self.removes_late(actions) {
                 return;
             }
-            self.released = Released::TaskManagers;
-            for &task_manager in self.registered.keys() {
+            self.teardown.released = Released::TaskManagers;
+            for &task_manager in self.hosts.registered() {
                 actions.push(JobMasterAction::Send { task_manager, command: TaskManagerCommand::Release { job } });
             }
             actions.push(JobMasterAction::Ask(ResourceManagerEvent::SlotsReleased { job }));
@@ -240,10 +264,10 @@ impl JobMaster {
         if self.job.needs_master() || self.has_unlisted() {
             return self.drive_garbage(now, actions);
         }
-        if std::mem::take(&mut self.straggled) && self.job.cleans_up_after_stragglers() {
+        if std::mem::take(&mut self.teardown.straggled) && self.job.cleans_up_after_stragglers() {
             return self.decide(CommandBody::RecordStraggler { job }, actions);
         }
-        if std::mem::replace(&mut self.released, Released::Everything) != Released::Everything {
+        if std::mem::replace(&mut self.teardown.released, Released::Everything) != Released::Everything {
             actions.push(JobMasterAction::Ended);
         }
     }

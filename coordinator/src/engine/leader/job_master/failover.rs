@@ -41,9 +41,9 @@ impl Failing {
 impl JobMaster {
     /// An attempt is gone without having said so.
     pub(super) fn attempt_lost(&mut self, vertex: ExecutionVertexId, failure: Failure) {
-        self.executions.insert(vertex, ExecutionState::Terminal(TerminalState::Canceled));
+        self.attempts.set_state(vertex, ExecutionState::Terminal(TerminalState::Canceled));
         if matches!(self.job.status, JobStatus::Running | JobStatus::Restarting) {
-            self.failing.note(vertex, failure);
+            self.attempts.failing().note(vertex, failure);
         }
     }
 
@@ -55,24 +55,24 @@ impl JobMaster {
             .filter(|(attempt, _)| self.job.awaiting.contains(&attempt.vertex))
             .map(|(attempt, slot)| (attempt, slot.task_manager))
             .collect();
-        self.failing.forget(&self.job.awaiting);
+        self.attempts.failing().forget(&self.job.awaiting);
         if let Some(reconciliation) = &mut self.reconciliation {
             let adopted = replaced.iter().filter(|(attempt, _)| {
-                self.executions.get(&attempt.vertex).is_some_and(|state| *state != ExecutionState::Reconciling)
+                self.attempts.state(attempt.vertex).is_some_and(|state| *state != ExecutionState::Reconciling)
             });
             reconciliation.replaced(replaced.len(), adopted.count());
         }
         let mut stop: BTreeMap<TaskManagerId, Vec<ExecutionAttemptId>> = BTreeMap::new();
         let mut forget: BTreeMap<TaskManagerId, Vec<ExecutionAttemptId>> = BTreeMap::new();
         for &(attempt, task_manager) in &replaced {
-            let ended = self.executions.remove(&attempt.vertex).is_none_or(|state| state.is_terminal());
-            if !self.registered.contains_key(&task_manager) {
+            let ended = self.attempts.remove(attempt.vertex).is_none_or(|state| state.is_terminal());
+            if !self.hosts.is_registered(task_manager) {
                 continue;
             }
             if ended {
                 forget.entry(task_manager).or_default().push(attempt);
             } else {
-                self.stopping.insert(attempt, task_manager);
+                self.attempts.await_stop(task_manager, &[attempt]);
                 stop.entry(task_manager).or_default().push(attempt);
             }
         }
@@ -82,9 +82,8 @@ impl JobMaster {
         for (task_manager, attempts) in forget {
             self.send(task_manager, TaskManagerCommand::Acknowledge { attempts }, actions);
         }
-        // What fails during a pause is started again at its end, with the rest.
-        self.start_at = self.start_at.filter(|&start_at| now < start_at).or(Some(now + self.job.pause));
-        self.slots.leave(&std::mem::take(&mut self.unfit), self.job.schedule.as_ref());
+        self.slots.pause(now, self.job.pause);
+        self.slots.leave_unfit(self.job.schedule.as_ref());
         self.return_surplus(actions);
         let replaced = replaced.into_iter().map(|(attempt, _)| attempt).collect();
         self.checkpoints_superseded(now, &replaced, actions);
@@ -97,7 +96,7 @@ impl JobMaster {
         attempt: ExecutionAttemptId,
         actions: &mut Vec<JobMasterAction>,
     ) {
-        self.stopping.remove(&attempt);
+        self.attempts.note_stopped(&attempt);
         self.send(task_manager, TaskManagerCommand::Acknowledge { attempts: vec![attempt] }, actions);
     }
 }

@@ -46,7 +46,7 @@ impl JobMaster {
         let id = location.id;
         let acknowledged = std::mem::take(&mut report.checkpoints);
         self.lose_former_incarnation(&location);
-        self.registered.insert(id, location);
+        self.hosts.register(location);
         if let Some(finalized) = &report.finalized {
             self.finalized(now, id, finalized);
         }
@@ -71,7 +71,9 @@ impl JobMaster {
                 }
             }
             JobStatus::Finished(_) | JobStatus::Canceled | JobStatus::Failed(_) => {
-                self.straggled |= !report.attempts.is_empty();
+                if !report.attempts.is_empty() {
+                    self.teardown.note_straggler();
+                }
                 self.send(id, TaskManagerCommand::Release { job: self.job.spec.id }, actions);
             }
         }
@@ -97,17 +99,17 @@ impl JobMaster {
         let reported: Vec<ExecutionAttemptId> = report.attempts.iter().map(|report| report.attempt).collect();
         let (wanted, unwanted): (Vec<_>, Vec<_>) =
             report.attempts.into_iter().partition(|report| self.wants(&report.attempt));
-        self.stopping.retain(|attempt, host| *host != id || reported.contains(attempt));
+        self.attempts.retain_stopping(id, &reported);
         if self.job.schedule.iter().any(|schedule| schedule.task_managers.contains_key(&id)) {
-            self.hosts.insert(id);
+            self.hosts.mark_used(id);
             self.stop_superseded(id, unwanted, actions);
         } else if !unwanted.is_empty() {
             // All of it belongs to superseded attempts. Where attempts are scheduled it would end these, too.
-            self.stopping.retain(|_, host| *host != id);
+            self.attempts.retain_stopping(id, &[]);
             self.send(id, TaskManagerCommand::Release { job: self.job.spec.id }, actions);
         }
         for report in wanted {
-            let inherited = self.executions.get(&report.attempt.vertex) == Some(&ExecutionState::Reconciling);
+            let inherited = self.attempts.state(report.attempt.vertex) == Some(&ExecutionState::Reconciling);
             if let Some(reconciliation) =
                 self.reconciliation.as_mut().filter(|_| inherited && !report.state.is_terminal())
             {
@@ -120,10 +122,7 @@ impl JobMaster {
         let missing = |attempt: &ExecutionAttemptId| !reported.contains(attempt) && live.contains(&attempt.vertex);
         self.deploy_on(id, missing, actions);
         for vertex in live {
-            let state = self.executions.entry(vertex).or_insert(ExecutionState::Scheduled);
-            if *state == ExecutionState::Reconciling {
-                *state = ExecutionState::Scheduled;
-            }
+            self.attempts.expect_deployment(vertex);
         }
     }
 
@@ -140,7 +139,7 @@ impl JobMaster {
         }
         let live: Vec<ExecutionAttemptId> = live.into_iter().map(|report| report.attempt).collect();
         if !live.is_empty() {
-            self.stopping.extend(live.iter().map(|&attempt| (attempt, id)));
+            self.attempts.await_stop(id, &live);
             self.send(id, TaskManagerCommand::Cancel { attempts: live }, actions);
         }
     }
@@ -151,10 +150,10 @@ impl JobMaster {
         let (wanted, unwanted): (Vec<_>, Vec<_>) =
             report.attempts.into_iter().partition(|report| self.wants(&report.attempt));
         // Replaced just before the job was to stop: the end of it waits for them, and the order to stop may be lost.
-        self.stopping.retain(|attempt, host| *host != id || all.contains(attempt));
+        self.attempts.retain_stopping(id, &all);
         self.stop_superseded(id, unwanted, actions);
         if wanted.iter().any(|report| !report.state.is_terminal()) {
-            self.finalizing.overtake();
+            self.teardown.finalizing().overtake();
         }
         let reported: Vec<_> = wanted.iter().map(|report| report.attempt.vertex).collect();
         for report in wanted {
@@ -162,7 +161,7 @@ impl JobMaster {
         }
         for vertex in self.live_on(id) {
             if !reported.contains(&vertex) {
-                self.executions.insert(vertex, ExecutionState::Terminal(TerminalState::Canceled));
+                self.attempts.set_state(vertex, ExecutionState::Terminal(TerminalState::Canceled));
             }
         }
     }
@@ -174,7 +173,7 @@ impl JobMaster {
             return;
         }
         let scheduled = self.job.schedule.iter().flat_map(|schedule| schedule.task_managers.keys());
-        let silent: Vec<TaskManagerId> = scheduled.copied().filter(|id| !self.registered.contains_key(id)).collect();
+        let silent: Vec<TaskManagerId> = scheduled.copied().filter(|id| !self.hosts.is_registered(*id)).collect();
         for id in silent {
             let name = self.name_of(id).map_or_else(|| id.to_string(), ToString::to_string);
             self.lost(id, &format!("task manager {name} did not report to the new leader"));
@@ -184,8 +183,8 @@ impl JobMaster {
     /// Once nothing is left to wait for, the takeover's figures are replicated.
     pub(super) fn report_takeover(&mut self, actions: &mut Vec<JobMasterAction>) {
         let Some(reconciliation) = self.reconciliation else { return };
-        let open = self.executions.values().any(|state| *state == ExecutionState::Reconciling);
-        if open || !self.failing.is_none() || self.deciding {
+        let open = self.attempts.are_reconciling();
+        if open || self.attempts.have_failures() || self.deciding {
             return;
         }
         self.reconciliation = None;

@@ -17,8 +17,8 @@ impl JobMaster {
         actions: &mut Vec<JobMasterAction>,
     ) {
         if draining {
-            self.draining.insert(task_manager);
-        } else if self.draining.remove(&task_manager) {
+            self.hosts.start_draining(task_manager);
+        } else if self.hosts.stop_draining(task_manager) {
             // Slots elsewhere that the job got for a move which is off now.
             self.slots.hold_scheduled(&self.job);
             self.return_surplus(actions);
@@ -27,14 +27,14 @@ impl JobMaster {
 
     /// A slot that the job may put something into: of a task manager that is here and is not to be left.
     pub(super) fn usable(&self, slot: SlotId) -> bool {
-        self.registered.contains_key(&slot.task_manager) && !self.draining.contains(&slot.task_manager)
+        self.hosts.is_registered(slot.task_manager) && !self.hosts.is_draining(slot.task_manager)
     }
 
     /// Has what runs on draining task managers replaced, with the regions that it is in, once there are slots elsewhere for
     /// all of it. Until then it runs on where it is.
     pub(super) fn drive_relocation(&mut self, actions: &mut Vec<JobMasterAction>) {
         // Attempts that were adopted and then move at once would count as restarted by the takeover.
-        let idle = self.draining.is_empty() && !self.slots.are_awaited();
+        let idle = !self.hosts.any_draining() && !self.slots.are_awaited();
         if idle || self.reconciliation.is_some() {
             return;
         }
@@ -55,8 +55,8 @@ impl JobMaster {
     /// The sub-tasks that run on draining task managers. What has finished needs no other place.
     fn leaving(&self) -> BTreeSet<ExecutionVertexId> {
         let Some(schedule) = &self.job.schedule else { return BTreeSet::new() };
-        let live = |vertex: &ExecutionVertexId| self.executions.get(vertex).is_some_and(|state| !state.is_terminal());
-        let drains = schedule.attempts.iter().filter(|(_, at)| self.draining.contains(&at.slot.task_manager));
+        let live = |vertex: &ExecutionVertexId| self.attempts.is_live(*vertex);
+        let drains = schedule.attempts.iter().filter(|(_, at)| self.hosts.is_draining(at.slot.task_manager));
         drains.map(|(&vertex, _)| vertex).filter(live).collect()
     }
 

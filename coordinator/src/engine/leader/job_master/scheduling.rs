@@ -35,6 +35,10 @@ pub(super) struct Slots {
     former: BTreeMap<SlotKey, TaskManagerId>,
     /// Since when something waits for slots without a break.
     waiting_since: Option<Instant>,
+    /// End of the restart delay; `None`: this master has seen no failover.
+    start_at: Option<Instant>,
+    /// Task managers whose own faults failed an attempt. Replacements prefer other task managers.
+    unfit: BTreeSet<TaskManagerId>,
 }
 
 /// How long a job that waits for more slots holds those in which nothing of it runs. Two jobs that each hold a part of what
@@ -50,6 +54,20 @@ impl Slots {
         slots.owned = schedule.attempts.values().map(|at| (at.slot, SlotRequestId::default())).collect();
         slots.hold_scheduled(job);
         slots
+    }
+
+    /// Starts the restart delay. A failure during a delay does not extend the delay.
+    pub(super) fn pause(&mut self, now: Instant, delay: Duration) {
+        self.start_at = self.start_at.filter(|&start_at| now < start_at).or(Some(now + delay));
+    }
+
+    pub(super) fn mark_unfit(&mut self, task_manager: TaskManagerId) {
+        self.unfit.insert(task_manager);
+    }
+
+    pub(super) fn leave_unfit(&mut self, schedule: Option<&Schedule>) {
+        let unfit = std::mem::take(&mut self.unfit);
+        self.leave(&unfit, schedule);
     }
 
     /// What is scheduled stays where it is, if the slot is the job's still.
@@ -111,7 +129,7 @@ impl Slots {
     }
 
     /// Lets go of the slots of some task managers in which nothing is scheduled.
-    pub(super) fn leave(&mut self, task_managers: &BTreeSet<TaskManagerId>, schedule: Option<&Schedule>) {
+    fn leave(&mut self, task_managers: &BTreeSet<TaskManagerId>, schedule: Option<&Schedule>) {
         let scheduled = scheduled_slots(schedule);
         self.held.retain(|_, slot| scheduled.contains(slot) || !task_managers.contains(&slot.task_manager));
     }
@@ -177,7 +195,7 @@ impl JobMaster {
 
     /// Once the pause is over and what is replaced has stopped, slots for what awaits an attempt, and then attempts.
     pub(super) fn drive_scheduling(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
-        if self.start_at.is_some_and(|start_at| now < start_at) || !self.stopping.is_empty() {
+        if self.slots.start_at.is_some_and(|start_at| now < start_at) || self.attempts.are_stopping() {
             return;
         }
         let mut missing = self.missing_slots(&self.job.awaiting);
@@ -243,12 +261,12 @@ impl JobMaster {
     /// Persist, then act: the schedule is applied, so its attempts may start.
     pub(super) fn deploy_all(&mut self, schedule: &Schedule, actions: &mut Vec<JobMasterAction>) {
         for &vertex in schedule.attempts.keys() {
-            self.executions.insert(vertex, ExecutionState::Scheduled);
+            self.attempts.set_state(vertex, ExecutionState::Scheduled);
         }
         for (&task_manager, location) in &schedule.task_managers {
-            self.hosts.insert(task_manager);
+            self.hosts.mark_used(task_manager);
             let reason = || format!("task manager {} left before the deployment", location.name);
-            if !self.registered.contains_key(&task_manager) {
+            if !self.hosts.is_registered(task_manager) {
                 self.lost(task_manager, &reason());
             } else if self.slots.lost.iter().any(|slot| slot.task_manager == task_manager) {
                 // It is back, and its slots are anybody's.
@@ -264,10 +282,7 @@ impl JobMaster {
     /// Task managers that have nothing scheduled any more drop what they have of the job.
     fn release_unused_hosts(&mut self, actions: &mut Vec<JobMasterAction>) {
         let Some(schedule) = &self.job.schedule else { return };
-        let used = &schedule.task_managers;
-        let unused: Vec<TaskManagerId> = self.hosts.iter().filter(|id| !used.contains_key(id)).copied().collect();
-        for task_manager in unused {
-            self.hosts.remove(&task_manager);
+        for task_manager in self.hosts.take_unused(schedule) {
             self.send(task_manager, TaskManagerCommand::Release { job: self.job.spec.id }, actions);
         }
     }

@@ -1,0 +1,99 @@
+//! The task managers as one job's master sees them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidemill_model::execution::{Schedule, TaskManagerLocation};
+use tidemill_model::id::{AttemptNumber, TaskManagerId};
+
+use crate::engine::replicated::JobState;
+
+#[derive(Debug, Default)]
+pub(super) struct Hosts {
+    registered: BTreeMap<TaskManagerId, TaskManagerLocation>,
+    /// Draining task managers, connected or not.
+    draining: BTreeSet<TaskManagerId>,
+    /// Task managers that may hold processes or files of the job.
+    used: BTreeSet<TaskManagerId>,
+    process_ids: BTreeMap<(TaskManagerId, AttemptNumber), u32>,
+    /// Records emitted by sources and records taken by sinks.
+    progress: BTreeMap<TaskManagerId, (u64, u64)>,
+}
+
+impl Hosts {
+    pub(super) fn inherit(job: &JobState) -> Self {
+        let used = job.schedule.iter().flat_map(|schedule| schedule.task_managers.keys().copied()).collect();
+        Self { used, ..Self::default() }
+    }
+
+    pub(super) fn register(&mut self, location: TaskManagerLocation) {
+        self.registered.insert(location.id, location);
+    }
+
+    /// Discards all observations of a task manager. Draining is a decision and stays.
+    pub(super) fn lose(&mut self, task_manager: TaskManagerId) {
+        self.registered.remove(&task_manager);
+        self.process_ids.retain(|(host, _), _| *host != task_manager);
+        self.progress.remove(&task_manager);
+        self.used.remove(&task_manager);
+    }
+
+    pub(super) fn registered(&self) -> impl Iterator<Item = &TaskManagerId> {
+        self.registered.keys()
+    }
+
+    pub(super) fn is_registered(&self, task_manager: TaskManagerId) -> bool {
+        self.registered.contains_key(&task_manager)
+    }
+
+    /// Returns `None` for an unregistered task manager.
+    pub(super) fn location(&self, task_manager: TaskManagerId) -> Option<&TaskManagerLocation> {
+        self.registered.get(&task_manager)
+    }
+
+    pub(super) fn start_draining(&mut self, task_manager: TaskManagerId) {
+        self.draining.insert(task_manager);
+    }
+
+    /// Returns whether the task manager was draining.
+    pub(super) fn stop_draining(&mut self, task_manager: TaskManagerId) -> bool {
+        self.draining.remove(&task_manager)
+    }
+
+    pub(super) fn is_draining(&self, task_manager: TaskManagerId) -> bool {
+        self.draining.contains(&task_manager)
+    }
+
+    pub(super) fn any_draining(&self) -> bool {
+        !self.draining.is_empty()
+    }
+
+    pub(super) fn mark_used(&mut self, task_manager: TaskManagerId) {
+        self.used.insert(task_manager);
+    }
+
+    /// Removes and returns the used task managers that the schedule no longer names.
+    pub(super) fn take_unused(&mut self, schedule: &Schedule) -> BTreeSet<TaskManagerId> {
+        let (used, unused) = self.used.iter().copied().partition(|id| schedule.task_managers.contains_key(id));
+        self.used = used;
+        unused
+    }
+
+    pub(super) fn note_process(&mut self, task_manager: TaskManagerId, attempt: AttemptNumber, process_id: u32) {
+        self.process_ids.insert((task_manager, attempt), process_id);
+    }
+
+    /// Returns `None` until the task manager reports the executor.
+    pub(super) fn process_id(&self, task_manager: TaskManagerId, attempt: AttemptNumber) -> Option<u32> {
+        self.process_ids.get(&(task_manager, attempt)).copied()
+    }
+
+    /// Returns whether the counts changed.
+    pub(super) fn note_progress(&mut self, task_manager: TaskManagerId, records: (u64, u64)) -> bool {
+        self.progress.insert(task_manager, records) != Some(records)
+    }
+
+    /// Sums the progress of all task managers.
+    pub(super) fn records(&self) -> (u64, u64) {
+        self.progress.values().fold((0, 0), |(all_in, all_out), (one_in, one_out)| (all_in + one_in, all_out + one_out))
+    }
+}
