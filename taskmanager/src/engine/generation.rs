@@ -1,5 +1,6 @@
-//! All of a job's attempts of one number as this task manager hosts them: their executor's phase, themselves, the
-//! job's finalization.
+//! A job's attempts of one number on this task manager, and their executor's phase.
+
+mod finalization;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,30 +13,14 @@ use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionAttemptId, Execut
 use tidemill_model::job::JobSpec;
 use tidemill_model::time::Instant;
 
-use super::action::{Action, ExecutorCommand, FinalizationOutcome, Outbound};
-use super::event::{AttemptChange, Collected, FinalizationStep, Progress};
+pub(crate) use self::finalization::FinalizationWish;
+use self::finalization::HostedFinalization;
+use super::action::{Action, ExecutorCommand};
+use super::event::{AttemptChange, Collected, Progress};
 use super::executor_lifecycle::{ExecutorId, ExecutorPhase, GenerationId};
 use super::hosted_attempt::{AttemptState, HostedAttempt};
 use super::memory_limit::MemoryLimit;
 use super::outbox::Outbox;
-
-#[derive(Debug)]
-enum HostedFinalization {
-    /// Waits for an executor.
-    Wanted(Finalization),
-    /// An executor is at it.
-    Sent(Finalization),
-    /// Published: kept until the job is released.
-    Done(FinalizationOutcome),
-}
-
-/// What became of a wish to finalize.
-pub(crate) enum FinalizationWish {
-    /// Nothing is left to do: it is under way, or its outcome was told again.
-    Settled,
-    /// An executor must do it.
-    NeedsExecutor,
-}
 
 /// A generation with an executor, or in need of one.
 #[derive(Debug)]
@@ -125,14 +110,6 @@ impl Generation {
         self.attempts.iter().filter_map(|(&vertex, attempt)| {
             attempt.reported().map(|state| AttemptReport { attempt: self.id(vertex), state })
         })
-    }
-
-    /// The outcome of the finalization, once there is one.
-    pub(crate) fn outcome(&self) -> Option<&FinalizationOutcome> {
-        match &self.finalization {
-            Some(HostedFinalization::Done(outcome)) => Some(outcome),
-            Some(HostedFinalization::Wanted(_) | HostedFinalization::Sent(_)) | None => None,
-        }
     }
 
     /// Takes in attempts to start; one that is known is only reported again.
@@ -321,44 +298,6 @@ impl Generation {
             attempt.state = AttemptState::Ended(terminal.clone());
             outbox.report(id, ExecutionState::Terminal(terminal));
         }
-    }
-
-    /// A leader wants staged output published or dropped.
-    pub(crate) fn finalize(&mut self, wanted: Finalization, outbox: &mut Outbox) -> FinalizationWish {
-        match &self.finalization {
-            Some(HostedFinalization::Wanted(known) | HostedFinalization::Sent(known)) if *known == wanted => {
-                return FinalizationWish::Settled;
-            }
-            // A failure that may pass is tried again: the leader would not ask twice for nothing.
-            Some(HostedFinalization::Done(outcome))
-                if outcome.finalization == wanted
-                    && outcome.failure.as_ref().is_none_or(|failure| !failure.kind.recoverable()) =>
-            {
-                outbox.tell(Outbound::Finalized(outcome.clone()));
-                return FinalizationWish::Settled;
-            }
-            Some(HostedFinalization::Wanted(_) | HostedFinalization::Sent(_) | HostedFinalization::Done(_)) | None => {}
-        }
-        self.finalization = Some(HostedFinalization::Wanted(wanted));
-        self.flush(outbox);
-        FinalizationWish::NeedsExecutor
-    }
-
-    /// The executor has published or dropped, or failed to.
-    pub(crate) fn finalized(&mut self, step: FinalizationStep, failure: Option<Failure>, outbox: &mut Outbox) {
-        if let Some(HostedFinalization::Sent(finalization)) = &self.finalization
-            && FinalizationStep::of(finalization) == step
-        {
-            self.settle(finalization.clone(), failure, outbox);
-        }
-    }
-
-    fn settle(&mut self, finalization: Finalization, failure: Option<Failure>, outbox: &mut Outbox) {
-        let outcome = FinalizationOutcome { job: self.job(), finalization, failure };
-        outbox.tell(Outbound::Finalized(outcome.clone()));
-        // That output was removed says nothing of what is staged later: when it is wanted again, it is done again.
-        let lasts = matches!(outcome.finalization, Finalization::Commit { .. });
-        self.finalization = lasts.then_some(HostedFinalization::Done(outcome));
     }
 
     /// The executor is gone or will never come: what needed it has failed, and what was to stop has stopped.

@@ -1,0 +1,74 @@
+//! A generation's part in publishing or discarding its job's staged output.
+
+use tidemill_model::execution::{Failure, Finalization};
+
+use super::Generation;
+use crate::engine::action::{FinalizationOutcome, Outbound};
+use crate::engine::event::FinalizationStep;
+use crate::engine::outbox::Outbox;
+
+#[derive(Debug)]
+pub(super) enum HostedFinalization {
+    /// Waits for an executor.
+    Wanted(Finalization),
+    /// An executor runs the finalization.
+    Sent(Finalization),
+    /// Published: kept until the job is released.
+    Done(FinalizationOutcome),
+}
+
+/// Result of a request to finalize.
+pub(crate) enum FinalizationWish {
+    /// The finalization is running, or the agent has resent its outcome.
+    Settled,
+    /// The finalization needs an executor.
+    NeedsExecutor,
+}
+
+impl Generation {
+    /// Handles the leader's request to publish or discard staged output.
+    pub(crate) fn finalize(&mut self, wanted: Finalization, outbox: &mut Outbox) -> FinalizationWish {
+        match &self.finalization {
+            Some(HostedFinalization::Wanted(known) | HostedFinalization::Sent(known)) if *known == wanted => {
+                return FinalizationWish::Settled;
+            }
+            // A repeated request retries a recoverable failure.
+            Some(HostedFinalization::Done(outcome))
+                if outcome.finalization == wanted
+                    && outcome.failure.as_ref().is_none_or(|failure| !failure.kind.recoverable()) =>
+            {
+                outbox.tell(Outbound::Finalized(outcome.clone()));
+                return FinalizationWish::Settled;
+            }
+            Some(HostedFinalization::Wanted(_) | HostedFinalization::Sent(_) | HostedFinalization::Done(_)) | None => {}
+        }
+        self.finalization = Some(HostedFinalization::Wanted(wanted));
+        self.flush(outbox);
+        FinalizationWish::NeedsExecutor
+    }
+
+    /// Records the executor's result; `None` means success.
+    pub(crate) fn finalized(&mut self, step: FinalizationStep, failure: Option<Failure>, outbox: &mut Outbox) {
+        if let Some(HostedFinalization::Sent(finalization)) = &self.finalization
+            && FinalizationStep::of(finalization) == step
+        {
+            self.settle(finalization.clone(), failure, outbox);
+        }
+    }
+
+    /// Returns the outcome of a commit; `None`: no commit has ended.
+    pub(crate) fn outcome(&self) -> Option<&FinalizationOutcome> {
+        match &self.finalization {
+            Some(HostedFinalization::Done(outcome)) => Some(outcome),
+            Some(HostedFinalization::Wanted(_) | HostedFinalization::Sent(_)) | None => None,
+        }
+    }
+
+    pub(super) fn settle(&mut self, finalization: Finalization, failure: Option<Failure>, outbox: &mut Outbox) {
+        let outcome = FinalizationOutcome { job: self.job(), finalization, failure };
+        outbox.tell(Outbound::Finalized(outcome.clone()));
+        // Attempts may stage more output after an abort, so a repeated abort runs again.
+        let lasts = matches!(outcome.finalization, Finalization::Commit { .. });
+        self.finalization = lasts.then_some(HostedFinalization::Done(outcome));
+    }
+}
