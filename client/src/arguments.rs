@@ -1,24 +1,23 @@
-//! Takes Tidemill's own arguments out of a program's command line.
+//! Extracts Tidemill's arguments from a program's command line.
 
 use crate::error::Error;
 
-/// A program's command line.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Arguments {
-    /// Where to submit; empty: run in this process.
+    /// Addresses to submit to. If empty, jobs run in this process.
     pub(crate) coordinators: Vec<String>,
     pub(crate) parallelism: Option<u32>,
     /// `-D key=value`.
     pub(crate) overrides: Vec<String>,
     pub(crate) detached: bool,
-    /// Print the plan instead of running it.
+    /// Whether to print the plan instead of running the job.
     pub(crate) plan: bool,
-    /// What is left for the program.
+    /// Arguments left for the user's program.
     pub(crate) rest: Vec<String>,
 }
 
 impl Arguments {
-    /// Everything behind `--` belongs to the program.
+    /// Leaves all arguments after `--` to the user's program.
     pub(crate) fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Self, Error> {
         let mut parsed = Self::default();
         let mut arguments = arguments.into_iter();
@@ -47,13 +46,13 @@ impl Arguments {
         Ok(parsed)
     }
 
-    /// The value that the last `-D` gives a key.
+    /// Returns whether any `-D` argument sets `key`.
     pub(crate) fn is_set(&self, key: &str) -> bool {
         self.overrides.iter().any(|pair| pair.split_once('=').is_some_and(|(name, _)| name.trim() == key))
     }
 }
 
-/// `host:port` addresses between commas.
+/// Splits a comma-separated list of `host:port` addresses.
 pub(crate) fn split_addresses(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|address| !address.is_empty()).map(str::to_owned).collect()
 }

@@ -1,4 +1,4 @@
-//! The entry of a program: collects its data flow, and runs it in the role that this process has.
+//! The entry point of a program: builds its data flow and runs it in the process's role.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -22,15 +22,14 @@ use crate::role::{Role, inherited_role, is_second_environment};
 use crate::submission::Submission;
 use crate::{embedded, role, savepoint, submission};
 
-/// Names the coordinators when `--coordinators` does not.
+/// Fallback for `--coordinators`.
 const COORDINATORS_VARIABLE: &str = "TIDEMILL_COORDINATORS";
 
-/// What changes while the program describes its jobs.
 struct State {
     role: Role,
     builder: FlowBuilder,
     runtime_mode: RuntimeMode,
-    /// Whether event time begins anew after a savepoint.
+    /// Whether to reset event time when starting from a savepoint.
     ignores_watermarks: bool,
     /// The results of the `execute` calls so far.
     results: Vec<JobResult>,
@@ -46,15 +45,17 @@ struct Inner {
     state: Mutex<State>,
 }
 
-/// Where a program's streams begin, and what runs them.
+/// The context in which a program creates streams and executes jobs.
 ///
-/// The same program runs in three roles. Started plainly, it runs its jobs in an embedded cluster in its own process.
-/// With `--coordinators host:port,...` (or the variable `TIDEMILL_COORDINATORS`) it submits itself and follows its
-/// jobs. A task manager starts it once more, as an executor: then it must build the same flow from the same
-/// arguments, and [`execute`](Self::execute) does not return.
+/// The same program runs in three roles:
+/// - Embedded, the default: the program runs its jobs in an embedded cluster in its own process.
+/// - Client, with `--coordinators host:port,...` or the variable `TIDEMILL_COORDINATORS`: the program submits itself
+///   and waits for its jobs.
+/// - Executor, when started by a task manager: the program must build the same flow from the same arguments.
+///   [`execute`](Self::execute) does not return.
 ///
-/// A program that is to run on a cluster has one environment, for all its jobs: a second one in an executor, or one
-/// that would submit jobs, is refused. Clones are handles to the same environment.
+/// A program that runs on a cluster must use one environment for all its jobs. Creating a second environment fails in
+/// the client and executor roles. Clones are handles to the same environment.
 ///
 /// ```
 /// use tidemill::Environment;
@@ -75,12 +76,15 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Reads the role of this process and the command line.
+    /// Creates an environment from the command line and detects the role of this process.
     ///
-    /// Tidemill's own arguments are taken out: `--coordinators a,b,c`, `--parallelism N` or `-p N`, `-D key=value`,
-    /// `--detached` (return once the job is accepted and, if it starts from a savepoint, has taken up its state) and
-    /// `--plan` (print the plan and exit). Whatever follows `--` is left alone. Call it first: in an executor,
-    /// whatever the program does before happens there too.
+    /// Call this first, since executors also run all code before the call. The following arguments are consumed, unless
+    /// they follow `--`:
+    /// - `--coordinators a,b,c`
+    /// - `--parallelism N` or `-p N`
+    /// - `-D key=value`
+    /// - `--detached`: return once the job is accepted and has restored its savepoint, if any.
+    /// - `--plan`: print the plan and exit.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -91,8 +95,8 @@ impl Environment {
     /// ```
     ///
     /// # Errors
-    /// An argument or option is wrong, the task manager's orders cannot be read, or it is a second environment on a
-    /// cluster.
+    /// An argument or option is invalid, or the task manager's instructions cannot be read. On a cluster, creating a
+    /// second environment also fails.
     pub fn from_args() -> Result<Self, Error> {
         let role = inherited_role()?;
         let text = |argument: std::ffi::OsString| argument.to_string_lossy().into_owned();
@@ -105,9 +109,10 @@ impl Environment {
         Self::new(arguments, role)
     }
 
-    /// Like [`from_args`](Self::from_args) with these arguments, whatever those and the variables of the process are.
+    /// Works like [`from_args`](Self::from_args) on `arguments`, ignoring the process's command line and environment
+    /// variables.
     ///
-    /// In an executor it has that role all the same.
+    /// A process started by a task manager still takes the executor role.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -118,7 +123,7 @@ impl Environment {
     /// ```
     ///
     /// # Errors
-    /// As [`from_args`](Self::from_args).
+    /// See [`from_args`](Self::from_args).
     pub fn with_arguments<A: Into<String>>(arguments: impl IntoIterator<Item = A>) -> Result<Self, Error> {
         let role = inherited_role()?;
         Self::new(Arguments::parse(arguments.into_iter().map(Into::into))?, role)
@@ -167,7 +172,7 @@ impl Environment {
         self.inner.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes the flow that is being described.
+    /// Modifies the flow under construction.
     pub(crate) fn build<R>(&self, change: impl FnOnce(&mut FlowBuilder) -> R) -> R {
         change(&mut self.state().builder)
     }
@@ -176,22 +181,22 @@ impl Environment {
         &self.inner.counters
     }
 
-    /// The settings of its jobs, as far as options say them.
+    /// Returns the job settings derived from configuration options.
     pub(crate) fn settings(&self) -> &JobSettings {
         &self.inner.settings
     }
 
-    /// Whether event time begins anew after a savepoint.
+    /// Returns whether event time is reset when starting from a savepoint.
     pub(crate) fn ignores_watermarks(&self) -> bool {
         self.state().ignores_watermarks
     }
 
-    /// The number of the next `execute`.
+    /// Returns the index of the next `execute` call.
     pub(crate) fn execute_index(&self) -> u32 {
         execute_index(&self.state().results)
     }
 
-    /// The arguments that are the program's own.
+    /// Returns the arguments that Tidemill did not consume.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -205,8 +210,8 @@ impl Environment {
         &self.inner.arguments
     }
 
-    /// The parallelism of operators that do not have one of their own: `--parallelism`, else `parallelism.default`,
-    /// else the number of processors in an embedded cluster and 1 on any other.
+    /// Returns the default parallelism of operators. `--parallelism` takes precedence over `parallelism.default`. With
+    /// neither, an embedded cluster uses the number of processors and other clusters use 1.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -220,8 +225,8 @@ impl Environment {
         self.inner.parallelism
     }
 
-    /// Sets whether aggregates give final results once (batch) or running updates (streaming), whatever
-    /// `execution.runtime-mode` says: by default it depends on whether all sources end.
+    /// Sets whether aggregates emit final results (batch) or running updates (streaming). Overrides
+    /// `execution.runtime-mode`. By default, the mode is batch if all sources are bounded.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -236,9 +241,9 @@ impl Environment {
         self.state().runtime_mode = mode;
     }
 
-    /// Has event time begin anew when the program starts from a savepoint, whatever
-    /// `execution.state-recovery.ignore-watermarks` says: for one that reads earlier records on purpose, which would be late
-    /// otherwise.
+    /// Resets event time when the program starts from a savepoint. Overrides
+    /// `execution.state-recovery.ignore-watermarks`. Use this to reprocess earlier records that would otherwise be
+    /// late.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -253,10 +258,9 @@ impl Environment {
         self.state().ignores_watermarks = true;
     }
 
-    /// A counter for the program's closures; its total over all sub-tasks is in the job's result.
+    /// Returns a counter for use in the program's closures. The job's result contains the total over all sub-tasks.
     ///
-    /// After a failure it goes on from the checkpoint, as state does: what was counted later counts once, with the records
-    /// that come again.
+    /// After a failure, counters are restored from the checkpoint like state, so replayed records count once.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -272,10 +276,10 @@ impl Environment {
         self.inner.counters.counter(name)
     }
 
-    /// Runs what was described since the last call, and waits for its end.
+    /// Runs the data flow built since the previous call and waits for the job to end.
     ///
-    /// In an executor it does not return, except for the calls before the one that the executor was started for:
-    /// those return the results that the client got.
+    /// In an executor, the call for the executor's own job does not return. Earlier calls return the results that the
+    /// client received.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -288,7 +292,7 @@ impl Environment {
     /// ```
     ///
     /// # Errors
-    /// The flow is not valid, the cluster cannot be reached or refuses, or the job failed or was cancelled.
+    /// The flow is invalid, the cluster is unreachable or rejects the job, or the job failed or was cancelled.
     pub fn execute(&self, name: &str) -> Result<JobExecutionResult, Error> {
         let builder = FlowBuilder::new(self.inner.counters.clone());
         let (builder, runtime_mode) = {
@@ -305,7 +309,7 @@ impl Environment {
         };
         let execute_index = self.execute_index();
         let outcome = self.run(name, execute_index, flow)?;
-        // An executor is told of earlier jobs again.
+        // Executors replay the results of earlier jobs and must not repeat the warnings.
         if matches!(self.state().role, Role::Client { .. } | Role::Embedded) {
             losses(name, &outcome.result.accumulators).for_each(|warning| eprintln!("{warning}"));
         }
@@ -313,7 +317,7 @@ impl Environment {
         Ok(JobExecutionResult::new(execute_index, outcome))
     }
 
-    /// An executor's keys are distributed as its client has said, whatever that read it from.
+    /// Sets each vertex's number of key groups. Executors copy the numbers from the graph that the client submitted.
     pub(crate) fn with_key_groups(&self, mut flow: Flow) -> Result<Flow, Error> {
         match &self.state().role {
             Role::Executor(Some(role)) => {
@@ -345,7 +349,7 @@ impl Environment {
         if let Some(checkpointing) = &settings.checkpointing
             && matches!(state.role, Role::Client { .. })
         {
-            // Coordinators look at the storage itself; what they can use, the job's executors must be able to use, too.
+            // Coordinators check the storage itself. This checks that the job's executors support the URL, too.
             CheckpointStorage::check_url(&checkpointing.directory)?;
         }
         match &mut state.role {
@@ -388,7 +392,7 @@ fn cores() -> u32 {
 }
 
 impl Drop for Inner {
-    /// A program that ends before its last `execute` says so: an executor to its task manager, any other to its user.
+    /// Reports a missing `execute` call: to the task manager in an executor, otherwise to the user.
     fn drop(&mut self) {
         let state = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);
         state.role.end(state.results.len());

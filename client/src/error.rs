@@ -1,4 +1,4 @@
-//! Why a program could not be run, or its job failed.
+//! The error type of the public API.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use tidemill_model::id::JobId;
 use crate::submission;
 use crate::visible::visible_lines;
 
-/// Why a program could not be run, or its job failed.
+/// An error in setting up or running a job.
 ///
 /// ```
 /// use tidemill::{Environment, Error};
@@ -20,29 +20,29 @@ use crate::visible::visible_lines;
 /// assert!(matches!(env, Err(Error::Arguments(_))));
 /// ```
 ///
-/// Its debug form is its message, since that is what Rust prints of an error that `main` returns; what would move a terminal's
-/// cursor or change its colours stands there as an escape.
+/// `Debug` prints the message, because Rust uses `Debug` for errors returned from `main`. Terminal control characters
+/// are escaped in that output.
 #[derive(thiserror::Error)]
 pub enum Error {
-    /// The command line is wrong.
+    /// The command line is invalid.
     #[error("read arguments: {0}")]
     Arguments(String),
     /// An option is unknown, or its value is not allowed.
     #[error(transparent)]
     Configuration(#[from] config::Error),
-    /// The job wants a state back-end that the program was built without.
+    /// The job requires RocksDB, but the program was built without the `rocksdb` feature.
     #[error(
         "use state.backend.type = rocksdb: this program was built without it; build it with the feature `rocksdb` of the \
          crate `tidemill`, or set state.backend.type to heap"
     )]
     NoRocksDb,
-    /// The program describes no valid data flow.
+    /// The data flow is invalid.
     #[error(transparent)]
     Flow(#[from] flow::Error),
-    /// The process could not take the role that its task manager gave it.
+    /// The process could not start as an executor.
     #[error(transparent)]
     Executor(#[from] process::Error),
-    /// A second environment would submit jobs, but an executor could not tell them from the first one's.
+    /// A second environment was created in the client role. Executors cannot distinguish the jobs of two environments.
     #[error(
         "create environment: this process has made one before, and only the first can submit jobs; create one \
          Environment and keep it for the whole program"
@@ -51,30 +51,30 @@ pub enum Error {
     /// The job failed.
     #[error("run job {job}: it failed: {failure}")]
     JobFailed {
-        /// The job.
+        /// Job id.
         job: JobId,
-        /// Why.
+        /// Cause of the failure.
         failure: Failure,
     },
     /// The job was cancelled.
     #[error("run job {job}: it was cancelled")]
     JobCanceled {
-        /// The job.
+        /// Job id.
         job: JobId,
     },
     /// The cluster could not be reached, or refused the job.
     #[error(transparent)]
     Submission(submission::Error),
-    /// The handle belongs to another `execute`, or the records are not here.
+    /// The handle belongs to another `execute` call, or this process did not receive the records.
     #[error("read collected records: {0}")]
     NotCollected(&'static str),
-    /// A job under test cannot be fed.
+    /// A test harness operation failed.
     #[error(transparent)]
     Test(tidemill_dataflow::harness::Error),
-    /// The program cannot use the folder of its checkpoints.
+    /// The program cannot use the checkpoint storage.
     #[error(transparent)]
     Checkpoints(#[from] tidemill_storage::Error),
-    /// The records that arrived are damaged.
+    /// The collected records are corrupt.
     #[error(transparent)]
     Collected(#[from] CollectError),
 }

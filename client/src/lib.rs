@@ -1,4 +1,4 @@
-//! Tidemill: a distributed stream processor. This crate is what programs use: streams, environments, submission.
+//! The user API of Tidemill, a distributed stream processor: streams, environments and job submission.
 //!
 //! ```
 //! use tidemill::Environment;
@@ -20,8 +20,8 @@
 //! # }
 //! ```
 //!
-//! Started plainly, the program runs in an embedded cluster in its own process; with `--coordinators host:port,...` it
-//! submits itself to a cluster. See [`Environment`].
+//! By default, the program runs in an embedded cluster in its own process. With `--coordinators host:port,...`, the
+//! program submits itself to a cluster. See [`Environment`].
 
 #![deny(missing_docs)]
 
@@ -78,17 +78,17 @@ pub use tidemill_dataflow::runtime::source::{
 pub use tidemill_model::job::{RuntimeMode, StopMode};
 pub use tidemill_model::key::{Key, KeyBytes};
 
-/// The program in the README compiles.
+/// Doc tests for the README.
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
 struct ReadMe;
 
-/// So do those in the guide to programs, and their assertions hold.
+/// Doc tests for the programming guide.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/programs.md")]
 struct Programs;
 
-/// So does that in the page about files.
+/// Doc tests for the guide to files.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/files.md")]
 struct FilePage;

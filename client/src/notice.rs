@@ -1,4 +1,4 @@
-//! What a user is told on standard error before a job runs, and after it.
+//! Notices and warnings printed to standard error before and after a job.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -13,18 +13,18 @@ use tidemill_model::job::{HistoryEntry, JobSettings};
 use crate::job_client::{Error, JobClient};
 use crate::visible::visible_lines;
 
-/// How long a search for the leader goes on in silence; an election takes well under a second.
+/// Delay before reporting a slow leader search. An election takes well under a second.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// Says something of a job, with texts of its user in it.
+/// Prints a message about a job, escaping control characters in user-supplied text.
 pub(crate) fn tell(job: JobId, news: &str) {
     eprintln!("job {job}: {}", visible_lines(news));
 }
 
-/// Waits until a coordinator leads, and says so when that takes long.
+/// Waits for a leader and prints a notice if the search is slow.
 ///
 /// # Errors
-/// None does within the client's time-out.
+/// No leader is found within the client's timeout.
 pub(crate) async fn find_leader(client: &JobClient) -> Result<(), Error> {
     let mut search = pin!(client.leader_status());
     let found = match tokio::time::timeout(SILENCE_MAX, &mut search).await {
@@ -37,14 +37,14 @@ pub(crate) async fn find_leader(client: &JobClient) -> Result<(), Error> {
     found.map(drop)
 }
 
-/// What is to be said of a job that is started again, by how it came to that.
+/// Formats a restart notice with the latest failure cause.
 pub(crate) fn restarted(history: &[HistoryEntry]) -> String {
     let cause = history.iter().rev().find_map(|entry| entry.cause.as_ref());
     let cause = cause.map_or_else(String::new, |cause| format!(" after a failure: {cause}"));
     format!("is restarted{cause}")
 }
 
-/// What is to be said when checkpoints were `wanted` and the job that `runs` takes none.
+/// Returns a warning if checkpointing is enabled in `wanted` but disabled in `runs`.
 pub(crate) fn dropped_checkpoints(name: &str, wanted: &JobSettings, runs: &JobSettings) -> Option<String> {
     let dropped = wanted.checkpointing.is_some() && runs.checkpointing.is_none();
     dropped.then(|| {
@@ -55,12 +55,12 @@ pub(crate) fn dropped_checkpoints(name: &str, wanted: &JobSettings, runs: &JobSe
     })
 }
 
-/// What is to be said at the end of a job of what it has not read, or not as it is.
+/// Returns warnings about input that a finished job dropped or altered.
 pub(crate) fn losses(name: &str, counted: &Accumulators) -> impl Iterator<Item = String> {
     dropped_records(name, counted).into_iter().chain(replaced_bytes(name, counted))
 }
 
-/// What is to be said when a job has left out records that came late.
+/// Returns a warning if the job dropped late records.
 fn dropped_records(name: &str, counted: &Accumulators) -> Option<String> {
     let dropped = counted.get(LATE_RECORDS_DROPPED).filter(|count| **count > 0)?;
     Some(format!(
@@ -69,7 +69,7 @@ fn dropped_records(name: &str, counted: &Accumulators) -> Option<String> {
     ))
 }
 
-/// What is to be said when a job has read lines with bytes that are no text.
+/// Returns a warning if the job read invalid UTF-8.
 fn replaced_bytes(name: &str, counted: &Accumulators) -> Option<String> {
     let lines = counted.get(LINES_NOT_UTF_8).filter(|count| **count > 0)?;
     Some(format!(
@@ -78,7 +78,7 @@ fn replaced_bytes(name: &str, counted: &Accumulators) -> Option<String> {
     ))
 }
 
-/// What is to be said of files that would appear at the end of a job that has none.
+/// Returns a warning if an unbounded job has file sinks that publish only when the job finishes.
 pub(crate) fn unseen_output(name: &str, flow: &Flow) -> Option<String> {
     let sinks: Vec<String> =
         flow.unseen_outputs().map(|(sink, path)| format!("{sink:?} ({})", path.display())).collect();
@@ -112,7 +112,7 @@ mod tests {
         let warning = dropped_checkpoints("count", &wanted, &batch).unwrap();
         assert!(warning.contains("execution.runtime-mode=streaming"), "{warning}");
         assert_eq!(dropped_checkpoints("count", &wanted, &wanted), None);
-        assert_eq!(dropped_checkpoints("count", &batch, &batch), None, "nobody asked for any");
+        assert_eq!(dropped_checkpoints("count", &batch, &batch), None, "checkpoints were not requested");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What an `execute` returns.
+//! The result of an `execute` call.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use crate::error::Error;
 use crate::stream::Collected;
 use crate::submission::JobOutcome;
 
-/// How a job ended, wherever it ran.
+/// A job's result, from an embedded or remote cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Outcome {
     pub(crate) result: JobResult,
-    /// None: the records are not here, since the client did not wait or the job ran for another process.
+    /// `None` if the client detached or another process submitted the job.
     pub(crate) collected: Option<Vec<CollectedRecords>>,
 }
 
@@ -72,7 +72,7 @@ impl JobExecutionResult {
         Self { execute_index, outcome }
     }
 
-    /// The job.
+    /// Returns the job's id.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -87,7 +87,7 @@ impl JobExecutionResult {
         self.outcome.result.job
     }
 
-    /// The time from the first schedule to the end, without waiting for slots.
+    /// Returns the time from the first schedule to the job's end, excluding the wait for slots.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -102,7 +102,7 @@ impl JobExecutionResult {
         self.outcome.result.net_runtime
     }
 
-    /// The totals of all counters, by name.
+    /// Returns the totals of all counters, by name.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -118,7 +118,7 @@ impl JobExecutionResult {
         &self.outcome.result.accumulators
     }
 
-    /// The total of one counter; none when the program has no such counter.
+    /// Returns a counter's total, or `None` if the program has no such counter.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -133,7 +133,7 @@ impl JobExecutionResult {
         self.accumulators().get(name).copied()
     }
 
-    /// The records of a `collect()`, sub-task by sub-task.
+    /// Returns the records of a `collect()` sink, ordered by sub-task.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -145,8 +145,8 @@ impl JobExecutionResult {
     /// ```
     ///
     /// # Errors
-    /// The handle is of another `execute`; the client did not wait for the job (`--detached`); or this is an executor,
-    /// which knows only the counters of earlier jobs.
+    /// The handle belongs to another `execute` call, or the client did not wait for the job (`--detached`). Also fails
+    /// in an executor, which receives only the counters of earlier jobs.
     pub fn collected<T: Data>(&self, handle: &Collected<T>) -> Result<Vec<T>, Error> {
         if handle.execute_index != self.execute_index {
             return Err(Error::NotCollected("the handle belongs to another execute() of this program"));

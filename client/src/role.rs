@@ -1,4 +1,4 @@
-//! What this process is for: to run its jobs, to submit them, to be an executor of one, or to print a plan.
+//! Process roles: running jobs embedded, submitting jobs, executing sub-tasks or printing a plan.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,26 +13,25 @@ use tidemill_model::job::Program;
 use crate::error::Error;
 use crate::result::Outcome;
 
-/// How many environments this process has begun to make.
+/// Number of attempts to create an environment in this process.
 ///
-/// An executor finds its job by counting the `execute` calls of the only one that it can have; so a job can be
-/// submitted only by a program that has one, too.
+/// An executor identifies its job by counting the `execute` calls on its only environment. The submitting program must
+/// therefore have only one environment, too.
 static ENVIRONMENTS: AtomicU32 = AtomicU32::new(0);
 
-/// What a process is for.
 pub(crate) enum Role {
     /// Runs its jobs in an embedded cluster.
     Embedded,
     /// Submits its jobs.
     Client { coordinators: Vec<String>, timeout: Duration, detached: bool },
-    /// Runs sub-tasks for a task manager; none: it was used up by a flow that could not be built.
+    /// Runs sub-tasks for a task manager. `None` after reporting that the flow could not be built.
     Executor(Option<Box<ExecutorRole>>),
-    /// Prints what it would run.
+    /// Prints the job graph.
     Plan,
 }
 
 impl Role {
-    /// An executor whose flow cannot be built tells its task manager.
+    /// Reports an invalid flow to the task manager, if this process is an executor.
     pub(crate) fn refuse(&mut self, error: &Error) {
         self.refuse_with(error.to_string());
     }
@@ -45,7 +44,7 @@ impl Role {
         }
     }
 
-    /// The program has ended after so many `execute` calls; an executor is still waiting for the one that it is for.
+    /// Reports to the task manager that an executor's program ended before reaching the submitted `execute` call.
     pub(crate) fn end(&mut self, calls: usize) {
         let advice = if is_second_environment() {
             "it asked for more than one Environment: create one and keep it for the whole program"
@@ -57,7 +56,7 @@ impl Role {
         ));
     }
 
-    /// What a user is told whose program leaves a flow behind that never ran; nothing when a panic is the reason.
+    /// Returns the warning for a flow that never ran. `None` during a panic and in the executor and plan roles.
     pub(crate) fn never_executed(&self) -> Option<&'static str> {
         let told = matches!(self, Self::Embedded | Self::Client { .. }) && !thread::panicking();
         told.then_some(
@@ -67,13 +66,13 @@ impl Role {
     }
 }
 
-/// The role that a task manager gave this process, whatever the arguments are.
+/// Returns the executor role if a task manager started this process, regardless of arguments.
 pub(crate) fn inherited_role() -> Result<Option<ExecutorRole>, Error> {
     ENVIRONMENTS.fetch_add(1, Ordering::SeqCst);
     Ok(detect()?)
 }
 
-/// Whether this process has begun to make more than one environment.
+/// Returns whether this process has tried to create more than one environment.
 pub(crate) fn is_second_environment() -> bool {
     ENVIRONMENTS.load(Ordering::SeqCst) > 1
 }

@@ -1,4 +1,4 @@
-//! Whether a job fits the savepoint that it is to start from: asked before it is submitted.
+//! Checks before submission that a job is compatible with its savepoint.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,80 +15,80 @@ use tokio::runtime::Runtime;
 
 use crate::submission;
 
-/// Why a job cannot start from a savepoint.
+/// An error that prevents a job from starting from a savepoint.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// There is nothing to read it with.
+    /// The tokio runtime for reading the savepoint failed to start.
     #[error("start from savepoint: {0}")]
     Runtime(std::io::Error),
     /// The savepoint cannot be read.
     #[error("start from savepoint: {0}")]
     Storage(#[from] tidemill_storage::Error),
-    /// A table of contents in it cannot be read.
+    /// A snapshot index in the savepoint cannot be decoded.
     #[error("start from savepoint {path}: {source}")]
     Index {
-        /// The savepoint.
+        /// Savepoint path.
         path: String,
-        /// Why not.
+        /// Decoding error.
         source: tidemill_dataflow::engine::snapshot::Error,
     },
-    /// It has state of operators that the program does not have.
+    /// The savepoint contains state of operators that are missing from the program.
     #[error(
         "start from savepoint {path}: it has state of {}, which the program does not have; give operators the uids of \
          before, or leave that state behind with --allow-non-restored-state", operators.join(", ")
     )]
     Unclaimed {
-        /// The savepoint.
+        /// Savepoint path.
         path: String,
-        /// The operators, by uid and name.
+        /// Uids and names of the missing operators.
         operators: Vec<String>,
     },
-    /// An operator cannot go on with its state.
+    /// An operator cannot restore its state.
     #[error("start from savepoint {path}: {failure}")]
     State {
-        /// The savepoint.
+        /// Savepoint path.
         path: String,
-        /// How the job would fail when its sub-tasks start.
+        /// Failure that the job would report when its sub-tasks start.
         failure: Failure,
     },
-    /// Keys were distributed otherwise.
+    /// An operator's number of key groups has changed.
     #[error(
         "start from savepoint {path}: operator {operator:?} had {old} key groups and has {new} now; their number cannot \
          change: leave pipeline.max-parallelism out, and give the operator at most {old} sub-tasks"
     )]
     KeyGroups {
-        /// The savepoint.
+        /// Savepoint path.
         path: String,
         /// The operator's uid.
         operator: String,
-        /// How many there were.
+        /// Number of key groups in the savepoint.
         old: u32,
-        /// How many there are.
+        /// Number of key groups in the program.
         new: u32,
     },
 }
 
-/// Checks a job against the savepoint in its settings, if there is one: whether it has all operators, and these can read
-/// their state, as far as a sample tells. Blocks.
+/// Checks a job against its savepoint, if any. The saved operators must exist and be able to read a sample of their
+/// state. Blocks.
 pub(crate) fn check(runtime: &Runtime, settings: &JobSettings, flow: &Arc<Flow>) -> Result<(), Error> {
     let Some(restore) = &settings.savepoint else { return Ok(()) };
     runtime.block_on(check_operators(restore, flow.graph()))?;
     check_savepoint(flow, restore).map_err(|failure| Error::State { path: restore.path.clone(), failure })
 }
 
-/// The same; may be called inside a tokio runtime.
+/// Runs `check` on a separate thread. May be called inside a tokio runtime.
 pub(crate) fn check_apart(settings: &JobSettings, flow: &Arc<Flow>) -> Result<(), Error> {
     if settings.savepoint.is_none() { Ok(()) } else { apart(|runtime| check(runtime, settings, flow)) }
 }
 
-/// Gives work a runtime, on a thread of its own: a runtime must not be blocked on inside another one.
+/// Runs `work` with a new runtime on a separate thread, because tokio forbids nested `block_on` calls.
 fn apart<R: Send>(work: impl FnOnce(&Runtime) -> Result<R, Error> + Send) -> Result<R, Error> {
     let work = || work(&tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Error::Runtime)?);
     std::thread::scope(|scope| scope.spawn(work).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Among how many key groups the operators of a job distribute keys: as many as were asked for, or as the savepoint has that
-/// the job starts from, where that is enough. Blocks, and may be called inside a tokio runtime.
+/// Sets each vertex's number of key groups to `wanted`. If `None`, uses the savepoint's number, provided that it is at
+/// least the parallelism. Blocks, and may be called inside a tokio runtime.
 pub(crate) fn set_key_groups(
     flow: &mut Flow,
     wanted: Option<u32>,
@@ -105,7 +105,7 @@ pub(crate) fn set_key_groups(
     Ok(flow.set_key_groups(|vertex| wanted.or_else(|| as_before(vertex)))?)
 }
 
-/// What a savepoint says of itself.
+/// Reads the savepoint's metadata.
 fn read(runtime: &Runtime, restore: &SavepointRestore) -> Result<Savepoint, Error> {
     Ok(runtime.block_on(CheckpointStorage::open_savepoint(&restore.path)?.folder().read_savepoint())?)
 }

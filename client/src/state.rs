@@ -1,7 +1,7 @@
-//! Keyed state: what a function remembers for each key, from one record to the next.
+//! Keyed state: values that a function retains per key between records.
 //!
-//! A function asks for its states by name when it is opened, and keeps the handles it is given. A handle is used with
-//! the context of the record or timer at hand, and means the state of that context's key.
+//! A function registers its states by name in `open` and stores the returned handles. Each access takes the context of
+//! the current record or timer and applies to that context's key.
 //!
 //! ```
 //! # fn main() -> Result<(), tidemill::Error> {
@@ -36,7 +36,7 @@
 //!     }
 //! }
 //!
-//! /// Says of each key what is known when its third number comes.
+//! /// Emits a key's statistics when its third number arrives.
 //! #[derive(Clone, Default)]
 //! struct Statistics {
 //!     first: ValueState<u64>,
@@ -85,8 +85,8 @@
 //! # }
 //! ```
 //!
-//! A state with a [`TimeToLive`] goes by the clock of the machine. What has ended is never seen again; it is taken out
-//! when it is looked for, or, a few slots with each batch, while records come.
+//! A [`TimeToLive`] uses the machine's clock. Expired values are never returned. They are removed on access, and
+//! incrementally: each batch of records cleans up a few table slots.
 
 pub use tidemill_dataflow::state::{
     AggregatingState, ListState, MapState, ReducingState, StateDescriptor, StateRegistry, TimeToLive, ValueState,

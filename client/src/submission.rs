@@ -1,4 +1,4 @@
-//! Submission: turns a built graph and the running program into a job, and follows it to its end.
+//! Submits a job graph with the running executable and waits for the job to end.
 
 mod following;
 
@@ -21,98 +21,89 @@ use crate::job_client::{self, JobClient, JobDetails};
 use crate::notice::find_leader;
 use crate::{savepoint, way_on};
 
-/// The running executable, whatever has become of its name since it was started.
+/// The running executable, even if the file was renamed or replaced since startup.
 const OWN_EXECUTABLE: &str = "/proc/self/exe";
-/// Exact names of variables that travel with a job; anything else could be a secret.
+/// Environment variables submitted with a job. Other variables could contain secrets.
 const RECORDED_VARIABLES: [&str; 4] = ["LANG", "TZ", "RUST_LOG", "RUST_BACKTRACE"];
-/// Prefixes of variables that travel with a job: locales, and what the user names for the purpose.
+/// Prefixes of further submitted variables: locale settings and user-defined job variables.
 const RECORDED_PREFIXES: [&str; 2] = ["LC_", "TIDEMILL_JOB_"];
-/// What a shell reports for a program that Ctrl-C ended.
+/// Exit status that shells report after Ctrl-C.
 const EXIT_INTERRUPTED: i32 = 130;
 
-/// Why a submitted job has no result.
+/// An error in submitting or running a job on a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The cluster could not be asked, or refused.
+    /// The cluster was unreachable or rejected the request.
     #[error(transparent)]
     Client(#[from] job_client::Error),
-    /// No coordinator confirmed the submission, but one of them may have got it.
-    #[error("submit job {job}: nobody confirmed it, so it may run all the same, ask `tidemill status {job}`: {source}")]
+    /// No coordinator confirmed the submission, but a coordinator may have received it.
+    #[error("submit job {job}: no coordinator confirmed it, but it may run; check `tidemill status {job}`: {source}")]
     Unconfirmed {
-        /// The job.
+        /// Job id.
         job: JobId,
-        /// Why there was no answer.
+        /// Error of the submission request.
         source: job_client::Error,
     },
     /// The job failed.
     #[error("run job {job}: it failed: {failure}")]
     JobFailed {
-        /// The job.
+        /// Job id.
         job: JobId,
-        /// Why.
+        /// Cause of the failure.
         failure: Failure,
     },
-    /// Somebody cancelled the job.
+    /// The job was cancelled.
     #[error("run job {job}: it was cancelled")]
     JobCanceled {
-        /// The job.
+        /// Job id.
         job: JobId,
     },
     /// The program cannot run on a cluster.
     #[error(transparent)]
     Flow(#[from] tidemill_dataflow::flow::Error),
-    /// The job does not fit the savepoint that it is to start from.
+    /// The job cannot start from its savepoint.
     #[error(transparent)]
     Savepoint(#[from] crate::savepoint::Error),
     /// The program cannot be recorded as an artifact.
     #[error("record program: {0}")]
     Program(String),
-    /// The client's own runtime did not start.
+    /// The client's runtime failed to start.
     #[error("start client: {0}")]
     Runtime(#[source] std::io::Error),
 }
 
-/// What `execute` knows of a job.
 pub(crate) struct Submission {
     /// The coordinators' client addresses.
     pub(crate) coordinators: Vec<String>,
-    /// The job's name.
     pub(crate) name: String,
-    /// What it runs.
     pub(crate) flow: Arc<Flow>,
-    /// Its settings.
     pub(crate) settings: JobSettings,
-    /// Which of the program's `execute` calls it is.
+    /// Index of this job among the program's `execute` calls.
     pub(crate) execute_index: u32,
-    /// The results of the earlier ones.
+    /// Results of the earlier `execute` calls.
     pub(crate) earlier_results: Vec<JobResult>,
-    /// How long one call to the cluster may take (`client.timeout`).
+    /// Timeout of each call to the cluster (`client.timeout`).
     pub(crate) timeout: Duration,
     /// Whether to return when the job is accepted.
     pub(crate) detached: bool,
 }
 
-/// How a submission ended well.
+/// The outcome of a successful submission.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum JobOutcome {
-    /// The job finished.
     Finished {
-        /// Its result.
         result: JobResult,
         /// The encoded records of each part that `collect()` sinks gathered.
         collected: Vec<(CollectedPart, Bytes)>,
     },
-    /// The job is accepted and goes on without its client.
-    Detached {
-        /// The job.
-        job: JobId,
-    },
+    /// The job was accepted and runs without its client.
+    Detached { job: JobId },
 }
 
-/// Submits, and unless detached follows the job to its end; blocks, and may be called inside a tokio runtime.
+/// Submits the job and, unless detached, waits for it to end. Blocks, and may be called inside a tokio runtime.
 pub(crate) fn run(submission: Submission) -> Result<JobOutcome, Error> {
     submission.flow.check_inputs_of_cluster()?;
-    // A thread of its own, because a runtime must not be blocked on inside another one.
+    // Use a separate thread, because tokio forbids nested `block_on` calls.
     std::thread::scope(|scope| {
         let worker = std::thread::Builder::new()
             .name("tidemill-client".to_owned())
@@ -137,7 +128,7 @@ async fn submit_and_follow(submission: Submission) -> Result<JobOutcome, Error> 
     client.submit_job(&spec).await.map_err(|error| unanswered(spec.id, error))?;
     eprintln!("job {} ({:?}) has been submitted", spec.id, spec.name);
     if detached {
-        // For scripts. Whoever reads no further has no need of it.
+        // Print the id for scripts. Ignore errors: a reader that closed the pipe does not need the id.
         writeln!(std::io::stdout(), "{}", spec.id).ok();
         if from_savepoint {
             until_interrupted(&client, spec.id, taken_up(&client, spec.id)).await?;
@@ -148,12 +139,12 @@ async fn submit_and_follow(submission: Submission) -> Result<JobOutcome, Error> 
     outcome(&client, end).await
 }
 
-/// A submission that was refused did not happen; one without an answer may have.
+/// Distinguishes a rejected submission from an unanswered submission, which may have succeeded.
 fn unanswered(job: JobId, source: job_client::Error) -> Error {
     if source.retryable() { Error::Unconfirmed { job, source } } else { source.into() }
 }
 
-/// Ctrl-C ends the client as it would without a handler, but says first that the job goes on.
+/// Awaits `work`. On Ctrl-C, reports that the job keeps running and exits with the usual status.
 async fn until_interrupted<T>(client: &JobClient, job: JobId, work: impl Future<Output = T>) -> T {
     tokio::select! {
         biased;

@@ -1,15 +1,14 @@
-//! What users have written, as it can be shown on a terminal.
+//! Escapes user-supplied text for display on a terminal.
 
 use std::fmt::Write;
 
-/// A line of text of users as text: what would move the cursor, change colours or turn the direction of a line around is shown
-/// as an escape. The escapes are those of JSON, so that JSON stays what it is.
+/// Escapes control and text-direction characters. Uses JSON escapes, so JSON output stays valid.
 #[cfg(feature = "cli")]
 pub(crate) fn visible(line: &str) -> String {
     escape(line, |_| false)
 }
 
-/// The same for several lines, which stay lines, and for tabs in them.
+/// Escapes control and text-direction characters, except newlines and tabs.
 pub(crate) fn visible_lines(text: &str) -> String {
     escape(text, |c| matches!(c, '\n' | '\t'))
 }

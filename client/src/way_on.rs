@@ -1,4 +1,4 @@
-//! What the user of a job that has failed can do next: read its logs, and go on from the checkpoint that it has left.
+//! Recovery hints for failed jobs: reading the logs and resuming from a retained checkpoint.
 
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::CheckpointId;
@@ -6,15 +6,15 @@ use tidemill_model::job::JobStatus;
 
 use crate::job_client::JobDetails;
 
-/// Where the rest of the story is when a job on a cluster failed in a process of its own; none: it did not.
+/// Returns a hint to read the logs, or `None` unless the job failed in an executor.
 pub(crate) fn logs(details: &JobDetails) -> Option<String> {
     let JobStatus::Failed(failure) = &details.status else { return None };
     let wrote = matches!(failure.kind, FailureKind::Panic | FailureKind::ExecutorLost | FailureKind::GraphMismatch);
     wrote.then(|| format!("`tidemill logs {}` shows what its processes wrote", details.id))
 }
 
-/// What a user of a cluster does; none: the job has not failed, has left no checkpoint, or has failed since that one cannot
-/// be read, after which an operator chooses another.
+/// Returns a hint for resuming on a cluster, or `None` if the job has not failed or has no checkpoint. Also `None`
+/// after a restore failure, where an administrator must choose another checkpoint.
 pub(crate) fn on_cluster(details: &JobDetails) -> Option<String> {
     let JobStatus::Failed(failure) = &details.status else { return None };
     let newest = details.checkpoints.as_ref()?.retained.last()?.id;
@@ -27,7 +27,7 @@ pub(crate) fn on_cluster(details: &JobDetails) -> Option<String> {
     })
 }
 
-/// What a user does whose program ran in its own process, and left a savepoint in this folder.
+/// Returns a hint for resuming an embedded job from its savepoint in `folder`.
 pub(crate) fn in_process(newest: CheckpointId, folder: &str) -> String {
     format!(
         "its checkpoint {newest} is kept: to go on from it with a mended program, start that with `-D \
@@ -35,7 +35,7 @@ pub(crate) fn in_process(newest: CheckpointId, folder: &str) -> String {
     )
 }
 
-/// The failure as a user reads it.
+/// Appends the hint, if any, to the failure message.
 pub(crate) fn told(failure: Failure, way_on: Option<String>) -> Failure {
     match way_on {
         Some(way_on) => Failure { message: format!("{}; {way_on}", failure.message), ..failure },

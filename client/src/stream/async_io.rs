@@ -1,4 +1,4 @@
-//! `map_async` and its kin: calls of asynchronous functions, many at a time.
+//! `map_async` and its variants: concurrent calls to asynchronous functions.
 
 use std::future::Future;
 
@@ -11,10 +11,10 @@ use tidemill_dataflow::runtime::sink::UserError;
 use super::{DataStream, types};
 
 impl<P: Pipe> DataStream<P> {
-    /// Makes one record of each record by an asynchronous function: a look-up in a database, a call of a service.
+    /// Maps each record with an asynchronous function, such as a database lookup or a service call.
     ///
-    /// The calls run on threads of their own, with a `tokio` runtime: many at a time, up to the capacity that
-    /// `options` give, beyond which no input is taken. A call that fails, or takes too long, fails the job.
+    /// Calls run concurrently on a `tokio` runtime with separate threads. The operator stops reading input at the
+    /// capacity set in `options`. A call that fails or times out fails the job.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -52,7 +52,7 @@ impl<P: Pipe> DataStream<P> {
         self.async_call("Async Map", AsyncCall::new(function, options))
     }
 
-    /// The same with a function that says what is emitted for a record whose call takes too long.
+    /// Works like [`map_async`](Self::map_async), but emits the result of `on_timeout` when a call times out.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -91,7 +91,7 @@ impl<P: Pipe> DataStream<P> {
         self.async_call("Async Map", call)
     }
 
-    /// Makes any number of records of each record by an asynchronous function.
+    /// Maps each record to zero or more records with an asynchronous function.
     ///
     /// See [`map_async`](Self::map_async) for how calls are made.
     ///

@@ -1,4 +1,4 @@
-//! `connect_broadcast`: a stream, and another one that every sub-task sees whole and keeps a state of.
+//! `connect_broadcast`: connects a stream to a broadcast stream, from which each sub-task builds broadcast state.
 
 use tidemill_dataflow::flow::UnkeyedPartitioning;
 use tidemill_dataflow::function::{
@@ -10,14 +10,14 @@ use tidemill_dataflow::pipe::{Input, Pipe};
 
 use super::{DataStream, KeyedStream, keyed_types};
 
-/// A stream beside a broadcast one.
+/// A stream connected to a broadcast stream.
 ///
 /// ```
 /// # fn main() -> Result<(), tidemill::Error> {
 /// use std::collections::BTreeSet;
 /// use tidemill::{BroadcastProcessFunction, Collector, ProcessContext, UserError};
 ///
-/// /// Keeps numbers until the allowed ones are known, which is at the end; checkpoints have those that wait.
+/// /// Buffers numbers until the end of input, when the allowed set is complete. Checkpoints include the buffer.
 /// #[derive(Clone, Default)]
 /// struct OnlyAllowed {
 ///     numbers: Vec<u64>,
@@ -75,7 +75,7 @@ pub struct BroadcastConnectedStreams<P, Q> {
     broadcast: DataStream<Q>,
 }
 
-/// A keyed stream beside a broadcast one.
+/// A keyed stream connected to a broadcast stream.
 ///
 /// See [`process`](Self::process) for an example of use.
 ///
@@ -95,10 +95,10 @@ pub struct KeyedBroadcastConnectedStreams<P, S, Q> {
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// Reads this stream, as it is distributed, and all records of another one in every sub-task of one operator.
+    /// Connects this stream to `broadcast`, whose records go to every sub-task. This stream keeps its partitioning.
     ///
-    /// Nothing is said of the order in which records of the two come: a rule may be seen after a record that it is
-    /// meant for. Event time goes on when it does in both.
+    /// The order between the streams is unspecified: a rule may arrive after a record that it applies to. Event time
+    /// advances only when it advances in both streams.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -114,9 +114,9 @@ impl<P: Pipe> DataStream<P> {
 }
 
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
-    /// Reads this stream, key by key, and all records of another one in every sub-task of one operator.
+    /// Connects this keyed stream to `broadcast`, whose records go to every sub-task.
     ///
-    /// What [`DataStream::connect_broadcast`] says of their order holds here, too.
+    /// The order between the streams is unspecified, as for [`DataStream::connect_broadcast`].
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -133,9 +133,9 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
 }
 
 impl<P: Pipe, Q: Pipe> BroadcastConnectedStreams<P, Q> {
-    /// Calls a function that sees the state of the broadcast stream with each record of the other one.
+    /// Applies a function that processes each record with access to the broadcast state.
     ///
-    /// See [`BroadcastConnectedStreams`] for an example with records that wait for all broadcast ones.
+    /// See [`BroadcastConnectedStreams`] for an example that buffers records until the broadcast stream ends.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -195,15 +195,14 @@ impl<P: Pipe, Q: Pipe> BroadcastConnectedStreams<P, Q> {
 }
 
 impl<P: Pipe, S: KeySelector<P::Out>, Q: Pipe> KeyedBroadcastConnectedStreams<P, S, Q> {
-    /// Calls a function that sees the state of the broadcast stream with each record of the keyed one, and keeps
-    /// state and sets timers for each key.
+    /// Applies a function that processes each record with access to the broadcast state, keyed state and timers.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
     /// use tidemill::{Collector, KeyedBroadcastProcessFunction, KeyedContext, ProcessContext, StateRegistry};
     /// use tidemill::{Timer, UserError, ValueState};
     ///
-    /// /// Emits, when all have come, the keys with more records than each limit allows.
+    /// /// Emits the keys whose record count exceeds every limit, at the end of input.
     /// #[derive(Clone, Default)]
     /// struct TooMany {
     ///     count: ValueState<u64>,

@@ -1,4 +1,4 @@
-//! Where operators run: parallelism, chains, and who shares slots with whom.
+//! Operator placement: parallelism, chaining and slot sharing.
 
 use tidemill_dataflow::flow::UnkeyedPartitioning;
 use tidemill_dataflow::pipe::{Chaining, Input, Pipe, Placement};
@@ -6,10 +6,10 @@ use tidemill_dataflow::pipe::{Chaining, Input, Pipe, Placement};
 use super::DataStream;
 
 impl<P: Pipe> DataStream<P> {
-    /// Sets how many sub-tasks the last operator has.
+    /// Sets the number of sub-tasks of the last operator.
     ///
-    /// Where it differs from the input's, records are handed round robin from one to the other; else they stay in one
-    /// chain.
+    /// If the input has a different parallelism, records are distributed round robin. Otherwise the operator stays
+    /// chained to its input.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -26,7 +26,7 @@ impl<P: Pipe> DataStream<P> {
         self.place(parallelism, Chaining::Allowed)
     }
 
-    /// Has the last operator begin a chain of its own, on a thread of its own.
+    /// Starts a new chain, on a separate thread, at the last operator.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -42,8 +42,8 @@ impl<P: Pipe> DataStream<P> {
         self.place(parallelism, Chaining::Broken)
     }
 
-    /// Has the last operator run alone: neither what precedes it nor what follows is in its chain. Call it after the
-    /// operator's other settings.
+    /// Prevents chaining of the last operator with its predecessor and successor. Call this after the operator's other
+    /// settings.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -58,8 +58,8 @@ impl<P: Pipe> DataStream<P> {
         self.start_new_chain().exchange(UnkeyedPartitioning::Forward)
     }
 
-    /// Puts the last operator, and what follows it until another group is named, into a slot sharing group: its
-    /// sub-tasks share slots only with those of the same group. The operator begins a chain of its own.
+    /// Assigns the last operator to a slot sharing group and starts a new chain. Sub-tasks share slots only within
+    /// their group. Downstream operators inherit the group until another is set.
     ///
     /// A job needs, for each group, as many slots as the group's largest parallelism.
     ///
@@ -77,8 +77,8 @@ impl<P: Pipe> DataStream<P> {
         stream
     }
 
-    /// Has the i-th sub-tasks of this chain and of the other one run in one slot. Both must have the same parallelism
-    /// and slot sharing group; `execute` says so otherwise.
+    /// Places sub-task i of this chain and of `other` in the same slot. `execute` fails unless both have the same
+    /// parallelism and slot sharing group.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

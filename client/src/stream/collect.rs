@@ -1,4 +1,4 @@
-//! `collect`: hands records to the program that called `execute`.
+//! `collect`: returns records to the program that called `execute`.
 
 use std::marker::PhantomData;
 
@@ -7,7 +7,8 @@ use tidemill_dataflow::runtime::sink::CollectSink;
 
 use super::DataStream;
 
-/// The handle of a `collect()`; [`JobExecutionResult::collected`](crate::JobExecutionResult::collected) has its records.
+/// A handle for reading a `collect()` sink's records with
+/// [`JobExecutionResult::collected`](crate::JobExecutionResult::collected).
 ///
 /// ```
 /// # fn main() -> Result<(), tidemill::Error> {
@@ -25,7 +26,7 @@ pub struct Collected<T> {
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// Gathers the records for the program; at most 64 MiB of them, encoded, in each sub-task.
+    /// Collects the records into the job's result. The limit is 64 MiB of encoded records per sub-task.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

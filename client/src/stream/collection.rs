@@ -1,4 +1,4 @@
-//! `from_collection`: records that the program itself holds.
+//! `from_collection`: a source of in-memory records.
 
 use tidemill_dataflow::pipe::FromSource;
 use tidemill_dataflow::record::Data;
@@ -8,7 +8,7 @@ use super::DataStream;
 use crate::environment::Environment;
 
 impl Environment {
-    /// A stream of given records: sub-task p of P emits number p, p + P, p + 2P and so on.
+    /// Creates a stream from `records`. Sub-task p of P emits indexes p, p + P, p + 2P and so on.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

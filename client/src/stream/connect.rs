@@ -34,7 +34,7 @@ pub struct ConnectedStreams<P, Q> {
     right: DataStream<Q>,
 }
 
-/// Two keyed streams that are read by one operator, which sees equal keys of both in one sub-task.
+/// Two keyed streams that are read by one operator. Records with equal keys go to the same sub-task.
 ///
 /// ```
 /// # fn main() -> Result<(), tidemill::Error> {
@@ -55,7 +55,8 @@ pub struct KeyedConnectedStreams<P, S, Q, U> {
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// Reads this stream and another one in one operator; neither is repartitioned.
+    /// Connects this stream and `other` as the inputs of one operator. `other` is rebalanced only if its parallelism
+    /// differs.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -72,8 +73,7 @@ impl<P: Pipe> DataStream<P> {
 }
 
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
-    /// Reads this stream and another one with keys of the same type in one operator, which may keep state for each
-    /// key.
+    /// Connects two streams with the same key type as the inputs of one operator, which may use keyed state.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -95,7 +95,7 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
 }
 
 impl<P: Pipe, Q: Pipe> ConnectedStreams<P, Q> {
-    /// Keys both streams, so that equal keys of both meet in one sub-task.
+    /// Keys both streams, so that records with equal keys go to the same sub-task.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -116,7 +116,7 @@ impl<P: Pipe, Q: Pipe> ConnectedStreams<P, Q> {
         KeyedConnectedStreams { left: self.left.key_by(left), right: self.right.key_by(right) }
     }
 
-    /// Makes one record of each record of either stream.
+    /// Maps records of the first stream with `left` and records of the second with `right`.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -141,7 +141,7 @@ impl<P: Pipe, Q: Pipe> ConnectedStreams<P, Q> {
         self.either().then("Co-Map", types, |pipe, operator| Map::new(pipe, function, operator))
     }
 
-    /// Makes any number of records of each record of either stream.
+    /// Maps each record of either stream to zero or more records.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -169,7 +169,7 @@ impl<P: Pipe, Q: Pipe> ConnectedStreams<P, Q> {
         self.either().flat_map_into(function).name("Co-Flat Map")
     }
 
-    /// Calls a function that sees the records of both streams, with side outputs and a view of time.
+    /// Applies a function to the records of both streams, with access to time and side outputs.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -209,7 +209,7 @@ impl<P: Pipe, Q: Pipe> ConnectedStreams<P, Q> {
         self.either().process_as("Co-Process", CoProcess(function))
     }
 
-    /// Both streams as one of either type, on one chain's input.
+    /// Merges both streams into one stream of `Either` records.
     fn either(self) -> DataStream<Input<Either<P::Out, Q::Out>>> {
         let left = self.left.map(Either::Left).inserted("Left");
         left.union(self.right.map(Either::Right).inserted("Right"))
@@ -223,7 +223,7 @@ where
     Q: Pipe,
     U: KeySelector<Q::Out, Key = S::Key>,
 {
-    /// Makes one record of each record of either stream, where its key is.
+    /// Maps each record of either stream in the sub-task that owns the record's key.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -244,7 +244,7 @@ where
         self.process(CoMap { left, right }).name("Co-Map")
     }
 
-    /// Calls a function that sees the records of both streams key by key, with state, timers and side outputs.
+    /// Applies a function to the records of both streams, with access to keyed state, timers and side outputs.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -321,7 +321,7 @@ where
     }
 }
 
-/// Two functions, as one over two streams.
+/// Adapts two map functions to `KeyedCoProcessFunction`.
 #[derive(Clone)]
 struct CoMap<F, G> {
     left: F,

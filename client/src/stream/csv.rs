@@ -8,7 +8,7 @@ use tidemill_dataflow::runtime::sink::{CsvFormat, CsvRows, CsvStyle};
 
 use super::{DataStream, FileSink};
 
-/// How `write_as_csv_with` writes CSV files: with commas and without a header, unless it is told otherwise.
+/// Options for `write_as_csv_with`. The default is comma-separated fields without a header.
 ///
 /// ```
 /// let options = tidemill::CsvWriteOptions::default().header(true).delimiter(';');
@@ -18,16 +18,15 @@ use super::{DataStream, FileSink};
 pub struct CsvWriteOptions(CsvStyle);
 
 impl Default for CsvWriteOptions {
-    /// Commas, and no header.
     fn default() -> Self {
         Self(CsvStyle { delimiter: ',', header: false, formulas_as_text: false })
     }
 }
 
 impl CsvWriteOptions {
-    /// Whether each file begins with the names of the fields.
+    /// Sets whether each file starts with a row of field names.
     ///
-    /// A field within a field has both names: `city.name`. What has no name goes by its number, from 1. All records must have
+    /// Nested fields have dotted names, such as `city.name`. Unnamed fields are numbered from 1. All records must have
     /// the same fields.
     ///
     /// ```
@@ -40,7 +39,7 @@ impl CsvWriteOptions {
         self
     }
 
-    /// What stands between two fields; no quote and no line end.
+    /// Sets the field delimiter, which must not be a quote or a line break.
     ///
     /// ```
     /// let options = tidemill::CsvWriteOptions::default().delimiter('\t');
@@ -52,10 +51,10 @@ impl CsvWriteOptions {
         self
     }
 
-    /// Whether text that begins with `=`, `+`, `-`, `@`, a tab or a carriage return gets a `'` before it.
+    /// Sets whether to prepend `'` to text starting with `=`, `+`, `-`, `@`, a tab or a carriage return.
     ///
-    /// Spreadsheets run such text as a formula when they open the file. Ask for it when people open files with text from
-    /// people whom you do not know; programs that read the file see the `'`. Numbers stay as they are.
+    /// Spreadsheets evaluate such text as a formula. Enable this for files with untrusted text that users open in a
+    /// spreadsheet. Programs that read the file see the `'`. Numbers are unchanged.
     ///
     /// ```
     /// let options = tidemill::CsvWriteOptions::default().formulas_as_text(true);
@@ -69,11 +68,11 @@ impl CsvWriteOptions {
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// Writes each record's fields, with `field_delimiter` between them and `row_delimiter` behind each record.
+    /// Writes each record's fields, separated by `field_delimiter` and followed by `row_delimiter`.
     ///
-    /// A field is a primitive of the record's serde form; nested records are flattened, `None` is empty. As in
-    /// Flink's `writeAsCsv` nothing is quoted: choose delimiters that do not occur in the fields, or take
-    /// [`write_as_csv_with`](Self::write_as_csv_with).
+    /// Each primitive in the record's serde representation is a field. Nested records are flattened, and `None` is an
+    /// empty field. As in Flink's `writeAsCsv`, fields are not quoted. Choose delimiters that do not occur in the
+    /// fields, or use [`write_as_csv_with`](Self::write_as_csv_with).
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -98,10 +97,11 @@ impl<P: Pipe> DataStream<P> {
         self.end_in_files("Sink: CSV file", path.as_ref().to_owned(), parameters, format)
     }
 
-    /// Writes each record as a row that spreadsheets, [`read_csv`](crate::Environment::read_csv) and other programs read.
+    /// Writes each record as a CSV row compatible with spreadsheets, [`read_csv`](crate::Environment::read_csv) and
+    /// other programs.
     ///
-    /// A field is quoted where it needs it: when it has the delimiter, a quote or a line break, or a blank at an end. `None`
-    /// is empty, and read back as `None`.
+    /// A field is quoted if it contains the delimiter, a quote, a line break, or leading or trailing whitespace. `None`
+    /// is written as an empty field and read back as `None`.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {

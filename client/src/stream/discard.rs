@@ -1,4 +1,4 @@
-//! `discard`: counts records and forgets them.
+//! `discard`: a sink that counts and discards records.
 
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_dataflow::runtime::sink::DiscardSink;
@@ -6,7 +6,7 @@ use tidemill_dataflow::runtime::sink::DiscardSink;
 use super::{DataSink, DataStream};
 
 impl<P: Pipe> DataStream<P> {
-    /// Forgets each record; for measurements, and for jobs that only count.
+    /// Discards all records. Useful for benchmarks and for jobs that only update counters.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

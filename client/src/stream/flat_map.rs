@@ -7,7 +7,7 @@ use tidemill_dataflow::record::Data;
 use super::{DataStream, types};
 
 impl<P: Pipe> DataStream<P> {
-    /// Makes any number of records of each record: what `function` returns is iterated over.
+    /// Maps each record to an iterable and emits its items.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -28,8 +28,8 @@ impl<P: Pipe> DataStream<P> {
         self.then("Flat Map", types::<P::Out, I::Item>(), |pipe, operator| FlatMap::new(pipe, function, operator))
     }
 
-    /// Makes any number of records of each record: `function` appends them to a list, which is used again and again,
-    /// so that nothing is allocated for it.
+    /// Maps each record to zero or more records, which `function` appends to a buffer. The buffer is reused to avoid
+    /// allocations.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

@@ -1,4 +1,4 @@
-//! `fold`, `aggregate` and `count`: a value of another type than the records, one per key.
+//! `fold`, `aggregate` and `count`: keyed aggregates whose result type may differ from the record type.
 
 use tidemill_dataflow::flow::FlowBuilder;
 use tidemill_dataflow::function::Aggregate;
@@ -13,9 +13,9 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S>
 where
     S::Key: Data,
 {
-    /// Folds each key's records into a value that begins as `initial`; emits pairs of key and value.
+    /// Folds each key's records into a value, starting from `initial`. Emits `(key, value)` pairs.
     ///
-    /// In batch mode each key has one result, at the end of input; in streaming mode each record causes an update.
+    /// Batch mode emits one result per key at the end of input. Streaming mode emits an update for each record.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -43,10 +43,10 @@ where
         self.exchanged("Fold", types, |selector, operator| Rolling::new(selector, function, operator))
     }
 
-    /// Aggregates each key's records in an accumulator of its own type; emits pairs of key and result.
+    /// Aggregates each key's records in an accumulator. Emits `(key, result)` pairs.
     ///
-    /// In batch mode each key has one result, at the end of input; in streaming mode each record causes an update,
-    /// for which the accumulator is copied.
+    /// Batch mode emits one result per key at the end of input. Streaming mode emits an update for each record. Each
+    /// update clones the accumulator.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -90,9 +90,9 @@ where
         self.exchanged("Aggregate", types, |selector, operator| Rolling::new(selector, function, operator))
     }
 
-    /// Counts each key's records; emits pairs of key and count.
+    /// Counts each key's records. Emits `(key, count)` pairs.
     ///
-    /// In batch mode each key has one result, at the end of input; in streaming mode each record causes an update.
+    /// Batch mode emits one result per key at the end of input. Streaming mode emits an update for each record.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -106,7 +106,7 @@ where
     /// ```
     pub fn count(self) -> DataStream<impl Pipe<Out = (S::Key, u64)> + use<P, S>> {
         let Self { stream, mut selector } = self;
-        // Only keys are exchanged, and in batch mode they are counted before.
+        // Exchange only keys and counts. Batch mode combines the counts before the exchange.
         let keys = stream.map(move |record| (S::into_key(selector.select(&record)), 1u64)).inserted("Key");
         keys.key_by_ref(|pair| &pair.0).reduce_as("Count", |count, one| count.1 += one.1)
     }

@@ -1,4 +1,4 @@
-//! `from_source`: sources that the user wrote.
+//! `from_source`: user-defined sources.
 
 use tidemill_dataflow::operator::WatermarkGenerator;
 use tidemill_dataflow::runtime::source::{FromSplits, NoTimes, Source, WithTimes};
@@ -7,17 +7,17 @@ use super::{DataStream, WatermarkStrategy};
 use crate::environment::Environment;
 
 impl Environment {
-    /// A stream of the records of a source of one's own.
+    /// Creates a stream from a user-defined source.
     ///
-    /// An enumerator finds the splits of the input, in a hidden sub-task of the job; each split goes to the sub-task
-    /// with the fewest waiting. Event times that readers emit reach operators that need them, but no watermarks are
-    /// sent: see [`from_source_with_watermarks`](Self::from_source_with_watermarks).
+    /// An enumerator discovers splits in a hidden sub-task. Each split is assigned to the sub-task with the fewest
+    /// pending splits. Event times emitted by readers reach the operators that need them. To generate watermarks, use
+    /// [`from_source_with_watermarks`](Self::from_source_with_watermarks).
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
     /// use tidemill::{Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, UserError};
     ///
-    /// /// Numbers below a limit; a split is a number and where it ends.
+    /// /// Numbers below a limit; a split holds the next number and the exclusive end.
     /// #[derive(Clone)]
     /// struct Numbers {
     ///     below: u64,
@@ -102,12 +102,11 @@ impl Environment {
         stream
     }
 
-    /// A stream of the records of a source, with event times and watermarks that are made split by split.
+    /// Creates a stream from a source, with event times and per-split watermarks.
     ///
-    /// The watermark of a sub-task is the lowest of the splits that it reads at present: a split that lags behind
-    /// holds others back, one that is idle does not. While splits that were found wait to be read, it stands still.
-    /// Sources and splits that run ahead can be made to wait:
-    /// [`with_alignment`](crate::WatermarkStrategy::with_alignment).
+    /// A sub-task's watermark is the minimum over the splits it is reading, excluding idle splits. The watermark does
+    /// not advance while discovered splits are pending. Use
+    /// [`with_alignment`](crate::WatermarkStrategy::with_alignment) to pause sources and splits that run ahead.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -116,7 +115,7 @@ impl Environment {
     /// use tidemill::{Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader};
     /// use tidemill::{UserError, WatermarkStrategy};
     ///
-    /// /// A split is how many ticks are left.
+    /// /// A split holds the number of remaining ticks.
     /// #[derive(Clone)]
     /// struct Ticks(Option<i64>);
     ///

@@ -1,4 +1,4 @@
-//! `generate`: records that a function makes, at a given rate.
+//! `generate`: a source that computes records with a function, optionally rate-limited.
 
 use tidemill_dataflow::pipe::FromSource;
 use tidemill_dataflow::record::Data;
@@ -8,8 +8,9 @@ use super::{DataStream, SequenceRange};
 use crate::environment::Environment;
 
 impl Environment {
-    /// A stream of what `function` makes of the numbers of `range`, as [`generate_sequence`](Self::generate_sequence)
-    /// emits them: with a rate, so many records a second by all sub-tasks together.
+    /// Creates a stream by applying `function` to each number in `range`, as emitted by
+    /// [`generate_sequence`](Self::generate_sequence). `records_per_second` is the total rate of all sub-tasks; `None`
+    /// means unlimited.
     ///
     /// Each sub-task has a clone of the function.
     ///

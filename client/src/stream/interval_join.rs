@@ -1,4 +1,4 @@
-//! `interval_join`: pairs of records whose event times lie close to each other.
+//! `interval_join`: joins records whose event times are within an interval of each other.
 
 use tidemill_dataflow::flow;
 use tidemill_dataflow::function::{EitherKey, OutputTag};
@@ -9,10 +9,10 @@ use tidemill_dataflow::record::Data;
 
 use super::{DataStream, Either, KeyedStream, keyed_types};
 
-/// Two keyed streams whose records are to be joined when they have the same key and lie close to each other.
+/// Two keyed streams to be joined by key within an event-time interval.
 ///
-/// A record whose event time the watermark has reached is late: it goes to a side output, or is dropped and counted in
-/// the job's counter `late-records-dropped`.
+/// A record is late if the watermark has reached its event time. Late records go to a side output, or are dropped and
+/// counted in the job's `late-records-dropped` counter.
 ///
 /// ```
 /// # fn main() -> Result<(), tidemill::Error> {
@@ -36,7 +36,7 @@ use super::{DataStream, Either, KeyedStream, keyed_types};
 pub struct IntervalJoinedStreams<P: Pipe, S, Q: Pipe, U> {
     left: KeyedStream<P, S>,
     right: KeyedStream<Q, U>,
-    /// Both included.
+    /// Both bounds are inclusive, in milliseconds.
     lower: i64,
     upper: i64,
     late_left: Option<OutputTag<P::Out>>,
@@ -44,8 +44,8 @@ pub struct IntervalJoinedStreams<P: Pipe, S, Q: Pipe, U> {
 }
 
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
-    /// Joins each record with those of another stream whose event times are from `lower` to `upper` milliseconds after
-    /// its own; negative is before, and both bounds are included. See [`IntervalJoinedStreams`].
+    /// Joins each record at event time `t` with the records of `other` in `t + lower..=t + upper`. The bounds are in
+    /// milliseconds and may be negative. See [`IntervalJoinedStreams`].
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -78,7 +78,7 @@ where
     Q: Pipe,
     U: KeySelector<Q::Out, Key = S::Key>,
 {
-    /// Records exactly at the lower bound do not join.
+    /// Excludes records exactly at the lower bound.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -94,7 +94,7 @@ where
         Self { lower: self.lower.saturating_add(1), ..self }
     }
 
-    /// Records exactly at the upper bound do not join.
+    /// Excludes records exactly at the upper bound.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -110,7 +110,7 @@ where
         Self { upper: self.upper.saturating_sub(1), ..self }
     }
 
-    /// Has late records of the first stream emitted to a side output, instead of dropped.
+    /// Sends late records of the first stream to a side output instead of dropping them.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -127,7 +127,7 @@ where
         Self { late_left: Some(tag.clone()), ..self }
     }
 
-    /// Has late records of the second stream emitted to a side output, instead of dropped.
+    /// Sends late records of the second stream to a side output instead of dropping them.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -144,7 +144,7 @@ where
         Self { late_right: Some(tag.clone()), ..self }
     }
 
-    /// Makes one record of each pair, with the later one's event time.
+    /// Maps each joined pair to one record, which has the later of the two event times.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

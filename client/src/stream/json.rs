@@ -1,4 +1,4 @@
-//! `write_as_json`: records as JSON values, one a line.
+//! `write_as_json`: a sink that writes one JSON value per line.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! `key_by`: groups records, so that each key's records meet in one sub-task.
+//! `key_by`: partitions a stream so that records with equal keys go to the same sub-task.
 
 use tidemill_dataflow::flow::OperatorIndex;
 use tidemill_dataflow::key_selector::{BorrowedKey, ComputedKey, KeySelector};
@@ -29,7 +29,7 @@ impl<P: Pipe> DataStream<P> {
         KeyedStream { stream: self, selector: ComputedKey::new(key) }
     }
 
-    /// Groups by a part of the record, which is copied only when it is seen for the first time: cheaper than
+    /// Groups by a key borrowed from the record. Each key is cloned only on first occurrence, which is cheaper than
     /// [`key_by`](Self::key_by) for strings.
     ///
     /// ```
@@ -72,7 +72,7 @@ pub struct KeyedStream<P, S> {
 }
 
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
-    /// An operator behind a keyed exchange.
+    /// Adds a keyed exchange followed by an operator.
     pub(super) fn exchanged<Q: Pipe>(
         self,
         name: &str,

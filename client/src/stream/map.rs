@@ -7,7 +7,7 @@ use tidemill_dataflow::record::Data;
 use super::{DataStream, types};
 
 impl<P: Pipe> DataStream<P> {
-    /// Makes one record of each record.
+    /// Applies `function` to each record and emits the result.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

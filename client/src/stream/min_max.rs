@@ -1,4 +1,4 @@
-//! `min`, `max`, `min_by` and `max_by`: a running extreme per key.
+//! `min`, `max`, `min_by` and `max_by`: a rolling minimum or maximum per key.
 
 use tidemill_dataflow::key_selector::KeySelector;
 use tidemill_dataflow::pipe::Pipe;
@@ -6,9 +6,9 @@ use tidemill_dataflow::pipe::Pipe;
 use super::{DataStream, KeyedStream};
 
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
-    /// Each key's least value of one field; the other fields are those of the key's first record.
+    /// Computes the minimum of one field per key. The other fields come from the key's first record.
     ///
-    /// In batch mode each key has one result, at the end of input; in streaming mode each record causes an update.
+    /// Batch mode emits one result per key at the end of input. Streaming mode emits an update for each record.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -35,9 +35,9 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         })
     }
 
-    /// Each key's greatest value of one field; the other fields are those of the key's first record.
+    /// Computes the maximum of one field per key. The other fields come from the key's first record.
     ///
-    /// In batch mode each key has one result, at the end of input; in streaming mode each record causes an update.
+    /// Batch mode emits one result per key at the end of input. Streaming mode emits an update for each record.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -64,10 +64,9 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         })
     }
 
-    /// Each key's record with the least value; of several the first.
+    /// Selects the record with the minimum value per key. On a tie, the first record to arrive wins.
     ///
-    /// In batch mode each key has one result, at the end of input; in streaming mode each record causes an update.
-    /// Which of several is first depends on the order in which they arrive.
+    /// Batch mode emits one result per key at the end of input. Streaming mode emits an update for each record.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -90,10 +89,9 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         })
     }
 
-    /// Each key's record with the greatest value; of several the first.
+    /// Selects the record with the maximum value per key. On a tie, the first record to arrive wins.
     ///
-    /// In batch mode each key has one result, at the end of input; in streaming mode each record causes an update.
-    /// Which of several is first depends on the order in which they arrive.
+    /// Batch mode emits one result per key at the end of input. Streaming mode emits an update for each record.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

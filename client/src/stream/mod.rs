@@ -1,4 +1,4 @@
-//! Streams: what a program says about its records, one operator a file.
+//! The stream API: sources, transformations and sinks, with one operator per file.
 
 mod async_io;
 mod broadcast;
@@ -63,8 +63,8 @@ pub(crate) use test::StreamEnd;
 
 /// A stream of records of type `P::Out`.
 ///
-/// `P` is the chain of operators so far, as a type, so that the compiler makes one loop of it. A function that takes
-/// or returns streams names it by its bound:
+/// The type `P` encodes the operator chain, so the compiler can fuse the chain into one loop. Use `impl Pipe` in
+/// functions that take or return streams:
 ///
 /// ```
 /// use tidemill::{DataStream, Environment, Pipe};
@@ -81,8 +81,8 @@ pub(crate) use test::StreamEnd;
 /// # }
 /// ```
 ///
-/// An operator has its input's parallelism unless it is given its own; sources and keyed operators begin with the
-/// environment's. What leads to no sink is not run.
+/// Operators inherit their input's parallelism by default. Sources and keyed operators default to the environment's
+/// parallelism. Operators that lead to no sink do not run.
 #[must_use = "a stream that leads to no sink is not run"]
 pub struct DataStream<P> {
     environment: Environment,
@@ -105,7 +105,7 @@ impl<P: Pipe> DataStream<P> {
         DataStream { environment: self.environment, pipe: pipe(self.pipe, operator), vertex, operator }
     }
 
-    /// Names the last operator for people: in plans, errors and thread names.
+    /// Sets the last operator's display name, used in plans, errors and thread names.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -123,7 +123,7 @@ impl<P: Pipe> DataStream<P> {
         self
     }
 
-    /// Gives the last operator a stable identity, unique in the program.
+    /// Sets the last operator's stable id, which must be unique in the program.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -143,7 +143,7 @@ impl<P: Pipe> DataStream<P> {
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// Says that the user did not write the last operator, which prepares records for the one that comes next.
+    /// Marks the last operator as inserted by Tidemill to prepare records for the next operator.
     fn inserted(self, name: &str) -> Self {
         self.environment.build(|builder| builder.mark_inserted(self.operator));
         self.name(name)
@@ -151,18 +151,18 @@ impl<P: Pipe> DataStream<P> {
 }
 
 impl<T: Data> DataStream<Input<T>> {
-    /// The stream that arrives at a vertex which has no operator yet.
+    /// Creates the input stream of a vertex that has no operators yet.
     fn arriving(environment: Environment, vertex: VertexIndex, operator: OperatorIndex) -> Self {
         Self { environment, pipe: Input::new(), vertex, operator }
     }
 }
 
-/// The record types of an operator, for the graph's fingerprint.
+/// Returns an operator's record types for the graph's fingerprint.
 fn types<In, Out>() -> Vec<String> {
     vec![std::any::type_name::<In>().to_owned(), std::any::type_name::<Out>().to_owned()]
 }
 
-/// The types of an operator behind a keyed exchange, for the graph's fingerprint.
+/// Returns a keyed operator's record and key types for the graph's fingerprint.
 fn keyed_types<K, In, Out>() -> Vec<String> {
     let mut types = types::<In, Out>();
     types.push(format!("key {}", std::any::type_name::<K>()));
@@ -170,7 +170,7 @@ fn keyed_types<K, In, Out>() -> Vec<String> {
 }
 
 impl Environment {
-    /// A stream that begins with a source without splits.
+    /// Adds a source without splits.
     fn source<S: PlainSource>(
         &self,
         name: &str,
@@ -188,7 +188,7 @@ impl Environment {
         DataStream { environment: self.clone(), pipe, vertex, operator }
     }
 
-    /// A stream that begins with a source whose splits are found in a hidden sub-task.
+    /// Adds a source whose split enumerator runs in a hidden sub-task.
     fn split_source<S: Source, W: Times<S::Out>>(
         &self,
         name: &str,

@@ -1,11 +1,11 @@
-//! Partitioners: which sub-task of the next operator gets a record, when no key decides.
+//! Partitioners that distribute records to sub-tasks without a key.
 
 use tidemill_dataflow::flow::UnkeyedPartitioning;
 use tidemill_dataflow::pipe::{Input, Pipe};
 
 use super::DataStream;
 
-/// A method for one partitioner, with an example that does the same for all.
+/// Defines one method per partitioner, with a shared example.
 macro_rules! partitioners {
     ($($(#[doc = $line:literal])+ $method:ident: $partitioning:ident;)*) => {
         impl<P: Pipe> DataStream<P> {
@@ -32,23 +32,23 @@ macro_rules! partitioners {
 }
 
 partitioners! {
-    /// Hands records round robin to all sub-tasks of the next operator: an even load, whatever came before.
+    /// Distributes records round robin over all sub-tasks of the next operator to even out the load.
     rebalance: Rebalance;
-    /// Hands records round robin to a share of the next operator's sub-tasks, so that fewer pairs talk to each other.
+    /// Distributes records round robin over a subset of the next operator's sub-tasks, which needs fewer channels.
     rescale: Rescale;
-    /// Hands each record to a sub-task that is chosen by chance.
+    /// Sends each record to a random sub-task of the next operator.
     shuffle: Shuffle;
-    /// Hands each record to every sub-task of the next operator.
+    /// Sends each record to every sub-task of the next operator.
     broadcast: Broadcast;
-    /// Hands all records to the first sub-task of the next operator.
+    /// Sends all records to the first sub-task of the next operator.
     global: Global;
-    /// Hands records to the next operator's sub-task of the same number, as within a chain, but on another thread.
+    /// Sends records to the next operator's sub-task with the same index, which runs on a separate thread.
     forward: Forward;
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// Hands each record to the sub-task of the next operator that `function` chooses: it gets the record and the
-    /// number of sub-tasks, and answers which one, from 0.
+    /// Sends each record to the downstream sub-task that `function` selects. The function receives the record and the
+    /// number of sub-tasks, and returns a zero-based index.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -73,7 +73,7 @@ impl<P: Pipe> DataStream<P> {
         DataStream::arriving(environment, target, operator)
     }
 
-    /// Ends the chain; the next one has the same parallelism unless it is given another.
+    /// Ends the chain. The next chain inherits the parallelism by default.
     pub(super) fn exchange(self, partitioning: UnkeyedPartitioning) -> DataStream<Input<P::Out>> {
         let Self { environment, pipe, vertex, operator } = self;
         let target = environment.build(|builder| {

@@ -1,4 +1,4 @@
-//! `print`: records on the standard output.
+//! `print`: a sink that writes to standard output.
 
 use std::fmt::Debug;
 
@@ -8,10 +8,11 @@ use tidemill_dataflow::runtime::sink::PrintSink;
 use super::{DataSink, DataStream};
 
 impl<P: Pipe> DataStream<P> {
-    /// Prints each record's `Debug` form on a line, behind `i> ` (the sub-task, from 1) when there are several.
+    /// Prints each record's `Debug` form on a line. With several sub-tasks, lines start with `i> `, where `i` is the
+    /// one-based sub-task number.
     ///
-    /// On a cluster it goes to the executors' logs. A program that runs its job itself ends quietly when the reader of its
-    /// output has enough, such as `head`.
+    /// On a cluster, the output goes to the executors' logs. In the embedded role, the program exits quietly when a
+    /// reader such as `head` closes the pipe.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

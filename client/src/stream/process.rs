@@ -1,4 +1,4 @@
-//! `process`: functions with side outputs and a view of time; keyed, with state and timers, too.
+//! `process`: functions with access to time, side outputs and, on keyed streams, state and timers.
 
 use tidemill_dataflow::function::{KeyedProcessFunction, OutputTag, ProcessFunction};
 use tidemill_dataflow::key_selector::KeySelector;
@@ -10,7 +10,7 @@ use tidemill_model::job_graph::Partitioning;
 use super::{DataStream, KeyedStream, keyed_types, types};
 
 impl<P: Pipe> DataStream<P> {
-    /// Calls a function that may emit to side outputs and sees event time.
+    /// Applies a function with access to event time and side outputs.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -59,11 +59,11 @@ impl<P: Pipe> DataStream<P> {
         stream
     }
 
-    /// A side output of the last operator, which is one that has them: `process`, a window, an interval join. What it
-    /// emits to tags that nobody asks for is forgotten.
+    /// Returns a side output of the last operator. The operator must support side outputs, as `process`, windows and
+    /// interval joins do. Records emitted to a tag without a consumer are discarded.
     ///
-    /// The main output must lead somewhere, too: end it in [`discard`](Self::discard) if it is not of interest. See
-    /// [`process`](Self::process) for an example of a function that emits to one.
+    /// The main output must also lead to a sink; use [`discard`](Self::discard) if it is not needed. See
+    /// [`process`](Self::process) for a function that emits to a side output.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -94,13 +94,13 @@ impl<P: Pipe> DataStream<P> {
 }
 
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
-    /// Calls a function that keeps state and sets timers for each key.
+    /// Applies a function with access to keyed state and timers.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
     /// use tidemill::{Collector, KeyedContext, StateRegistry, Timer, UserError, ValueState};
     ///
-    /// /// Counts each key's records, and emits the count when all have come.
+    /// /// Counts each key's records, and emits the count at the end of input.
     /// #[derive(Clone, Default)]
     /// struct CountAtTheEnd {
     ///     count: ValueState<u64>,

@@ -7,11 +7,11 @@ use tidemill_dataflow::pipe::Pipe;
 use super::{DataStream, KeyedStream, keyed_types};
 
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
-    /// Folds each record into the one that its key has so far; a key's first record is taken as it is.
+    /// Combines each record with its key's current value. A key's first record is the initial value.
     ///
-    /// In batch mode each key has one result, at the end of input; in streaming mode each record causes an update.
-    /// `function` must be associative, since in batch mode records are combined before they are exchanged; it must
-    /// leave the key as it is.
+    /// Batch mode emits one result per key at the end of input. Streaming mode emits an update for each record.
+    /// `function` must be associative, because batch mode combines records before the exchange. `function` must not
+    /// change the key.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

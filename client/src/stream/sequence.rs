@@ -1,4 +1,4 @@
-//! `generate_sequence`: consecutive numbers, at a given rate or as fast as they are taken.
+//! `generate_sequence`: a source of consecutive numbers, optionally rate-limited.
 
 use std::ops::{Range, RangeFrom};
 
@@ -20,7 +20,7 @@ use crate::environment::Environment;
 pub struct SequenceRange {
     /// The first number.
     pub start: u64,
-    /// The number behind the last; none: without end.
+    /// The exclusive end, or `None` for an unbounded range.
     pub end: Option<u64>,
 }
 
@@ -37,10 +37,11 @@ impl From<RangeFrom<u64>> for SequenceRange {
 }
 
 impl Environment {
-    /// A stream of the numbers of `range`: sub-task p of P emits `start + p`, `start + p + P` and so on, in order.
+    /// Creates a stream of the numbers in `range`. Sub-task p of P emits `start + p`, `start + p + P` and so on, in
+    /// order.
     ///
-    /// With a rate, so many records a second are emitted by all sub-tasks together. A range without end makes an
-    /// endless job, which runs in streaming mode.
+    /// `records_per_second` is the total rate of all sub-tasks; `None` means unlimited. With an unbounded range, the
+    /// job runs in streaming mode and never finishes.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

@@ -29,7 +29,7 @@ pub struct Shared<T> {
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// Ends the chain, so that several others can read what it makes; each gets every record.
+    /// Ends the chain so that several consumers can read its output. Each consumer receives every record.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -50,7 +50,7 @@ impl<P: Pipe> DataStream<P> {
 }
 
 impl<T: Data> Shared<T> {
-    /// Another reader of all records.
+    /// Returns a new stream that receives all records.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

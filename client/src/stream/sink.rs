@@ -1,4 +1,4 @@
-//! The handles of sinks.
+//! Handles for configuring sinks.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub struct DataSink {
 }
 
 impl DataSink {
-    /// Sets how many sub-tasks the sink has.
+    /// Sets the sink's number of sub-tasks.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -43,7 +43,7 @@ impl DataSink {
         self
     }
 
-    /// Names the sink for people.
+    /// Sets the sink's display name.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -58,7 +58,7 @@ impl DataSink {
         self
     }
 
-    /// Gives the sink a stable identity, unique in the program.
+    /// Sets the sink's stable id, which must be unique in the program.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -74,9 +74,10 @@ impl DataSink {
     }
 }
 
-/// A sink that writes files, which appear all at once when the job has finished.
+/// A sink that writes files and publishes them atomically when the job finishes.
 ///
-/// With parallelism 1 the output is one file; else it is a folder with a file for each sub-task, named 1, 2 and so on.
+/// With parallelism 1, the output is one file. Otherwise the output is a folder with one file per sub-task, named 1, 2
+/// and so on.
 ///
 /// ```
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -98,10 +99,10 @@ pub struct FileSink {
 }
 
 impl FileSink {
-    /// Replaces the output of an earlier job; without it the job fails when the output exists.
+    /// Replaces the output of an earlier job. By default, the job fails if the output exists.
     ///
-    /// A folder is replaced only when it holds nothing but the parts of an earlier output. The new one has the permissions of
-    /// the old one, and of a link, what it leads to is replaced.
+    /// A folder is replaced only if it contains nothing but parts of an earlier output. The new output keeps the old
+    /// permissions. If the path is a symbolic link, its target is replaced.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -120,15 +121,16 @@ impl FileSink {
         self
     }
 
-    /// Writes into a folder, part by part, instead of one file a sub-task at the end of the job: what endless jobs need.
+    /// Publishes part files in a folder while the job runs, instead of one file per sub-task at the end. Unbounded jobs
+    /// need this mode.
     ///
-    /// A part is complete when it has `bytes`, or `interval` after its first record was written, or at the end of
-    /// input. Parts are named `part-SUBTASK-NUMBER`; one that is being written is hidden (its name begins with a dot).
-    /// What is in the folder stays there, and numbers go on from it. Other jobs may write into it, too: a part whose name is
-    /// taken by then gets a further number, `part-SUBTASK-NUMBER-1`.
+    /// A part is closed on reaching `bytes`, `interval` after its first record, or at the end of input. Parts are named
+    /// `part-SUBTASK-NUMBER`, and are hidden by a leading dot while in progress. Existing files are retained, and
+    /// numbering continues after them. Other jobs may write to the same folder. On a name collision, the part gets a
+    /// suffix: `part-SUBTASK-NUMBER-1`.
     ///
-    /// **At least once** without checkpoints: after a failure the job begins again, and what complete parts hold is written
-    /// once more. With checkpoints a part appears with the one that it was closed for, exactly once.
+    /// Without checkpoints, delivery is **at least once**: a restarted job writes the records of completed parts again.
+    /// With checkpoints, each part is published exactly once, when its checkpoint completes.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -150,7 +152,7 @@ impl FileSink {
         self.sink
     }
 
-    /// Sets how many sub-tasks the sink has, and so how many files.
+    /// Sets the sink's number of sub-tasks, and therefore the number of files.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -167,7 +169,7 @@ impl FileSink {
         Self { sink: self.sink.set_parallelism(parallelism), ..self }
     }
 
-    /// Names the sink for people.
+    /// Sets the sink's display name.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -180,7 +182,7 @@ impl FileSink {
         Self { sink: self.sink.name(name), ..self }
     }
 
-    /// Gives the sink a stable identity, unique in the program.
+    /// Sets the sink's stable id, which must be unique in the program.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -1,4 +1,4 @@
-//! `sink_to` and `for_each`: records leave through the user's own code.
+//! `sink_to` and `for_each`: user-defined sinks.
 
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_dataflow::runtime::sink::{FunctionSink, SinkFunction, TransactionSink, TransactionalSink, UserError};
@@ -6,7 +6,7 @@ use tidemill_dataflow::runtime::sink::{FunctionSink, SinkFunction, TransactionSi
 use super::{DataSink, DataStream};
 
 impl<P: Pipe> DataStream<P> {
-    /// Gives each record to a sink of the user's.
+    /// Writes each record to a user-defined sink.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -39,8 +39,8 @@ impl<P: Pipe> DataStream<P> {
         self.end("Sink: function", parameters, |operator| FunctionSink::new(function, operator))
     }
 
-    /// Gives each record to a sink that writes in transactions: with exactly-once checkpoints each record becomes visible
-    /// once, through any failure.
+    /// Writes each record to a transactional sink. With exactly-once checkpoints, each record becomes visible exactly
+    /// once, even after failures.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -51,7 +51,7 @@ impl<P: Pipe> DataStream<P> {
     /// use std::path::PathBuf;
     /// use tidemill::{SinkAttempt, UserError};
     ///
-    /// /// A file for each transaction, under another name until it is committed.
+    /// /// Writes one file per transaction, under a hidden name until the commit.
     /// #[derive(Clone)]
     /// struct Files {
     ///     folder: PathBuf,

@@ -1,4 +1,4 @@
-//! `socket_text_stream`: the lines that a socket sends.
+//! `socket_text_stream`: a source that reads lines from a TCP socket.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tidemill_dataflow::runtime::source::{Reconnect, SocketTextSource};
 use super::DataStream;
 use crate::environment::Environment;
 
-/// What a socket source does when nobody listens, or the connection ends.
+/// The reconnection policy of a socket source, for refused or closed connections.
 ///
 /// ```
 /// use std::time::Duration;
@@ -23,15 +23,15 @@ pub struct SocketOptions {
 }
 
 impl Default for SocketOptions {
-    /// It does not connect again.
+    /// Disables reconnection.
     fn default() -> Self {
         Self { reconnect: Reconnect { attempts: Some(0), delay: Duration::ZERO } }
     }
 }
 
 impl SocketOptions {
-    /// Connects again, after `delay` each time, at most so many times in a row without having read anything (none:
-    /// for ever). What was sent meanwhile is lost.
+    /// Enables reconnection, waiting `delay` before each attempt. `attempts` limits consecutive attempts that read no
+    /// data; `None` means unlimited. Data sent while disconnected is lost.
     ///
     /// ```
     /// use std::time::Duration;
@@ -47,11 +47,11 @@ impl SocketOptions {
 }
 
 impl Environment {
-    /// A stream of the lines that a TCP server at `host:port` sends, read by one sub-task, until it closes the
-    /// connection. It counts as endless, so the job runs in streaming mode.
+    /// Reads lines from the TCP server at `host:port` until the server closes the connection. The source has one
+    /// sub-task and counts as unbounded, so the job runs in streaming mode.
     ///
-    /// A socket cannot be read twice: after a failure, what was sent before is lost. Connecting to an address may take
-    /// up to a second, during which the job cannot be cancelled.
+    /// A socket cannot be replayed, so data sent before a failure is lost. Connecting to an address may take up to a
+    /// second, during which the job cannot be cancelled.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -71,7 +71,7 @@ impl Environment {
         self.socket_text_stream_with(host, port, SocketOptions::default())
     }
 
-    /// Like [`socket_text_stream`](Self::socket_text_stream), connecting again when the connection ends.
+    /// Works like [`socket_text_stream`](Self::socket_text_stream), but reconnects as set in `options`.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -88,7 +88,7 @@ impl Environment {
     /// let lines = env.socket_text_stream_with("127.0.0.1", port, options).map(|line| line.len()).discard();
     /// # let result = env.execute("socket");
     /// # sender.join().expect("no panic")?;
-    /// # assert!(result.is_err(), "in the end nobody listens");
+    /// # assert!(result.is_err(), "the server has stopped listening");
     /// # Ok(())
     /// # }
     /// ```

@@ -8,10 +8,10 @@ use tidemill_dataflow::pipe::Pipe;
 use super::{DataStream, KeyedStream};
 
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
-    /// Sums one field of each key's records; the other fields are those of the key's first record.
+    /// Sums one field per key. The other fields come from the key's first record.
     ///
-    /// In batch mode each key has one result, at the end of input; in streaming mode each record causes an update.
-    /// A sum that overflows its type panics, and so fails the job, where the program checks for overflow.
+    /// Batch mode emits one result per key at the end of input. Streaming mode emits an update for each record. If
+    /// overflow checks are enabled, an overflow panics and fails the job.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

@@ -1,4 +1,4 @@
-//! The ends of streams under test: inputs that are fed by hand, outputs that are looked at.
+//! Sources and sinks that connect streams to the test harness.
 
 use tidemill_dataflow::flow::{OperatorIndex, VertexIndex};
 use tidemill_dataflow::function::OutputTag;
@@ -9,14 +9,14 @@ use tidemill_dataflow::record::Data;
 use super::DataStream;
 use crate::environment::Environment;
 
-/// The end of a stream, from which side outputs can still be led.
+/// The last operator before a test sink, retained for attaching side outputs.
 pub(crate) struct StreamEnd {
     vertex: VertexIndex,
     operator: OperatorIndex,
 }
 
 impl Environment {
-    /// The stream of what a test feeds.
+    /// Adds a source that emits a test's input.
     pub(crate) fn fed_stream<T: Data>(&self, pipe: FromTest<T>) -> DataStream<FromTest<T>> {
         let (vertex, operator) = self.build(|builder| {
             let vertex = builder.add_vertex(1);
@@ -28,7 +28,7 @@ impl Environment {
         DataStream { environment: self.clone(), pipe, vertex, operator }
     }
 
-    /// A side output of the last operator before a stream's end.
+    /// Returns a side output of the operator at `end`.
     pub(crate) fn side_output_at<T: Data>(&self, end: &StreamEnd, tag: &OutputTag<T>) -> DataStream<Input<T>> {
         let StreamEnd { vertex, operator } = *end;
         DataStream { environment: self.clone(), pipe: Input::<T>::new(), vertex, operator }.side_output(tag)
@@ -40,7 +40,7 @@ impl<P: Pipe> DataStream<P> {
         self.environment.build(|builder| builder.parallelism(self.vertex))
     }
 
-    /// Ends in a sink that a test looks into.
+    /// Ends the stream in a sink that records events for a test.
     pub(crate) fn observe(self, sink: ToTest<P::Out>) -> StreamEnd {
         let Self { environment, pipe, vertex, operator } = self;
         environment.build(|builder| {

@@ -1,4 +1,4 @@
-//! Event time: which time a record has, and how far time has come.
+//! Event time: timestamp assignment and watermark generation.
 
 use std::time::Duration;
 
@@ -10,17 +10,18 @@ use tidemill_dataflow::runtime::source::WithTimes;
 
 use super::{DataStream, types};
 
-/// How records get their event times, and watermarks come about.
+/// A strategy for assigning event times and generating watermarks.
 ///
-/// Times are milliseconds since the epoch. A watermark says that no record with a time up to it will come; what comes
-/// all the same is late. By default the stream sends a watermark every 200 ms while records come (a generator of one's
-/// own may send one with any record). At the end of input come that of the latest record, and one for all times; in
-/// batch mode only these two, so that nothing is late.
+/// Times are milliseconds since the epoch. A watermark declares that no more records at or before its time will arrive.
+/// Records that violate this are late. By default, a watermark is emitted every 200 ms while records arrive. A custom
+/// generator may emit a watermark with any record. The end of input emits the latest record's watermark, then the
+/// maximum watermark. Batch mode emits only these two, so no record is late.
 ///
-/// Behind a source that reads one split after the other, such as files, each split has watermarks of its own, as long as
-/// nothing in between changes the parallelism or begins a new chain. Event time stands still while splits wait, since
-/// nobody knows how far back they begin: files of the same hours are not late to each other, and windows keep what they
-/// hold until the last file is begun. Where files follow each other in time, [`with_splits_in_order`] lets it go on.
+/// If the source reads splits sequentially, as file sources do, each split has its own watermarks. This requires that
+/// no operator in between changes the parallelism or starts a new chain. Event time does not advance while splits are
+/// pending, because their earliest timestamps are unknown. Files covering the same period therefore do not make each
+/// other's records late. However, windows retain their contents until the last file is opened. For files in time order,
+/// [`with_splits_in_order`] lets event time advance.
 ///
 /// [`with_splits_in_order`]: Self::with_splits_in_order
 ///
@@ -42,7 +43,7 @@ pub struct WatermarkStrategy<F, G> {
 }
 
 impl<F> WatermarkStrategy<F, BoundedOutOfOrderness> {
-    /// Each record's time is that of the one before it, or later, in each sub-task.
+    /// Creates a strategy for timestamps that never decrease within a sub-task.
     ///
     /// ```
     /// let strategy = tidemill::WatermarkStrategy::monotonous(|order: &(i64, u64)| order.0);
@@ -55,7 +56,7 @@ impl<F> WatermarkStrategy<F, BoundedOutOfOrderness> {
         Self::bounded_out_of_orderness(Duration::ZERO, assigner)
     }
 
-    /// A record comes at most `bound` after one with a later time.
+    /// Creates a strategy for timestamps that are out of order by at most `bound`.
     ///
     /// ```
     /// use std::time::Duration;
@@ -79,10 +80,10 @@ impl<F> WatermarkStrategy<F, BoundedOutOfOrderness> {
 }
 
 impl<F, G> WatermarkStrategy<F, G> {
-    /// Watermarks by a generator of one's own.
+    /// Creates a strategy with a custom watermark generator.
     ///
     /// ```
-    /// /// A record of time 0 is a sign that all before it have come.
+    /// /// Emits a watermark for each record whose flag is set.
     /// #[derive(Clone)]
     /// struct BySign(i64);
     ///
@@ -108,12 +109,12 @@ impl<F, G> WatermarkStrategy<F, G> {
         Self { assigner, generator, clock: WatermarkClock::default(), splits_in_order: false, alignment: None }
     }
 
-    /// The same, split by split, and whom the splits wait for.
+    /// Returns the per-split form of the strategy and its alignment, if any.
     pub(super) fn per_split(self) -> (WithTimes<F, G>, Option<WatermarkAlignment>) {
         (WithTimes::new(self.assigner, self.generator, self.clock), self.alignment)
     }
 
-    /// A sub-task, or a split of a source, without records for this long does not hold back the watermarks of others.
+    /// Marks a sub-task or split as idle after this long without records. Idle inputs do not hold back the watermark.
     ///
     /// ```
     /// use std::time::Duration;
@@ -127,11 +128,12 @@ impl<F, G> WatermarkStrategy<F, G> {
         Self { clock: WatermarkClock { idle_after: Some(after), ..self.clock }, ..self }
     }
 
-    /// Sends watermarks this often by the clock instead of every 200 ms, in whole milliseconds and at least one.
+    /// Sets the processing-time interval between watermarks, in whole milliseconds. The default is 200 ms and the
+    /// minimum is 1 ms.
     ///
-    /// Windows and joins retain all that arrives between two watermarks. A job that replays millions of records a second
-    /// needs less memory and runs faster with a short interval. A record that is more out of order than the strategy
-    /// allows is then more likely to be late.
+    /// Windows and joins retain all records that arrive between two watermarks. With a short interval, a job replaying
+    /// millions of records per second needs less memory and runs faster. Records beyond the strategy's out-of-orderness
+    /// bound are then more likely to be late.
     ///
     /// ```
     /// use std::time::Duration;
@@ -154,10 +156,10 @@ impl<F, G> WatermarkStrategy<F, G> {
         Self { clock: WatermarkClock { interval, ..self.clock }, ..self }
     }
 
-    /// The splits of the source come in the order of time, as daily logs do that are named by their dates: event time goes on
-    /// while some wait to be read.
+    /// Declares that the source's splits are in time order, like daily logs named by date. Event time then advances
+    /// while splits are pending.
     ///
-    /// This is for [`assign_timestamps_and_watermarks`](crate::DataStream::assign_timestamps_and_watermarks).
+    /// Applies to [`assign_timestamps_and_watermarks`](crate::DataStream::assign_timestamps_and_watermarks).
     ///
     /// ```
     /// let strategy = tidemill::WatermarkStrategy::monotonous(|order: &(i64, u64)| order.0).with_splits_in_order();
@@ -168,22 +170,24 @@ impl<F, G> WatermarkStrategy<F, G> {
         Self { splits_in_order: true, ..self }
     }
 
-    /// A split of a source is not read while its watermark is more than `max_drift` (whole milliseconds) ahead of the
-    /// lowest in its group: operators that wait for the slowest source need not keep what the others are ahead.
+    /// Pauses a split while its watermark is more than `max_drift` (whole milliseconds) ahead of the minimum in
+    /// `group`. This limits the data that operators buffer while waiting for the slowest source.
     ///
-    /// In the group are all splits that are being read, of all sources whose strategies name it; one that is idle or
-    /// has ended does not count, so give one that may fall silent [`with_idleness`](Self::with_idleness). A sub-task
-    /// that reads none, but for which some may be on their way, holds the others back; a split that is found later joins
-    /// when it is opened. A split that waits holds back nothing but itself. It may be ahead by what one call of
-    /// [`SplitReader::read`](crate::SplitReader::read) emits in addition: the generator is asked for its watermark
-    /// after each.
+    /// The group contains the open splits of all sources whose strategies name the group.
+    /// - Idle and finished splits do not count. Use [`with_idleness`](Self::with_idleness) if a split may stop
+    ///   producing records.
+    /// - A sub-task without splits holds back the group while split assignments may be in transit.
+    /// - A split discovered later joins the group when opened.
+    /// - A paused split does not block other splits.
+    /// - A split may exceed the drift by the output of one [`SplitReader::read`](crate::SplitReader::read) call. The
+    ///   generator's watermark is checked after each call.
     ///
-    /// Each process aligns by itself: the sub-tasks of a job on one task manager do not wait for those on another.
-    /// In batch mode alignment is ignored.
+    /// Alignment is per process: sub-tasks on different task managers do not wait for each other. Batch mode ignores
+    /// alignment.
     ///
-    /// Only [`from_source_with_watermarks`](crate::Environment::from_source_with_watermarks) takes such a strategy;
-    /// with [`assign_timestamps_and_watermarks`](crate::DataStream::assign_timestamps_and_watermarks), where nothing
-    /// could wait, `execute` fails.
+    /// Only [`from_source_with_watermarks`](crate::Environment::from_source_with_watermarks) supports alignment. With
+    /// [`assign_timestamps_and_watermarks`](crate::DataStream::assign_timestamps_and_watermarks), which cannot pause
+    /// splits, `execute` fails.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -192,7 +196,7 @@ impl<F, G> WatermarkStrategy<F, G> {
     /// use tidemill::{Boundedness, Discovery, Reading, RuntimeMode, Source, SourceOutput, SplitEnumerator, SplitReader};
     /// use tidemill::{UserError, WatermarkStrategy};
     ///
-    /// /// Times from 0 on, so many at each reading; a split is the time that is next.
+    /// /// Emits `per_read` timestamps per read, starting at 0. A split holds the next timestamp.
     /// #[derive(Clone)]
     /// struct Ticks {
     ///     next: Option<i64>,
@@ -250,7 +254,7 @@ impl<F, G> WatermarkStrategy<F, G> {
     ///
     /// let strategy = WatermarkStrategy::monotonous(|tick: &i64| *tick).with_alignment("ticks", Duration::from_millis(50));
     /// let slow = env.from_source_with_watermarks(Ticks { next: Some(0), per_read: 1 }, strategy.clone());
-    /// // Without the alignment this one would have ended when the other one has hardly begun.
+    /// // Without alignment, `fast` would finish far ahead of `slow`.
     /// let fast = env.from_source_with_watermarks(Ticks { next: Some(0), per_read: 20 }, strategy);
     /// let ticks = slow.union(fast).collect();
     /// env.set_runtime_mode(RuntimeMode::Streaming);
@@ -266,7 +270,7 @@ impl<F, G> WatermarkStrategy<F, G> {
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// Gives records event times, and sends watermarks; what came from upstream is overruled.
+    /// Assigns event times and generates watermarks, replacing upstream times and watermarks.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

@@ -1,18 +1,19 @@
-//! `union`: several streams of one type become one.
+//! `union`: merges streams of the same type.
 
 use tidemill_dataflow::flow::{FlowBuilder, UnkeyedPartitioning, VertexIndex};
 use tidemill_dataflow::pipe::{Input, Pipe};
 
 use super::DataStream;
 
-/// One to one where the parallelism is the same, else round robin.
+/// Returns `Forward` for equal parallelism, otherwise `Rebalance`.
 pub(super) fn one_to_one(builder: &FlowBuilder, from: VertexIndex, to: VertexIndex) -> UnkeyedPartitioning {
     let same = builder.parallelism(from) == builder.parallelism(to);
     if same { UnkeyedPartitioning::Forward } else { UnkeyedPartitioning::Rebalance }
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// The records of both streams, in no particular order between them; watermarks are the lower of both.
+    /// Merges two streams. The order between the streams is unspecified. The output watermark is the minimum of both
+    /// inputs.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

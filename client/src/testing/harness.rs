@@ -1,4 +1,4 @@
-//! One input, one output, and the side outputs of the last operator.
+//! A test harness with one input, one output and the last operator's side outputs.
 
 use tidemill_dataflow::record::Data;
 
@@ -6,15 +6,15 @@ use super::{TestEvent, TestInput, TestJob, TestOutput, TestStream};
 use crate::stream::{DataStream, StreamEnd};
 use crate::{Error, OutputTag, Pipe, RuntimeMode};
 
-/// An operator or pipeline with one input and one output, under a test's control.
+/// A test harness for an operator or pipeline with one input and one output.
 ///
-/// A failure of the job is the error of the call that caused it.
+/// A job failure is returned by the call that caused it.
 ///
 /// ```
 /// use tidemill::testing::{TestHarness, TestStream};
 /// use tidemill::{Collector, KeyedContext, Timer, UserError};
 ///
-/// /// Says when a key has been silent for a second.
+/// /// Emits a message one second after each record, in processing time.
 /// #[derive(Clone)]
 /// struct Silence;
 ///
@@ -55,7 +55,7 @@ pub struct TestHarness<T, U> {
 }
 
 impl<T: Data, U: Data> TestHarness<T, U> {
-    /// The harness of what `pipeline` makes of its input, in streaming mode.
+    /// Creates a harness for `pipeline` in streaming mode.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -70,12 +70,12 @@ impl<T: Data, U: Data> TestHarness<T, U> {
     /// ```
     ///
     /// # Errors
-    /// As [`TestJob::new`]'s.
+    /// See [`TestJob::new`].
     pub fn new<P: Pipe<Out = U>>(pipeline: impl FnOnce(TestStream<T>) -> DataStream<P>) -> Result<Self, Error> {
         Self::with_runtime_mode(RuntimeMode::Streaming, pipeline)
     }
 
-    /// The harness in this mode.
+    /// Creates a harness for `pipeline` in the given runtime mode.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -93,7 +93,7 @@ impl<T: Data, U: Data> TestHarness<T, U> {
     /// ```
     ///
     /// # Errors
-    /// As [`TestJob::new`]'s.
+    /// See [`TestJob::new`].
     pub fn with_runtime_mode<P: Pipe<Out = U>>(
         mode: RuntimeMode,
         pipeline: impl FnOnce(TestStream<T>) -> DataStream<P>,
@@ -104,7 +104,7 @@ impl<T: Data, U: Data> TestHarness<T, U> {
         Ok(Self { job, input, end, output })
     }
 
-    /// A side output of the pipeline's last operator; to be asked for before anything is fed.
+    /// Returns a side output of the pipeline's last operator. Call this before feeding any input.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -137,13 +137,13 @@ impl<T: Data, U: Data> TestHarness<T, U> {
     /// ```
     ///
     /// # Panics
-    /// Something was fed already.
+    /// The job has already started.
     pub fn side_output<S: Data>(&mut self, tag: &OutputTag<S>) -> TestOutput<S> {
         let side = self.job.environment.side_output_at(&self.end, tag);
         self.job.output(side)
     }
 
-    /// Feeds a record, with its event time if it has one.
+    /// Feeds a record with the given event time, or without an event time if `None`.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -157,12 +157,12 @@ impl<T: Data, U: Data> TestHarness<T, U> {
     /// ```
     ///
     /// # Errors
-    /// As [`TestJob::push`]'s.
+    /// See [`TestJob::push`].
     pub fn push(&mut self, record: T, time: impl Into<Option<i64>>) -> Result<(), Error> {
         self.job.push(&self.input, record, time)
     }
 
-    /// Feeds a watermark: no record with a time up to this one will come.
+    /// Feeds a watermark, declaring that no more records at or before `time` will arrive.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -175,12 +175,12 @@ impl<T: Data, U: Data> TestHarness<T, U> {
     /// ```
     ///
     /// # Errors
-    /// As [`TestJob::push`]'s.
+    /// See [`TestJob::push`].
     pub fn watermark(&mut self, time: i64) -> Result<(), Error> {
         self.job.watermark(&self.input, time)
     }
 
-    /// Says that nothing comes for an unknown time.
+    /// Marks the input as idle.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -193,12 +193,12 @@ impl<T: Data, U: Data> TestHarness<T, U> {
     /// ```
     ///
     /// # Errors
-    /// As [`TestJob::push`]'s.
+    /// See [`TestJob::push`].
     pub fn idle(&mut self) -> Result<(), Error> {
         self.job.idle(&self.input)
     }
 
-    /// Takes [`idle`](Self::idle) back.
+    /// Marks an [`idle`](Self::idle) input as active again.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -212,12 +212,12 @@ impl<T: Data, U: Data> TestHarness<T, U> {
     /// ```
     ///
     /// # Errors
-    /// As [`TestJob::push`]'s.
+    /// See [`TestJob::push`].
     pub fn active(&mut self) -> Result<(), Error> {
         self.job.active(&self.input)
     }
 
-    /// Ends the input as a bounded source does: with the last of all watermarks, and the end.
+    /// Ends the input like a bounded source: sends the maximum watermark, then the end of input.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -230,12 +230,12 @@ impl<T: Data, U: Data> TestHarness<T, U> {
     /// ```
     ///
     /// # Errors
-    /// As [`TestJob::push`]'s.
+    /// See [`TestJob::push`].
     pub fn end_input(&mut self) -> Result<(), Error> {
         self.job.end_input(&self.input)
     }
 
-    /// Sets the clock that processing time is taken from, in milliseconds; what is due happens before it returns.
+    /// Sets the processing time, in milliseconds. Due timers fire before the call returns.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -247,12 +247,12 @@ impl<T: Data, U: Data> TestHarness<T, U> {
     /// ```
     ///
     /// # Errors
-    /// As [`TestJob::push`]'s.
+    /// See [`TestJob::push`].
     pub fn set_processing_time(&mut self, time: i64) -> Result<(), Error> {
         self.job.set_processing_time(time)
     }
 
-    /// Everything that came out since the last [`take_events`](Self::take_events), in order.
+    /// Returns all output events since the last [`take_events`](Self::take_events), in order.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -269,7 +269,7 @@ impl<T: Data, U: Data> TestHarness<T, U> {
         self.output.events()
     }
 
-    /// The records among the [`events`](Self::events).
+    /// Returns the records among the [`events`](Self::events).
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -285,7 +285,7 @@ impl<T: Data, U: Data> TestHarness<T, U> {
         self.output.records()
     }
 
-    /// The watermarks among the [`events`](Self::events).
+    /// Returns the watermarks among the [`events`](Self::events).
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -301,7 +301,7 @@ impl<T: Data, U: Data> TestHarness<T, U> {
         self.output.watermarks()
     }
 
-    /// Takes what came out since the last call.
+    /// Removes and returns the output events since the previous call.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

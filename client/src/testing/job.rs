@@ -1,4 +1,4 @@
-//! A job with any number of inputs and outputs, under a test's control.
+//! A test harness for jobs with any number of inputs and outputs.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::TestOutput;
 use crate::stream::{DataStream, StreamEnd};
 use crate::{Data, Environment, Error, Pipe, RuntimeMode, savepoint, submission};
 
-/// A stream of what a test feeds.
+/// A stream of test input.
 ///
 /// ```
 /// use tidemill::testing::{TestHarness, TestStream};
@@ -30,7 +30,7 @@ use crate::{Data, Environment, Error, Pipe, RuntimeMode, savepoint, submission};
 /// ```
 pub type TestStream<T> = DataStream<FromTest<T>>;
 
-/// Feeds one input of a [`TestJob`].
+/// A handle for feeding one input of a [`TestJob`].
 ///
 /// ```
 /// # fn main() -> Result<(), tidemill::Error> {
@@ -46,15 +46,14 @@ pub struct TestInput<T> {
     feeder: Feeder<T>,
 }
 
-/// What a job under test is: described, or at work.
 enum Stage {
     Described(Bench),
     Running(Box<Harness>),
 }
 
-/// A job with any number of inputs and outputs, under a test's control.
+/// A test harness for a job with any number of inputs and outputs.
 ///
-/// It is described first: inputs, operators, outputs. The first call that feeds it starts it.
+/// Define all inputs, operators and outputs first. The job starts with the first call that feeds it.
 ///
 /// ```
 /// # fn main() -> Result<(), tidemill::Error> {
@@ -82,7 +81,7 @@ pub struct TestJob {
 }
 
 impl TestJob {
-    /// A job without operators yet.
+    /// Creates an empty job.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -93,15 +92,16 @@ impl TestJob {
     /// ```
     ///
     /// # Errors
-    /// As [`Environment::with_arguments`]'s.
+    /// See [`Environment::with_arguments`].
     pub fn new() -> Result<Self, Error> {
         Self::with_arguments([] as [&str; 0])
     }
 
-    /// The same with the arguments of a program: its parallelism, which is 1 otherwise, and options.
+    /// Creates an empty job with the parallelism and options from command-line `arguments`. The default parallelism is
+    /// 1.
     ///
-    /// With `execution.checkpointing.*` a savepoint can be made of the job, and with `execution.state-recovery.*` it starts
-    /// from one. So a test tells whether the next version of a program goes on with the state of this one:
+    /// Set `execution.checkpointing.*` to enable savepoints, and `execution.state-recovery.*` to start from a
+    /// savepoint. A test can then check that a new program version restores the old version's state:
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -128,14 +128,14 @@ impl TestJob {
     /// ```
     ///
     /// # Errors
-    /// As [`Environment::with_arguments`]'s.
+    /// See [`Environment::with_arguments`].
     pub fn with_arguments<A: Into<String>>(arguments: impl IntoIterator<Item = A>) -> Result<Self, Error> {
         let one = ["-p", "1"].map(str::to_owned);
         let environment = Environment::with_arguments(one.into_iter().chain(arguments.into_iter().map(Into::into)))?;
         Ok(Self { environment, mode: RuntimeMode::Streaming, stage: Stage::Described(Bench::default()) })
     }
 
-    /// Sets whether aggregates give final results once (batch) or running updates (streaming, as they do by default).
+    /// Sets whether aggregates emit final results (batch) or running updates (streaming, the default).
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -162,7 +162,7 @@ impl TestJob {
         }
     }
 
-    /// A further input, and the stream of what it is fed.
+    /// Adds an input and returns its handle and stream.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -178,13 +178,13 @@ impl TestJob {
     /// ```
     ///
     /// # Panics
-    /// The job was fed already.
+    /// The job has already started.
     pub fn input<T: Data>(&mut self) -> (TestInput<T>, TestStream<T>) {
         let (pipe, feeder) = self.bench().input();
         (TestInput { feeder }, self.environment.fed_stream(pipe))
     }
 
-    /// Ends a stream in an output that shows what comes.
+    /// Ends a stream in an output that records its events.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -198,7 +198,7 @@ impl TestJob {
     /// ```
     ///
     /// # Panics
-    /// The job was fed already.
+    /// The job has already started.
     pub fn output<P: Pipe>(&mut self, stream: DataStream<P>) -> TestOutput<P::Out> {
         self.end(stream).1
     }
@@ -235,7 +235,7 @@ impl TestJob {
         })
     }
 
-    /// Feeds a record, with its event time if it has one.
+    /// Feeds a record with the given event time, or without an event time if `None`.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -249,7 +249,7 @@ impl TestJob {
     /// ```
     ///
     /// # Errors
-    /// The flow is not valid, the job has failed, or this input was ended.
+    /// The flow is invalid, the job has failed, or the input has ended.
     pub fn push<T: Data>(
         &mut self,
         input: &TestInput<T>,
@@ -259,7 +259,7 @@ impl TestJob {
         self.run(|harness| harness.push(&input.feeder, record, time.into()))
     }
 
-    /// Feeds a watermark: no record with a time up to this one will come.
+    /// Feeds a watermark, declaring that no more records at or before `time` will arrive.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -273,12 +273,12 @@ impl TestJob {
     /// ```
     ///
     /// # Errors
-    /// As [`push`](Self::push)'s.
+    /// See [`push`](Self::push).
     pub fn watermark<T: Data>(&mut self, input: &TestInput<T>, time: i64) -> Result<(), Error> {
         self.run(|harness| harness.control(&input.feeder, Control::Watermark(time)))
     }
 
-    /// Says that nothing comes for an unknown time, so that others need not wait for this input's watermarks.
+    /// Marks an input as idle, so that operators do not wait for its watermarks.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -292,12 +292,12 @@ impl TestJob {
     /// ```
     ///
     /// # Errors
-    /// As [`push`](Self::push)'s.
+    /// See [`push`](Self::push).
     pub fn idle<T: Data>(&mut self, input: &TestInput<T>) -> Result<(), Error> {
         self.run(|harness| harness.control(&input.feeder, Control::Idle))
     }
 
-    /// Takes [`idle`](Self::idle) back.
+    /// Marks an [`idle`](Self::idle) input as active again.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -312,12 +312,12 @@ impl TestJob {
     /// ```
     ///
     /// # Errors
-    /// As [`push`](Self::push)'s.
+    /// See [`push`](Self::push).
     pub fn active<T: Data>(&mut self, input: &TestInput<T>) -> Result<(), Error> {
         self.run(|harness| harness.control(&input.feeder, Control::Active))
     }
 
-    /// Ends an input as a bounded source does: with the last of all watermarks, and the end.
+    /// Ends the input like a bounded source: sends the maximum watermark, then the end of input.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -333,12 +333,12 @@ impl TestJob {
     /// ```
     ///
     /// # Errors
-    /// As [`push`](Self::push)'s.
+    /// See [`push`](Self::push).
     pub fn end_input<T: Data>(&mut self, input: &TestInput<T>) -> Result<(), Error> {
         self.run(|harness| harness.control(&input.feeder, Control::EndOfInput))
     }
 
-    /// Sets the clock that processing time is taken from, in milliseconds; what is due happens before it returns.
+    /// Sets the processing time, in milliseconds. Due timers fire before the call returns.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -351,12 +351,13 @@ impl TestJob {
     /// ```
     ///
     /// # Errors
-    /// As [`push`](Self::push)'s.
+    /// See [`push`](Self::push).
     pub fn set_processing_time(&mut self, time: i64) -> Result<(), Error> {
         self.run(|harness| harness.set_processing_time(time))
     }
 
-    /// Makes a savepoint of the job in a folder that holds none: see [`with_arguments`](Self::with_arguments).
+    /// Writes a savepoint to `folder`, which must not already contain a savepoint. See
+    /// [`with_arguments`](Self::with_arguments).
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -370,7 +371,7 @@ impl TestJob {
     /// ```
     ///
     /// # Errors
-    /// As [`push`](Self::push)'s, or the folder cannot be written.
+    /// See [`push`](Self::push). Also fails if checkpointing is disabled or the folder cannot be written.
     pub fn save(&mut self, folder: &str) -> Result<(), Error> {
         self.run(|harness| harness.save(folder))
     }

@@ -1,8 +1,8 @@
-//! Unit tests of operators and pipelines: elements go in one by one, the clock is set by hand, everything that comes
-//! out is seen, in order.
+//! Harnesses for unit tests of operators and pipelines. A test feeds individual elements, sets the clock and inspects
+//! all output in order.
 //!
-//! What runs are the real operators in real tasks with the real exchanges between them, only without a cluster. Each
-//! call returns when all that it caused has happened, so a test needs neither to wait nor to guess.
+//! The harnesses run the real operators, tasks and exchanges, without a cluster. Each call returns after all its
+//! effects are complete, so tests need not sleep or poll.
 //!
 //! ```
 //! use tidemill::testing::{TestEvent, TestHarness, TestStream};
@@ -21,9 +21,9 @@
 //! # }
 //! ```
 //!
-//! [`TestHarness`] has one input and one output, and the side outputs of its last operator. [`TestJob`] has any number
-//! of both. A job under test runs in streaming mode with parallelism 1 unless it is told otherwise; its clock begins
-//! at 0. It must contain no source of its own that has no end.
+//! [`TestHarness`] has one input, one output and the side outputs of its last operator. [`TestJob`] has any number of
+//! inputs and outputs. By default, the job runs in streaming mode with parallelism 1. Processing time starts at 0. The
+//! job must not contain unbounded sources other than the test inputs.
 
 mod harness;
 mod job;

@@ -1,8 +1,8 @@
-//! What came out of a job under test.
+//! The recorded output of a job under test.
 
 use tidemill_dataflow::harness::{Observations, TestEvent};
 
-/// What came out of one stream of a job under test.
+/// The recorded output of one stream of a job under test.
 ///
 /// ```
 /// # fn main() -> Result<(), tidemill::Error> {
@@ -22,7 +22,7 @@ pub struct TestOutput<T> {
 }
 
 impl<T: Clone> TestOutput<T> {
-    /// Everything since the last [`take_events`](Self::take_events), in order.
+    /// Returns all events since the last [`take_events`](Self::take_events), in order.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -39,7 +39,7 @@ impl<T: Clone> TestOutput<T> {
         self.observations.events().clone()
     }
 
-    /// The records among the [`events`](Self::events).
+    /// Returns the records among the [`events`](Self::events).
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -56,7 +56,7 @@ impl<T: Clone> TestOutput<T> {
         records(&self.observations.events())
     }
 
-    /// The watermarks among the [`events`](Self::events).
+    /// Returns the watermarks among the [`events`](Self::events).
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -78,7 +78,7 @@ impl<T: Clone> TestOutput<T> {
         self.observations.events().iter().filter_map(time).collect()
     }
 
-    /// Takes what came since the last call.
+    /// Removes and returns the events since the previous call.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

@@ -1,4 +1,4 @@
-//! Sources of files: which files are read, and as what.
+//! File sources: input paths, watching and character encodings.
 
 mod options;
 mod records;
@@ -13,12 +13,17 @@ use tidemill_dataflow::runtime::source::{FileSplits, encoding};
 pub use self::options::{CsvOptions, JsonOptions};
 use crate::environment::Environment;
 
-/// Which files a source reads; where these are the defaults, a path alone will do.
+/// The input files of a source. Sources also accept a plain path, which uses the default settings.
 ///
-/// A path is a file, a folder with all that is in it, or, if nothing has that very name, a pattern: `*` stands for any part of
-/// a name, `?` for a letter, `[abc]` for one of several, `**` for any folders. What several of them name is read once.
+/// A path names a file or a folder, which is read recursively. A file that matches several paths is read once. A path
+/// that does not exist is treated as a glob pattern:
+/// - `*` matches any part of a name.
+/// - `?` matches one character.
+/// - `[abc]` matches one of the listed characters.
+/// - `**` matches any number of folders.
 ///
-/// Files may be compressed with gzip, zstd, bzip2 or xz, whatever their names, and be pipes, such as `/dev/stdin`.
+/// Compression with gzip, zstd, bzip2 or xz is detected regardless of the file name. Pipes such as `/dev/stdin` are
+/// supported.
 ///
 /// ```
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -41,9 +46,9 @@ pub struct Files {
     encoding: Option<String>,
 }
 
-/// What names the files of a source: a path, or [`Files`].
+/// The input argument of a file source: a path or [`Files`].
 pub trait IntoFiles {
-    /// The files.
+    /// Converts the value to [`Files`].
     fn into_files(self) -> Files;
 }
 
@@ -60,7 +65,7 @@ impl IntoFiles for Files {
 }
 
 impl Files {
-    /// The files of one path.
+    /// Selects the files at one path.
     ///
     /// ```
     /// let files = tidemill::Files::new("2026/*.csv");
@@ -70,7 +75,7 @@ impl Files {
         Self::of([path])
     }
 
-    /// The files of several paths, in their order.
+    /// Selects the files at several paths, in the given order.
     ///
     /// ```
     /// let files = tidemill::Files::of(["2025", "2026/january.csv"]);
@@ -81,8 +86,8 @@ impl Files {
         Self { paths, watch: None, encoding: None }
     }
 
-    /// Reads files that appear later, too: it is looked for them every `interval`. Such a source does not end by itself.
-    /// [`watch_text_files`](Environment::watch_text_files) says how to put files there.
+    /// Polls for new files every `interval`, which makes the source unbounded. See
+    /// [`watch_text_files`](Environment::watch_text_files) for how to add files safely.
     ///
     /// ```
     /// use std::time::Duration;
@@ -95,9 +100,9 @@ impl Files {
         Self { watch: Some(interval), ..self }
     }
 
-    /// How letters are written, by a name of the [WHATWG's list](https://encoding.spec.whatwg.org/#names-and-labels), such as
-    /// `windows-1252`, `latin1` or `utf-16le`. By default they are UTF-8, or UTF-16 if a mark says so. Each file is read by one
-    /// sub-task then.
+    /// Sets the character encoding by its [WHATWG label](https://encoding.spec.whatwg.org/#names-and-labels), such as
+    /// `windows-1252`, `latin1` or `utf-16le`. Each file is then read by a single sub-task. The default is UTF-8, or
+    /// UTF-16 if a byte order mark indicates it.
     ///
     /// ```
     /// let files = tidemill::Files::new("export.csv").encoding("windows-1252");
@@ -108,7 +113,7 @@ impl Files {
         Self { encoding: Some(name.to_owned()), ..self }
     }
 
-    /// What of them is in a job's fingerprint.
+    /// Returns the settings included in the job's fingerprint.
     fn parameters(&self) -> Vec<String> {
         let mut parameters: Vec<String> = self.paths.iter().map(|path| format!("input {}", path.display())).collect();
         parameters.extend(self.watch.map(|interval| format!("watched every {interval:?}")));
@@ -118,7 +123,7 @@ impl Files {
 }
 
 impl Environment {
-    /// Has `execute` fail if the options of a source make no sense.
+    /// Records invalid source options so that `execute` fails.
     fn check_options(&self, source: &str, checked: Result<(), String>) {
         if let Err(reason) = checked {
             let defect = flow::Error::SourceOptions { source_name: source.to_owned(), reason };
@@ -126,7 +131,7 @@ impl Environment {
         }
     }
 
-    /// The splits of files, for a source of this name.
+    /// Validates and registers the input files. `source` is the name used in errors.
     fn file_splits(&self, source: &str, files: &Files) -> FileSplits {
         let named = files.encoding.as_deref();
         let encoding = named.and_then(encoding);

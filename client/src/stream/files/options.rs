@@ -1,15 +1,15 @@
-//! How files of records are read.
+//! Options for reading CSV and JSON Lines files.
 
 use tidemill_dataflow::format::{BadRecord, CsvLines};
 use tidemill_dataflow::function::OutputTag;
 use tidemill_dataflow::runtime::counter::Counter;
 use tidemill_dataflow::runtime::source::BadRecords;
 
-/// Methods that the options of all formats have, with an example each.
+/// Defines the option methods shared by all formats, with their examples.
 macro_rules! line_options {
     ($options:ident) => {
         impl $options {
-            /// Leaves out lines that are no record, and counts them; by default the first one fails the job.
+            /// Skips malformed lines and counts them in `counter`. By default, a malformed line fails the job.
             ///
             /// ```
             /// # fn main() -> Result<(), tidemill::Error> {
@@ -26,7 +26,7 @@ macro_rules! line_options {
                 self
             }
 
-            /// Sends lines that are no record to a side output of the source, with what is wrong with them.
+            /// Sends malformed lines and their errors to a side output of the source.
             ///
             /// ```
             /// use tidemill::{BadRecord, OutputTag};
@@ -41,7 +41,8 @@ macro_rules! line_options {
                 self
             }
 
-            /// The most bytes of a line, 64 MiB at most and by default; a longer one is no record.
+            /// Sets the maximum line length in bytes. Longer lines count as malformed. The default and upper limit is
+            /// 64 MiB.
             ///
             /// ```
             #[doc = concat!("let options = tidemill::", stringify!($options), "::default().max_line_bytes(1 << 20);")]
@@ -56,7 +57,7 @@ macro_rules! line_options {
     };
 }
 
-/// How CSV files are read.
+/// Options for reading CSV files.
 ///
 /// ```
 /// let options = tidemill::CsvOptions::default().header(true).delimiter(';');
@@ -70,9 +71,8 @@ pub struct CsvOptions {
 }
 
 impl CsvOptions {
-    /// Whether the first line of each file names the fields: then those of a struct are found by their names, in any
-    /// order, else by their places. The case of letters and blanks around a name do not matter where only one field can be
-    /// meant.
+    /// Sets whether the first line of each file contains field names. Struct fields are matched by name with a header,
+    /// and by position without. Matching ignores case and surrounding whitespace if the result is unambiguous.
     ///
     /// ```
     /// let options = tidemill::CsvOptions::default().header(true);
@@ -84,7 +84,7 @@ impl CsvOptions {
         self
     }
 
-    /// What stands between two fields.
+    /// Sets the field delimiter.
     ///
     /// ```
     /// let options = tidemill::CsvOptions::default().delimiter('\t');
@@ -96,7 +96,7 @@ impl CsvOptions {
         self
     }
 
-    /// How many lines each file has above its header, or above its first record: a title, say.
+    /// Sets the number of lines, such as titles, to skip before each file's header or first record.
     ///
     /// ```
     /// let options = tidemill::CsvOptions::default().title_rows(1).header(true);
@@ -108,7 +108,7 @@ impl CsvOptions {
         self
     }
 
-    /// Leaves out lines that begin so.
+    /// Skips lines that start with `begin`.
     ///
     /// ```
     /// let options = tidemill::CsvOptions::default().comment('#');
@@ -120,8 +120,8 @@ impl CsvOptions {
         self
     }
 
-    /// Whether fields in quotes may hold line ends, as they may by default. A large file is then read ahead by one sub-task,
-    /// which finds out where records begin; without it a record is a line.
+    /// Sets whether quoted fields may contain line breaks. If enabled (the default), one sub-task scans ahead in each
+    /// large file to find record boundaries. Otherwise each line is a record.
     ///
     /// ```
     /// let options = tidemill::CsvOptions::default().multiline(false);
@@ -133,7 +133,7 @@ impl CsvOptions {
         self
     }
 
-    /// Whether numbers have a decimal comma: `1.234,5` is 1234.5 then.
+    /// Sets whether numbers use a decimal comma, so that `1.234,5` is parsed as 1234.5.
     ///
     /// ```
     /// let options = tidemill::CsvOptions::default().delimiter(';').decimal_comma(true);
@@ -145,10 +145,9 @@ impl CsvOptions {
         self
     }
 
-    /// How dates are written, for fields whose types are those of `chrono`, `time` or `jiff`; by default as ISO 8601 says:
-    /// `2026-12-18`.
+    /// Sets the date format for fields with `chrono`, `time` or `jiff` types. The default is ISO 8601: `2026-12-18`.
     ///
-    /// `%d`, `%m` and `%Y` (or `%y`) stand for day, month and year, `%H`, `%M` and `%S` for a time of day.
+    /// `%d`, `%m` and `%Y` (or `%y`) match day, month and year. `%H`, `%M` and `%S` match hour, minute and second.
     ///
     /// ```
     /// let options = tidemill::CsvOptions::default().date_format("%d.%m.%Y");
@@ -160,7 +159,7 @@ impl CsvOptions {
         self
     }
 
-    /// What stands for an empty field, and so for `None`.
+    /// Sets the values that are read as an empty field, and therefore as `None`.
     ///
     /// ```
     /// let options = tidemill::CsvOptions::default().missing_values(["-", "n/a"]);
@@ -175,7 +174,7 @@ impl CsvOptions {
 
 line_options!(CsvOptions);
 
-/// How files of JSON lines are read.
+/// Options for reading JSON Lines files.
 ///
 /// ```
 /// let options = tidemill::JsonOptions::default().max_line_bytes(1 << 20);

@@ -9,7 +9,7 @@ use crate::environment::Environment;
 use crate::stream::DataStream;
 
 impl Environment {
-    /// A stream of the records of a CSV file, or of all in a folder, without a header. See
+    /// Reads records from a CSV file or a folder of CSV files, without headers. See
     /// [`read_csv_with`](Self::read_csv_with).
     ///
     /// ```
@@ -31,15 +31,15 @@ impl Environment {
         self.read_csv_with(files, CsvOptions::default())
     }
 
-    /// A stream of the records of a CSV file, or of all in a folder.
+    /// Reads records from a CSV file or a folder of CSV files.
     ///
-    /// A record's fields make `T` by its serde form: a tuple, a struct, a list, or a map of columns. A field may stand in `"`,
-    /// with `""` for `"`, and hold line ends there. A short record ends in empty fields; a long one is none, unless those
-    /// behind are empty. Empty lines are left out. Files are found and decoded as by
+    /// Each row is deserialized into `T`: a tuple, struct, list or map of columns. A field quoted with `"` may contain
+    /// line breaks, and `""` for a literal quote. Short rows are padded with empty fields. Rows with extra fields are
+    /// malformed unless those fields are empty. Empty lines are skipped. Files are discovered and decoded as in
     /// [`read_text_file`](Self::read_text_file).
     ///
-    /// A line that is no record fails the job, or whatever the options say, with the file, the place and the field. A
-    /// header that cannot be read always fails it.
+    /// A malformed line fails the job unless `options` skips or diverts it. The error names the file, position and
+    /// field. An unreadable header always fails the job.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -75,8 +75,7 @@ impl Environment {
         self.read_records(name, &files.into_files(), options.lines, options.bad, options.bytes_max)
     }
 
-    /// A stream of the records of a file of JSON values, one a line, or of all files in a folder. See
-    /// [`read_json_lines_with`](Self::read_json_lines_with).
+    /// Reads one JSON value per line from a file or folder. See [`read_json_lines_with`](Self::read_json_lines_with).
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -102,11 +101,11 @@ impl Environment {
         self.read_json_lines_with(files, JsonOptions::default())
     }
 
-    /// A stream of the records of a file of JSON values, one a line, or of all files in a folder.
+    /// Reads one JSON value per line from a file or folder.
     ///
-    /// Empty lines are left out. Files are found, and large ones read in parallel, as by
-    /// [`read_text_file`](Self::read_text_file). A line that is no record fails the job, or whatever the options say,
-    /// with the file, the place and the field.
+    /// Empty lines are skipped. Files are discovered and read in parallel as in
+    /// [`read_text_file`](Self::read_text_file). A malformed line fails the job unless `options` skips or diverts it.
+    /// The error names the file, position and field.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -10,13 +10,16 @@ use crate::environment::Environment;
 use crate::stream::DataStream;
 
 impl Environment {
-    /// A stream of the lines of a file, or of all files in a folder and its sub-folders, without their line ends.
+    /// Reads lines from a file, or recursively from a folder, and strips the line endings.
     ///
-    /// Files are cut into byte ranges, which the sub-tasks share, so one large file is read in parallel. Files and
-    /// folders whose names begin with `.` or `_` are left out. Compressed files and UTF-16 are recognised, and read by one
-    /// sub-task each; [`Files`] says what else a path may be, and names other encodings. Bytes that are no UTF-8 become
-    /// U+FFFD, and the client says at the job's end in how many lines; a line may have up to 64 MiB. A path that does not
-    /// exist fails the job. On a cluster the path must mean the same files on all task managers.
+    /// See [`Files`] for other kinds of path and other encodings.
+    /// - Files are split into byte ranges, so sub-tasks read a large file in parallel.
+    /// - Files and folders whose names start with `.` or `_` are skipped.
+    /// - Compressed and UTF-16 files are detected, and each is read by a single sub-task.
+    /// - Invalid UTF-8 is replaced with U+FFFD. The client reports the number of affected lines when the job ends.
+    /// - The maximum line length is 64 MiB.
+    /// - A missing path fails the job.
+    /// - On a cluster, the path must refer to the same files on all task managers.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -44,14 +47,13 @@ impl Environment {
         self.split_source(name, parameters, source, NoTimes)
     }
 
-    /// A stream of the lines of all files in a folder and its sub-folders, and of those that appear there later: the
-    /// folder is looked at every `interval`. It does not end by itself, so the job runs in streaming mode. For other formats
-    /// there is [`Files::watch`].
+    /// Reads lines from a folder recursively and polls for new files every `interval`. The source is unbounded, so the
+    /// job runs in streaming mode. For other formats, use [`Files::watch`].
     ///
-    /// A file is read once, as it is when it is first seen: write it elsewhere, or under a name that begins with `.`
-    /// or `_`, and rename it when it is complete. Otherwise it is as
-    /// [`read_text_file`](Self::read_text_file). One that is renamed, or whose folder was away for up to a day, is not read
-    /// again. After a failure a job without checkpoints reads all files that are there once more.
+    /// Each file is read once, with the contents it has when discovered. Write the file elsewhere or under a name
+    /// starting with `.` or `_`, then rename it when complete. Files are not read again after a rename, or after their
+    /// folder was missing for up to a day. After a failure, a job without checkpoints rereads all existing files. Other
+    /// behaviour matches [`read_text_file`](Self::read_text_file).
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -1,4 +1,4 @@
-//! Windows that make something else of their records.
+//! Window functions whose result type may differ from the record type.
 
 use tidemill_dataflow::engine::window::TimeWindow;
 use tidemill_dataflow::function::{Aggregate, ProcessWindowFunction};
@@ -12,7 +12,7 @@ use super::windows::WindowKind;
 use crate::stream::DataStream;
 
 impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>> WindowedStream<P, S, W, E> {
-    /// Aggregates a window's records, and makes a result of key, window and aggregate.
+    /// Aggregates a window's records, then maps the key, window and aggregate to a result with `function`.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -67,16 +67,17 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         self.operate("Window Aggregate", AggregateWindow::new(Typed(aggregate), function))
     }
 
-    /// Calls a function with all records of a window, which are kept until then.
+    /// Buffers a window's records and passes them to `function` when the window fires.
     ///
-    /// They come in the order in which they arrived, piece by piece where windows overlap or sessions became one.
+    /// Records are in arrival order. In overlapping windows and merged sessions, that order holds only within each pane
+    /// or original session.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
     /// use std::time::Duration;
     /// use tidemill::{Collector, UserError, WatermarkStrategy, WindowContext, Windows};
     ///
-    /// /// The median of each window, with when the window ends.
+    /// /// Emits each window's end time and median.
     /// #[derive(Clone)]
     /// struct Median;
     ///
@@ -113,9 +114,9 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
 where
     S::Key: Data,
 {
-    /// Aggregates a window's records; emits pairs of key and result.
+    /// Aggregates a window's records. Emits `(key, result)` pairs.
     ///
-    /// See [`aggregate_with`](Self::aggregate_with) for an aggregate, and for results that name their windows.
+    /// See [`aggregate_with`](Self::aggregate_with) for another example, and to include the window in the result.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -157,10 +158,10 @@ where
         self.aggregate_with(aggregate, |key, _, result| (key.clone(), result))
     }
 
-    /// Folds a window's records into a value that begins as `initial`; emits pairs of key and value.
+    /// Folds a window's records into a value, starting from `initial`. Emits `(key, value)` pairs.
     ///
-    /// Windows that overlap fold each for itself, and sessions cannot: they, and whoever wants overlapping windows to
-    /// share, use [`fold_merging`](Self::fold_merging).
+    /// Overlapping windows are folded separately, and session windows are not supported. Use
+    /// [`fold_merging`](Self::fold_merging) for sessions, or to share work between overlapping windows.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -180,7 +181,7 @@ where
         self.operate("Window Fold", AggregateWindow::new(Folding::new(initial, add, NoMerge), pair))
     }
 
-    /// The same for values that can be merged, the later into the former.
+    /// Works like [`fold`](Self::fold) for mergeable values. `merge` merges the later value into the earlier value.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -211,7 +212,7 @@ where
         self.operate("Window Fold", AggregateWindow::new(Folding::new(initial, add, merge), pair))
     }
 
-    /// Counts a window's records; emits pairs of key and count.
+    /// Counts a window's records. Emits `(key, count)` pairs.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

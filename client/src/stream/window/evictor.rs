@@ -1,4 +1,4 @@
-//! Evictors as a program names them: what is taken out of a window around its function.
+//! The API for evictors, which remove records from windows.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,10 +7,10 @@ use tidemill_dataflow::engine::window::{AnyEvictor, Error, Evictor as CustomEvic
 
 use super::windows::millis;
 
-/// What is taken out of a window before its function sees it, or after.
+/// A policy that removes records from a window before or after the window function runs.
 ///
-/// A window with an evictor keeps all its records, and aggregates them anew whenever it fires; if none is left, it has no
-/// result.
+/// A window with an evictor buffers all its records and aggregates them again on each firing. If no records remain, the
+/// window emits no result.
 ///
 /// ```
 /// use tidemill::{Evictor, Trigger, Windows};
@@ -31,7 +31,7 @@ pub struct Evictor<T> {
 }
 
 impl<T: 'static> Evictor<T> {
-    /// Keeps the last records, this many.
+    /// Keeps the last `keep` records.
     ///
     /// ```
     /// # let evictor: tidemill::Evictor<u64> =
@@ -52,8 +52,8 @@ impl<T: 'static> Evictor<T> {
         Self::of(move |order| AnyEvictor::time(millis(keep), order))
     }
 
-    /// Keeps the records whose distance to the last one is below the threshold; the function gets a record and the
-    /// last one.
+    /// Keeps the records whose distance to the last record is below `threshold`. `distance` receives a record and the
+    /// last record.
     ///
     /// ```
     /// let evictor = tidemill::Evictor::delta(0.5, |one: &f64, last: &f64| (one - last).abs());
@@ -63,12 +63,12 @@ impl<T: 'static> Evictor<T> {
         Self::of(move |order| AnyEvictor::delta(threshold, order, distance))
     }
 
-    /// An evictor of one's own, which is asked before and after the window's function.
+    /// Wraps a user-defined evictor, which is called before and after the window function.
     ///
     /// ```
     /// use tidemill::{CustomEvictor, Evictor, Stamped, TimeWindow, Trigger, Windows};
     ///
-    /// /// Zeros do not count.
+    /// /// Evicts zeros.
     /// struct NoZeros;
     ///
     /// impl CustomEvictor<u64> for NoZeros {
@@ -89,7 +89,7 @@ impl<T: 'static> Evictor<T> {
         Self::of(move |_| Ok(AnyEvictor::custom(evictor)))
     }
 
-    /// Evicts after the window's function has seen the records, not before.
+    /// Evicts after the window function runs instead of before.
     ///
     /// ```
     /// # let evictor: tidemill::Evictor<u64> =
@@ -103,7 +103,6 @@ impl<T: 'static> Evictor<T> {
         Self { order: Order::Before, make: Box::new(make) }
     }
 
-    /// The engine's form.
     pub(super) fn build(self) -> Result<AnyEvictor<T>, Error> {
         (self.make)(self.order)
     }

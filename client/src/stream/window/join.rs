@@ -1,4 +1,4 @@
-//! Joins and groups of two keyed streams, window by window.
+//! Window joins and co-groups of two keyed streams.
 
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::settings::Settings;
 use super::windows::{WindowKind, Windows, millis};
 use crate::stream::{DataStream, Either, KeyedStream};
 
-/// That pairs are wanted, one record of each stream.
+/// Marker for a join, whose function receives one record from each stream.
 ///
 /// ```
 /// # use std::marker::PhantomData;
@@ -23,7 +23,7 @@ use crate::stream::{DataStream, Either, KeyedStream};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pairs;
 
-/// That groups are wanted, all records of both streams.
+/// Marker for a co-group, whose function receives all of a window's records from both streams.
 ///
 /// ```
 /// # use std::marker::PhantomData;
@@ -62,7 +62,7 @@ pub struct JoinedStreams<P, S, Q, U, M> {
     mode: PhantomData<M>,
 }
 
-/// Two keyed streams in windows, that lack but the function.
+/// A windowed join or co-group, completed by calling `apply`.
 ///
 /// ```
 /// # fn main() -> Result<(), tidemill::Error> {
@@ -72,7 +72,7 @@ pub struct JoinedStreams<P, S, Q, U, M> {
 /// # let env = tidemill::Environment::from_args()?;
 /// let left = env.generate_sequence(0..3, None).key_by(|number| *number);
 /// let right = env.generate_sequence(2..5, None).key_by(|number| *number);
-/// // By the clock and at its end: both may come in the same hour, or not.
+/// // In processing time, matching records may arrive in different hours and then do not join.
 /// let windowed = left.join(right).window(Windows::tumbling(Duration::from_secs(3600)).in_processing_time());
 /// let common = windowed.apply(|left, right| (*left, *right)).collect();
 /// assert!(env.execute("common")?.collected(&common)?.len() < 2);
@@ -86,8 +86,7 @@ pub struct WindowedJoin<P: Pipe, S, Q: Pipe, U, M, W> {
 }
 
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
-    /// Joins the records of this stream and another one that have the same key and are in the same window. See
-    /// [`JoinedStreams`].
+    /// Joins the records of this stream and `other` that share a key and a window. See [`JoinedStreams`].
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -106,8 +105,8 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         JoinedStreams { left: self, right: other, mode: PhantomData }
     }
 
-    /// Groups the records of this stream and another one that have the same key and are in the same window, whether
-    /// both have any or only one. See [`WindowedJoin::apply`](WindowedJoin#method.apply-1).
+    /// Groups the records of this stream and `other` that share a key and a window. One side of a group may be empty.
+    /// See [`WindowedJoin::apply`](WindowedJoin#method.apply-1).
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -134,7 +133,7 @@ where
     Q: Pipe,
     U: KeySelector<Q::Out, Key = S::Key>,
 {
-    /// Puts the records of both streams into windows: sessions are of both together.
+    /// Assigns the records of both streams to windows. Sessions span both streams.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -166,7 +165,7 @@ where
     U: KeySelector<Q::Out, Key = S::Key>,
     W: WindowKind<Either<P::Out, Q::Out>>,
 {
-    /// Has windows fire when this trigger says so.
+    /// Sets the trigger that decides when windows fire.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -186,8 +185,8 @@ where
         self
     }
 
-    /// Keeps windows of event time for so long after the watermark has passed their end: a record that comes meanwhile
-    /// has its window fire again.
+    /// Retains event-time windows for `lateness` after the watermark passes their end. A record arriving in that period
+    /// fires its window again.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -208,7 +207,7 @@ where
         self
     }
 
-    /// Has late records emitted to a side output of the join's operator, instead of dropped.
+    /// Sends late records to a side output of the join operator instead of dropping them.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -256,7 +255,7 @@ where
     U: KeySelector<Q::Out, Key = S::Key>,
     W: WindowKind<Either<P::Out, Q::Out>>,
 {
-    /// Makes one record of each pair of records in a window.
+    /// Maps each joined pair in a window to one record.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -296,7 +295,7 @@ where
     U: KeySelector<Q::Out, Key = S::Key>,
     W: WindowKind<Either<P::Out, Q::Out>>,
 {
-    /// Makes any number of records of a key's records in a window.
+    /// Maps a key's records in a window to zero or more records.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

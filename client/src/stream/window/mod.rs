@@ -1,4 +1,4 @@
-//! Windows: pieces of a stream that are aggregated each for itself.
+//! Windows: groups of a stream's records that are aggregated separately.
 
 mod aggregate;
 mod evictor;
@@ -25,11 +25,11 @@ pub use join::{Groups, JoinedStreams, Pairs, WindowedJoin};
 pub use trigger::Trigger;
 pub use windows::{DynamicSessionWindows, GlobalWindow, RegularWindows, SessionWindows, Windows};
 
-/// A keyed stream whose records are put into windows.
+/// A keyed stream whose records are assigned to windows.
 ///
-/// Results have the event time of their window's last millisecond. A record that comes when all its windows have been
-/// forgotten is late: it goes to the [side output for late records](Self::late_output), or is dropped and counted in
-/// the job's counter `late-records-dropped`.
+/// A result's event time is its window's last millisecond. A record is late if all its windows have expired. Late
+/// records go to the [side output for late records](Self::late_output), if set. Otherwise they are dropped and counted
+/// in the job's `late-records-dropped` counter.
 ///
 /// ```
 /// # fn main() -> Result<(), tidemill::Error> {
@@ -61,7 +61,7 @@ pub struct WindowedStream<P: Pipe, S, W, E = NoEvictor> {
 }
 
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
-    /// Puts each key's records into windows.
+    /// Assigns each key's records to windows.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -84,7 +84,7 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         WindowedStream { stream: self.stream, selector: self.selector, settings }
     }
 
-    /// Windows of `records` records of a key each. What is left of them at the end of input is not emitted.
+    /// Creates tumbling windows of `records` records per key. Incomplete windows are not emitted at the end of input.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -101,7 +101,7 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
         windowed
     }
 
-    /// A window that fires with every `slide` records of a key, over the last `records` of them.
+    /// Creates a window over each key's last `records` records, which fires every `slide` records.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -124,7 +124,7 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// Puts all records into windows, in one sub-task: as with [`key_by`](Self::key_by) and one key, `()`.
+    /// Assigns all records to windows in a single sub-task, like [`key_by`](Self::key_by) with the constant key `()`.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -144,7 +144,7 @@ impl<P: Pipe> DataStream<P> {
     }
 }
 
-/// Finds `()` as the key of all records.
+/// A key selector that returns `()` for every record.
 ///
 /// ```
 /// # use tidemill::Windows;
@@ -170,7 +170,7 @@ impl<T: 'static> KeySelector<T> for OneKey {
 }
 
 impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>> WindowedStream<P, S, W, E> {
-    /// Has windows fire when this trigger says so. See [`Trigger`].
+    /// Sets the [`Trigger`] that decides when windows fire.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -188,7 +188,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         self
     }
 
-    /// Has records taken out of windows when they fire. See [`Evictor`].
+    /// Sets the [`Evictor`] that removes records when a window fires.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -212,8 +212,8 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         WindowedStream { stream: self.stream, selector: self.selector, settings }
     }
 
-    /// Keeps windows of event time for so long after the watermark has passed their end: a record that comes meanwhile
-    /// has its window fire again.
+    /// Retains event-time windows for `lateness` after the watermark passes their end. A record arriving in that period
+    /// fires its window again.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -233,7 +233,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         self
     }
 
-    /// Has late records emitted to a side output of the windows' operator, instead of dropped.
+    /// Sends late records to a side output of the window operator instead of dropping them.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -258,7 +258,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         self
     }
 
-    /// The operator.
+    /// Adds a keyed exchange followed by the window operator.
     fn operate<F>(self, name: &str, function: F) -> DataStream<Windowed<P::Out, W, E, S, F>>
     where
         F: WindowFunction<S::Key, P::Out>,

@@ -1,4 +1,4 @@
-//! Windows that reduce their records to one of the same type.
+//! Window functions that reduce records to one record of the same type.
 
 use std::ops::AddAssign;
 
@@ -11,9 +11,9 @@ use super::windows::WindowKind;
 use crate::stream::DataStream;
 
 impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>> WindowedStream<P, S, W, E> {
-    /// Reduces a window's records to one, by a function that takes the later into the former.
+    /// Reduces a window's records to one record. `function` merges the later record into the earlier record.
     ///
-    /// Windows that overlap, and sessions, reduce what was reduced: the order in which records are grouped must not
+    /// Overlapping windows and sessions combine partial results, so the order in which records are grouped must not
     /// matter.
     ///
     /// ```
@@ -32,9 +32,9 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         self.reduce_as("Window Reduce", function)
     }
 
-    /// Sums one field of a window's records; the other fields are those of the first record.
+    /// Sums one field per window. The other fields come from the first record.
     ///
-    /// A sum that overflows its type panics, and so fails the job, where the program checks for overflow.
+    /// If overflow checks are enabled, an overflow panics and fails the job.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -53,7 +53,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         self.reduce_as("Window Sum", move |sum, mut record| *field(sum) += *field(&mut record))
     }
 
-    /// The least value of one field in a window; the other fields are those of the first record.
+    /// Computes the minimum of one field per window. The other fields come from the first record.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -78,7 +78,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         })
     }
 
-    /// The greatest value of one field in a window; the other fields are those of the first record.
+    /// Computes the maximum of one field per window. The other fields come from the first record.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -103,7 +103,8 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         })
     }
 
-    /// The record with the least value in a window; of several the first, in the order of [`process`](Self::process).
+    /// Selects the record with the minimum value per window. On a tie, the first record in [`process`](Self::process)
+    /// order wins.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -126,7 +127,8 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
         })
     }
 
-    /// The record with the greatest value in a window; of several the first, in the order of [`process`](Self::process).
+    /// Selects the record with the maximum value per window. On a tie, the first record in [`process`](Self::process)
+    /// order wins.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

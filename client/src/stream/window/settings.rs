@@ -1,4 +1,4 @@
-//! What a program has said about windows, and how an operator is made of it.
+//! Window settings and construction of the window operator.
 
 use tidemill_dataflow::engine::window::{AnyTrigger, Assigner, Error, Windowing};
 use tidemill_dataflow::flow::{self, FlowBuilder, VertexIndex};
@@ -11,7 +11,6 @@ use super::windows::{WindowKind, Windows};
 use crate::environment::Environment;
 use crate::stream::{DataStream, keyed_types};
 
-/// Which windows, and all that can be set about them.
 pub(super) struct Settings<T, W, E> {
     pub(super) windows: Windows<W>,
     pub(super) trigger: Option<AnyTrigger<T>>,
@@ -20,11 +19,11 @@ pub(super) struct Settings<T, W, E> {
     pub(super) lateness: i64,
     pub(super) late: Option<OutputTag<T>>,
     pub(super) parallelism: u32,
-    /// What was wrong with a setting.
+    /// Error from an invalid setting, if any, to be reported by `execute`.
     pub(super) error: Option<Error>,
 }
 
-/// The operator that is made of all this.
+/// The window operator built from `Settings`.
 pub(super) type Windowed<T, W, E, S, F> =
     Window<T, S, <W as WindowKind<T>>::Gap, <E as Eviction<T>>::Around<<S as KeySelector<T>>::Key, F>>;
 
@@ -35,7 +34,7 @@ impl<T: Data, W, E> Settings<T, W, E> {
 }
 
 impl<T: Data, W: WindowKind<T>, E: Eviction<T>> Settings<T, W, E> {
-    /// Adds the operator; `exchange` leads its input to the vertex.
+    /// Adds the operator. `exchange` connects the inputs to the new vertex.
     pub(super) fn operate<S, F>(
         self,
         environment: Environment,

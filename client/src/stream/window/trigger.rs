@@ -1,4 +1,4 @@
-//! Triggers as a program names them: when windows fire.
+//! The API for triggers, which decide when windows fire.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use tidemill_dataflow::engine::window::{AnyTrigger, Trigger as CustomTrigger};
 
 use super::windows::millis;
 
-/// When windows fire, other than once at their end.
+/// A policy for when windows fire, replacing the default of firing at the window's end.
 ///
 /// ```
 /// use std::time::Duration;
@@ -26,7 +26,7 @@ use super::windows::millis;
 pub struct Trigger<T>(pub(super) AnyTrigger<T>);
 
 impl<T> Trigger<T> {
-    /// Fires when the watermark passes the end of the window, and then with each late record that is still allowed.
+    /// Fires when the watermark passes the window's end, then for each record within the allowed lateness.
     ///
     /// ```
     /// # let trigger: tidemill::Trigger<u64> =
@@ -37,7 +37,7 @@ impl<T> Trigger<T> {
         Self(AnyTrigger::EventTime)
     }
 
-    /// Fires when the clock passes the end of the window.
+    /// Fires when processing time passes the window's end.
     ///
     /// ```
     /// # let trigger: tidemill::Trigger<u64> =
@@ -48,7 +48,7 @@ impl<T> Trigger<T> {
         Self(AnyTrigger::ProcessingTime)
     }
 
-    /// Fires whenever this many records have come.
+    /// Fires every `records` records.
     ///
     /// ```
     /// # let trigger: tidemill::Trigger<u64> =
@@ -71,7 +71,7 @@ impl<T> Trigger<T> {
         Self(AnyTrigger::ContinuousEventTime(millis(interval)))
     }
 
-    /// Fires at each multiple of `interval` by the clock.
+    /// Fires at each multiple of `interval` in processing time.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -83,8 +83,8 @@ impl<T> Trigger<T> {
         Self(AnyTrigger::ContinuousProcessingTime(millis(interval)))
     }
 
-    /// Fires when a record's `position` is farther than `threshold` from that of the record that fired last, or that
-    /// came first. Sessions cannot have it.
+    /// Fires when a record's `position` differs from the reference by more than `threshold`. The reference is the last
+    /// record that fired, or initially the first record. Session windows are not supported.
     ///
     /// ```
     /// let trigger = tidemill::Trigger::delta(0.5, |temperature: &f64| *temperature);
@@ -106,7 +106,7 @@ impl<T> Trigger<T> {
         Self(AnyTrigger::Never)
     }
 
-    /// A trigger of one's own.
+    /// Wraps a user-defined trigger.
     ///
     /// ```
     /// use tidemill::{CustomTrigger, TimeWindow, Trigger, TriggerContext, TriggerResult, Windows};
@@ -133,7 +133,7 @@ impl<T> Trigger<T> {
         Self(AnyTrigger::Custom(Arc::new(trigger)))
     }
 
-    /// Drops what is in the window whenever it fires.
+    /// Discards the window's contents after each firing.
     ///
     /// ```
     /// # let trigger: tidemill::Trigger<u64> =

@@ -1,14 +1,14 @@
-//! Which windows there are: of a fixed length, sessions, or one for everything.
+//! Window assigners: tumbling, sliding, session and global.
 
 use std::time::Duration;
 
 use tidemill_dataflow::engine::window::{Assigner, Error};
 use tidemill_dataflow::operator::window::{NoGap, SessionGap};
 
-/// Which windows records are put into.
+/// A window assigner, which decides the windows that a record belongs to.
 ///
-/// Windows go by event time unless they are said to be [in processing time](Self::in_processing_time). Lengths are
-/// whole milliseconds. Lengths that make no sense are an error of [`execute`](crate::Environment::execute).
+/// Windows use event time unless set to [processing time](Self::in_processing_time). Durations are truncated to
+/// milliseconds. Invalid durations make [`execute`](crate::Environment::execute) fail.
 ///
 /// ```
 /// use std::time::Duration;
@@ -25,7 +25,7 @@ pub struct Windows<W> {
     processing_time: bool,
 }
 
-/// Windows of one length at regular distances.
+/// Fixed-size windows that start at regular intervals: tumbling or sliding.
 ///
 /// ```
 /// use std::time::Duration;
@@ -42,7 +42,7 @@ pub struct RegularWindows {
     offset: i64,
 }
 
-/// Windows that end when no record came for some time.
+/// Windows that end after a fixed gap without records.
 ///
 /// ```
 /// use std::time::Duration;
@@ -56,7 +56,7 @@ pub struct SessionWindows {
     gap: i64,
 }
 
-/// Sessions whose records say how long they may be followed by none.
+/// Session windows whose gap is computed from each record.
 ///
 /// ```
 /// use std::time::Duration;
@@ -73,7 +73,7 @@ pub struct DynamicSessionWindows<F> {
     gap: F,
 }
 
-/// One window for everything.
+/// A single window for all records of a key.
 ///
 /// ```
 /// use tidemill::Windows;
@@ -84,23 +84,23 @@ pub struct DynamicSessionWindows<F> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GlobalWindow;
 
-/// A kind of windows for records of type `T`.
+/// A kind of window for records of type `T`.
 pub trait WindowKind<T> {
-    /// What finds the gap of dynamic sessions.
+    /// The gap extractor for dynamic sessions.
     type Gap: SessionGap<T>;
 
-    /// The engine's form of it in event time.
+    /// Returns the engine's event-time assigner.
     ///
     /// # Errors
-    /// A length makes no sense.
+    /// A duration is invalid.
     fn assigner(&self) -> Result<Assigner, Error>;
 
-    /// What finds the gap of dynamic sessions.
+    /// Returns the gap extractor for dynamic sessions.
     fn into_gap(self) -> Self::Gap;
 }
 
 impl Windows<RegularWindows> {
-    /// One window after the other, each this long; the first begins at the epoch.
+    /// Creates consecutive, non-overlapping windows of length `size`, aligned to the epoch.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -113,9 +113,9 @@ impl Windows<RegularWindows> {
         Self::of(RegularWindows { size, slide: size, sliding: false, offset: 0 })
     }
 
-    /// Windows of this size, one of which begins every `slide`.
+    /// Creates windows of length `size` that start every `slide`.
     ///
-    /// A record is in several when the slide is shorter than the size, and may be in none when it is longer.
+    /// Windows overlap if `slide` is less than `size`. If `slide` is greater, a record may belong to no window.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -127,9 +127,9 @@ impl Windows<RegularWindows> {
         Self::of(RegularWindows { size: millis(size), slide: millis(slide), sliding: true, offset: 0 })
     }
 
-    /// Has windows begin this much later, such as days of a time zone: those of UTC-8 begin 8 hours later.
+    /// Shifts window starts later by `offset`. For example, days in UTC-8 need an offset of 8 hours.
     ///
-    /// It must be less than the size of tumbling windows and the slide of sliding ones.
+    /// The offset must be less than the size of tumbling windows or the slide of sliding windows.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -145,7 +145,7 @@ impl Windows<RegularWindows> {
 }
 
 impl Windows<SessionWindows> {
-    /// Windows that end when no record of the key came for `gap`.
+    /// Creates session windows that end when a key has no records for `gap`.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -159,8 +159,7 @@ impl Windows<SessionWindows> {
 }
 
 impl<F> Windows<DynamicSessionWindows<F>> {
-    /// Windows that end when no record of the key came for the time that the last ones ask for, a millisecond at
-    /// least.
+    /// Creates session windows whose gap is computed from each record. The minimum gap is 1 ms.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -177,7 +176,8 @@ impl<F> Windows<DynamicSessionWindows<F>> {
 }
 
 impl Windows<GlobalWindow> {
-    /// One window for everything, which fires when a [trigger](super::WindowedStream::trigger) says so, and else never.
+    /// Creates a single window for all records of a key. The window never fires without a
+    /// [trigger](super::WindowedStream::trigger).
     ///
     /// ```
     /// let everything = tidemill::Windows::global();
@@ -194,9 +194,9 @@ impl<W> Windows<W> {
         Self { kind, processing_time: false }
     }
 
-    /// The same windows by the clock: records are in those of the time at which they arrive.
+    /// Switches to processing time, so that records are assigned to windows by arrival time.
     ///
-    /// Windows that are open at the end of input fire then.
+    /// All open windows fire at the end of input.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -208,7 +208,6 @@ impl<W> Windows<W> {
         Self { processing_time: true, ..self }
     }
 
-    /// The engine's form.
     pub(super) fn assigner<T>(&self) -> Result<Assigner, Error>
     where
         W: WindowKind<T>,
@@ -274,7 +273,7 @@ impl<T, F: Fn(&T) -> Duration + Clone + Send + Sync + 'static> SessionGap<T> for
     }
 }
 
-/// Whole milliseconds; what is too long is as long as can be.
+/// Converts to whole milliseconds, saturating at `i64::MAX`.
 pub(super) fn millis(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
