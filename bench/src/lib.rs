@@ -1,4 +1,4 @@
-//! What the benchmark's programs in `examples/` share: events, digests, hand-written operators and the report.
+//! Shared code of the benchmark programs in `examples/`: events, digests, hand-written operators and the report.
 //!
 //! `docs/performance.md` defines the workloads.
 

@@ -1,4 +1,4 @@
-//! A real cluster for a test: processes, programs that are submitted to it, and conditions to wait for.
+//! Starts test clusters of real processes, submits programs and waits for conditions.
 
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::fs::PermissionsExt;
@@ -12,18 +12,17 @@ use tidemill::job_client::{ClusterStatus, JobClient, JobDetails};
 pub use tidemill_demo::observe::{is_alive, sorted_lines, until};
 use tidemill_model::id::JobId;
 
-/// Elections of clusters that share a machine with many others. The usual 100 to 200 ms are for coordinators that get
-/// the processor when they need it: where twenty unoptimised processes wait for each core, leaders are elected and
-/// deposed all the time, and a submission may find none that lasts. What a test waits for must not depend on that.
+/// Relaxed election timing for clusters on an overloaded machine. The default 100 to 200 ms assumes that coordinators
+/// are scheduled promptly. With twenty unoptimised processes per core, leaders would change constantly and submissions
+/// could fail.
 const CALM: &[&str] = &[
     "coordinator.raft.heartbeat-interval=200 ms",
     "coordinator.raft.election-timeout-min=1 s",
     "coordinator.raft.election-timeout-max=2 s",
 ];
 
-/// A cluster of real processes in a folder of its own; everything is killed when it goes out of scope.
+/// A cluster of real processes in a temporary folder. All processes are killed on drop.
 pub struct TestCluster {
-    /// The processes.
     pub processes: LocalCluster,
     dir: TempDir,
 }
@@ -33,16 +32,16 @@ impl TestCluster {
     ///
     /// # Errors
     ///
-    /// When a process does not start.
+    /// A process fails to start.
     pub async fn start(coordinators: u32, task_managers: u32, slots: u32, settings: &[&str]) -> Result<Self> {
         Self::start_in(&[], coordinators, task_managers, slots, settings).await
     }
 
-    /// The same, with more variables in the environment of every server.
+    /// Starts a cluster with extra environment variables for every server.
     ///
     /// # Errors
     ///
-    /// When a process does not start.
+    /// A process fails to start.
     pub async fn start_in(
         environment: &[(String, String)],
         coordinators: u32,
@@ -54,12 +53,12 @@ impl TestCluster {
         Self::start_after(tempfile::tempdir()?, &variables, (coordinators, task_managers, slots), settings).await
     }
 
-    /// The same, but the process of this name has an empty folder of its own where others have `checkpoints`, as when that is
-    /// not mounted there. None, with the reason on standard output, where file systems must not be mounted.
+    /// Starts a cluster in which `who` sees a private, empty `checkpoints` folder, simulating a missing mount. Prints
+    /// the reason and returns `None` if mounting is not permitted.
     ///
     /// # Errors
     ///
-    /// When a process does not start.
+    /// A process fails to start.
     pub async fn start_apart(who: ProcessName, task_managers: u32, slots: u32) -> Result<Option<Self>> {
         let dir = tempfile::tempdir()?;
         let folder = dir.path().join("checkpoints");
@@ -80,7 +79,7 @@ impl TestCluster {
         Self::start_after(dir, &before, (1, task_managers, slots), &[]).await.map(Some)
     }
 
-    /// Starts programs that run these lines of a shell first.
+    /// Starts a cluster whose servers first run the shell commands in `lines`.
     async fn start_after(
         dir: TempDir,
         lines: &str,
@@ -105,13 +104,12 @@ impl TestCluster {
         Ok(Self { processes, dir })
     }
 
-    /// A path in the test's folder.
+    /// Returns a path in the test's folder.
     #[must_use]
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    /// A client of all coordinators.
     #[must_use]
     pub fn client(&self) -> JobClient {
         self.processes.client()
@@ -121,21 +119,21 @@ impl TestCluster {
     ///
     /// # Errors
     ///
-    /// When the program ends before that; the error has what it printed.
+    /// The program exits before submitting. The error includes its standard error.
     pub async fn submit(&self, program: &Path, arguments: &[&str]) -> Result<Submitted> {
         let mut command = Command::new(program);
         command.args(arguments).arg("--coordinators").arg(self.processes.addresses().join(","));
         Submitted::start(command).await
     }
 
-    /// Starts a job of `tidemill-test-job` that sums numbers; one half of them flows when the job
-    /// [goes on](HeldJob::go_on), the last few when it is [released](HeldJob::release).
+    /// Submits the `sequence` job of `tidemill-test-job`. The second half of its input waits for [`HeldJob::go_on`],
+    /// and the last few records for [`HeldJob::release`].
     ///
-    /// However slow the machine is, the job does not end before the test has seen what it waits for.
+    /// The job therefore cannot finish before the test has observed it, even on a slow machine.
     ///
     /// # Errors
     ///
-    /// When the program ends before its job is accepted; the error has what it printed.
+    /// The program exits before submitting. The error includes its standard error.
     pub async fn submit_held(&self, program: &Path, output: &str, numbers: Numbers) -> Result<HeldJob> {
         let gate = self.path(&format!("{output}.gate"));
         let output = self.path(output);
@@ -147,30 +145,30 @@ impl TestCluster {
         Ok(HeldJob { job: submitted.job, output, gate, submitted })
     }
 
-    /// The status as the leader tells it, once there is one.
+    /// Waits for a leader and returns its view of the cluster.
     ///
     /// # Errors
     ///
-    /// When no leader is found within the limit.
+    /// The wait times out.
     pub async fn leader_status(&self) -> Result<ClusterStatus> {
         let client = self.client();
         until("a leader", || async { client.leader_status().await.ok() }).await
     }
 
-    /// Which coordinator process leads.
+    /// Waits for a leader and returns its process name.
     ///
     /// # Errors
     ///
-    /// When no leader is found within the limit.
+    /// The wait times out.
     pub async fn leader(&self) -> Result<ProcessName> {
         self.leader_of(&self.leader_status().await?)
     }
 
-    /// Which coordinator process leads according to this status.
+    /// Returns the process name of the leader in `status`.
     ///
     /// # Errors
     ///
-    /// When the status names none of this cluster.
+    /// The status names no leader from this cluster.
     pub fn leader_of(&self, status: &ClusterStatus) -> Result<ProcessName> {
         let address = status.leader().context("the leader names itself")?.client_address.clone();
         let addresses = self.processes.addresses();
@@ -182,7 +180,7 @@ impl TestCluster {
     ///
     /// # Errors
     ///
-    /// When they do not within the limit.
+    /// The wait times out.
     pub async fn until_job(
         &self,
         job: JobId,
@@ -197,7 +195,7 @@ impl TestCluster {
     ///
     /// # Errors
     ///
-    /// When that does not happen within the limit.
+    /// The wait times out.
     pub async fn until_flowing(&self, job: JobId, records: u64) -> Result<JobDetails> {
         let flowing = |details: &JobDetails| {
             let running = |attempt: &tidemill::job_client::AttemptDetails| attempt.report.state.name() == "RUNNING";
@@ -207,7 +205,7 @@ impl TestCluster {
     }
 }
 
-/// A program that runs these lines of a shell and becomes another one.
+/// Writes a wrapper script that runs `lines` and then executes `program`.
 fn after(lines: &str, program: &Path, dir: &Path) -> Result<PathBuf> {
     let name = program.file_name().context("a program's name")?;
     let path = dir.join(name);
@@ -216,48 +214,44 @@ fn after(lines: &str, program: &Path, dir: &Path) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// What a held job sums.
+/// Input of a held job.
 #[derive(Debug, Clone, Copy)]
 pub struct Numbers {
-    /// How many.
     pub count: u64,
-    /// How many a second.
+    /// Records per second.
     pub rate: u64,
-    /// In how many sub-tasks.
     pub parallelism: u32,
 }
 
 /// A job that does not end before it is released.
 pub struct HeldJob {
-    /// The job.
     pub job: JobId,
-    /// Where its result will be.
     pub output: PathBuf,
     gate: PathBuf,
     submitted: Submitted,
 }
 
 impl HeldJob {
-    /// The client's process id.
+    /// Returns the client's process id.
     #[must_use]
     pub fn process_id(&self) -> u32 {
         self.submitted.process_id()
     }
 
-    /// Lets all records flow but the last.
+    /// Releases all records except the last few.
     ///
     /// # Errors
     ///
-    /// When the gate cannot be opened.
+    /// The gate file cannot be written.
     pub fn go_on(&self) -> Result<()> {
         std::fs::write(self.gate.with_extension("half"), "").context("open the gate of the second half")
     }
 
-    /// Lets the job end and waits for the program's end.
+    /// Releases all records and waits for the client to exit.
     ///
     /// # Errors
     ///
-    /// When its output cannot be read.
+    /// A gate file cannot be written, or [`Submitted::wait`] fails.
     pub async fn release(self) -> Result<Ended> {
         self.go_on()?;
         std::fs::write(self.gate.with_extension("end"), "").context("open the gate of the end")?;
@@ -267,7 +261,6 @@ impl HeldJob {
 
 /// A program that has submitted a job and waits for its end.
 pub struct Submitted {
-    /// The job.
     pub job: JobId,
     client: Client,
     errors: std::thread::JoinHandle<String>,
@@ -288,17 +281,17 @@ impl Submitted {
         Ok(Self { job, client, errors })
     }
 
-    /// The client's process id.
+    /// Returns the client's process id.
     #[must_use]
     pub fn process_id(&self) -> u32 {
         self.client.0.id()
     }
 
-    /// Waits for the program's end.
+    /// Waits for the client to exit.
     ///
     /// # Errors
     ///
-    /// When its output cannot be read.
+    /// The wait times out, or the client's output cannot be read.
     pub async fn wait(mut self) -> Result<Ended> {
         let waiting = std::thread::spawn(move || -> Result<Ended> {
             let mut stdout = String::new();
@@ -311,24 +304,24 @@ impl Submitted {
     }
 }
 
-/// A client's process, which does not outlive a test that has failed.
+/// A client process, killed on drop so that it cannot outlive a failed test.
 struct Client(Child);
 
 impl Drop for Client {
     fn drop(&mut self) {
-        // One that has ended is what we want; nothing else can go wrong with SIGKILL.
+        // SIGKILL fails only if the process has already exited.
         drop(self.0.kill().and_then(|()| self.0.wait()));
     }
 }
 
-/// Reads what a client prints; the first line that names the job is told.
+/// Collects a client's standard error, and sends the first submitted job's id to `told`.
 fn read_errors(stderr: ChildStderr, told: tokio::sync::oneshot::Sender<JobId>) -> String {
     let mut told = Some(told);
     let mut text = String::new();
     for line in BufReader::new(stderr).lines().map_while(Result::ok) {
         let job = line.strip_prefix("job ").and_then(|rest| rest.split_whitespace().next()?.parse().ok());
         if let Some((job, told)) = job.zip(told.take_if(|_| line.contains("has been submitted"))) {
-            // The test may have given up.
+            // The test may have dropped the receiver.
             let _ = told.send(job);
         }
         text += &line;
@@ -337,18 +330,16 @@ fn read_errors(stderr: ChildStderr, told: tokio::sync::oneshot::Sender<JobId>) -
     text
 }
 
-/// How a program ended.
+/// Exit code and output of a program.
 #[derive(Debug)]
 pub struct Ended {
-    /// Its exit code, none after a signal.
+    /// Exit code; `None`: killed by a signal.
     pub code: Option<i32>,
-    /// What it printed.
     pub stdout: String,
-    /// What it complained about.
     pub stderr: String,
 }
 
-/// What the test job's mode `sequence` writes for the numbers below `count`, sorted.
+/// Returns the sorted output of the `sequence` job for the numbers below `count`.
 #[must_use]
 pub fn expected_sums(count: u64) -> Vec<String> {
     let sum = |digit: u64| (0..count).filter(|n| n % 10 == digit).sum::<u64>();

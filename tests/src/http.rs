@@ -1,4 +1,4 @@
-//! Requests to a server's HTTP port, as an observer sends them.
+//! A minimal client for the servers' HTTP ports.
 
 use std::io::{Read, Write};
 
@@ -9,11 +9,11 @@ use tokio::net::TcpStream;
 
 use crate::cluster::TestCluster;
 
-/// What the server at `host:port` answers.
+/// Sends a GET request to `host:port` and returns the raw response.
 ///
 /// # Errors
 ///
-/// When it does not answer.
+/// The connection fails.
 pub async fn answer(address: &str, path: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address).await.with_context(|| format!("dial {address}"))?;
     let request = format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
@@ -23,11 +23,11 @@ pub async fn answer(address: &str, path: &str) -> Result<String> {
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
-/// The body of an answer that says 200.
+/// Sends a GET request and returns the response body.
 ///
 /// # Errors
 ///
-/// When it says something else, or nothing.
+/// The connection fails, or the status is not 200.
 pub async fn get(address: &str, path: &str) -> Result<String> {
     let answer = answer(address, path).await?;
     let (head, body) = answer.split_once("\r\n\r\n").context("an HTTP answer")?;
@@ -35,11 +35,11 @@ pub async fn get(address: &str, path: &str) -> Result<String> {
     Ok(body.to_owned())
 }
 
-/// Tells a server's fail point what to do.
+/// Sets the action of a server's fail point.
 ///
 /// # Errors
 ///
-/// When the server does not do it.
+/// The server is unreachable or rejects the request.
 pub fn set_fail_point(cluster: &TestCluster, process: ProcessName, point: &str, action: &str) -> Result<()> {
     let address = cluster.processes.http_address(process)?;
     let mut stream = std::net::TcpStream::connect(&address).with_context(|| format!("connect to {process}"))?;

@@ -1,4 +1,4 @@
-//! What the benchmarks and the tests of whole clusters share.
+//! Shared code of benchmarks and cluster tests.
 
 pub mod bench;
 pub mod cluster;

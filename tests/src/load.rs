@@ -1,4 +1,4 @@
-//! A stream of submissions that goes on while a test does something to the cluster.
+//! Background job submissions during a cluster test.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,9 +12,9 @@ use tidemill_model::job_graph::{JobGraph, JobVertex, OperatorDescriptor, SlotSha
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-/// Between two submissions: a load, and not the machine's limit.
+/// Pause between submissions, so that the load does not saturate the machine.
 const PAUSE: Duration = Duration::from_millis(5);
-/// More slots than any cluster of a test has.
+/// More slots than any test cluster has.
 const TOO_MANY: u32 = 200;
 
 /// Submits jobs, one after the other, until it is stopped.
@@ -24,7 +24,6 @@ pub struct Load {
 }
 
 impl Load {
-    /// Starts submitting.
     #[must_use]
     #[expect(clippy::disallowed_methods, reason = "a test's own task, which is waited for")]
     pub fn start(client: JobClient) -> Self {
@@ -43,18 +42,18 @@ impl Load {
         Self { stop, submitting }
     }
 
-    /// Stops, and says which jobs were accepted.
+    /// Stops submitting and returns the accepted jobs.
     ///
     /// # Errors
     ///
-    /// When one was not, although its client tried for a minute.
+    /// A submission failed despite a minute of retries.
     pub async fn stop(self) -> Result<Vec<JobId>> {
         self.stop.store(true, Ordering::Relaxed);
         self.submitting.await.context("submitting panicked")?
     }
 }
 
-/// A job that can never be placed, and so only is there.
+/// Builds a job that needs too many slots to ever be scheduled.
 #[must_use]
 pub fn waiting_job() -> JobSpec {
     let operator = OperatorDescriptor { name: "source".to_owned(), uid: "source".to_owned() };

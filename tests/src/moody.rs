@@ -1,10 +1,10 @@
-//! A job whose records may not travel between processes.
+//! A job whose records can fail to serialize or deserialize.
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use tidemill::Environment;
 
-/// A number that cannot be written when it is odd, or not be read when it is 2 modulo 4.
+/// A number that fails to serialize if odd, and to deserialize if 2 modulo 4.
 #[derive(Debug, Clone)]
 struct Moody(u64);
 
@@ -27,7 +27,7 @@ impl<'de> Deserialize<'de> for Moody {
     }
 }
 
-/// Sends the one number `only` from everywhere to everywhere, in a form that may not be written or read.
+/// Broadcasts `Moody(only)` from every sub-task.
 ///
 /// # Errors
 ///

@@ -1,9 +1,9 @@
-//! A keyed and windowed job over files whose output does not depend on failures, and what it must come to.
+//! A keyed, windowed job whose output does not depend on failures, and its expected output.
 //!
-//! Each line is `time key value`. The job writes, for each line, how many the key has had (`count key n`), and for each
-//! key and window of a second of event time the sum of the values (`window key start sum`). The times of a file only
-//! grow, and those of a later file begin where those of an earlier one end, so that no record is ever late, unless other
-//! sub-tasks go on with the files: then no later than there is event time in the files that were begun.
+//! Each input line is `time key value`. The job writes the key's running count for each line (`count key n`). It also
+//! sums each key's values in one-second event-time windows (`window key start sum`). Times ascend within and across
+//! files, so records are late only when files move to other sub-tasks. Lateness is then bounded by the event time that
+//! the partly read files span.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,14 +17,14 @@ use tidemill::{
     TimeToLive, UserError, ValueState, WatermarkStrategy, Windows,
 };
 
-/// How many keys there are: so many that state is kept in files, and not in the metadata of checkpoints.
+/// Number of keys, large enough that checkpoints store state in files rather than inline.
 pub const KEYS: u64 = 500;
-/// How many lines of event time make a second.
+/// Lines per second of event time.
 const LINES_PER_SECOND: u64 = 500;
 
 type Order = (i64, u64, u64);
 
-/// The order of a line's number.
+/// Derives an order from a line number.
 fn order(number: u64) -> Order {
     let mixed = number.wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(31);
     let time = i64::try_from(number * 1000 / LINES_PER_SECOND).unwrap_or(i64::MAX);
@@ -35,7 +35,7 @@ fn order(number: u64) -> Order {
 ///
 /// # Errors
 ///
-/// When they cannot be written.
+/// The folder or a file cannot be created.
 pub fn write_input(folder: &Path, count: u64, files: u64) -> Result<()> {
     std::fs::create_dir(folder).context("make the input's folder")?;
     for file in 0..files {
@@ -47,7 +47,7 @@ pub fn write_input(folder: &Path, count: u64, files: u64) -> Result<()> {
     Ok(())
 }
 
-/// What the job writes for `count` lines, sorted.
+/// Returns the sorted output for `count` input lines.
 #[must_use]
 pub fn expected(count: u64) -> Vec<String> {
     let mut counts = BTreeMap::new();
@@ -64,11 +64,11 @@ pub fn expected(count: u64) -> Vec<String> {
     lines
 }
 
-/// Checks that the job wrote what it must for `count` lines.
+/// Compares `found` with the expected output for `count` input lines.
 ///
 /// # Errors
 ///
-/// It did not: some of what it lacks or has too much.
+/// Lines are missing or surplus. The error lists up to 20.
 pub fn check(found: &[String], count: u64) -> Result<()> {
     let expected = expected(count);
     let mut numbers = BTreeMap::<&str, i64>::new();
@@ -84,7 +84,7 @@ pub fn check(found: &[String], count: u64) -> Result<()> {
     Ok(())
 }
 
-/// What the lines of each key's windows come to together, whatever windows there were.
+/// Totals each key's window sums, regardless of window size.
 #[must_use]
 pub fn sums_of_windows(lines: &[String]) -> BTreeMap<&str, u64> {
     let mut sums = BTreeMap::new();
@@ -96,20 +96,20 @@ pub fn sums_of_windows(lines: &[String]) -> BTreeMap<&str, u64> {
     sums
 }
 
-/// How the job keeps what it counts: programs change.
+/// Program versions for state evolution tests.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub enum Version {
-    /// The first program.
+    /// The original program.
     First,
-    /// A later one, whose types have grown.
+    /// Compatible, extended state types.
     Grown,
-    /// One with windows of two seconds, which forgets what it has counted after a day.
+    /// Extended state types, two-second windows and a one-day time to live for counts.
     Wide,
-    /// One whose types have nothing to do with those before.
+    /// Incompatible state types.
     Other,
 }
 
-/// A number that grows by one.
+/// A counter kept in keyed state.
 trait Count: Data + Default {
     fn next(&mut self) -> u64;
 }
@@ -210,21 +210,21 @@ impl Aggregate<Order> for Sum {
     }
 }
 
-/// How long a sub-task rests before each line and each result, until the job is released.
+/// Delays that throttle sub-tasks until the job is released.
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
-    /// Before lines of the first seconds of event time, which one sub-task has to itself.
+    /// Delay per line before `FIRST_MS`. A single sub-task reads these lines.
     pub first: Duration,
-    /// Before all others.
+    /// Delay per later line.
     pub others: Duration,
-    /// Before each result: what is before them waits in channels.
+    /// Delay per result, which fills the upstream channels.
     pub results: Duration,
 }
 
 impl FromStr for Pace {
     type Err = anyhow::Error;
 
-    /// `FIRST,OTHERS,RESULTS` in microseconds; results wait for nothing and others like the first if it is not said.
+    /// Parses `FIRST,OTHERS,RESULTS` in microseconds. `OTHERS` defaults to `FIRST`, and `RESULTS` to zero.
     fn from_str(text: &str) -> Result<Self> {
         let numbers = text.split(',').map(|number| Ok(Duration::from_micros(number.parse()?)));
         let numbers: Vec<Duration> = numbers.collect::<Result<_>>()?;
@@ -234,10 +234,10 @@ impl FromStr for Pace {
     }
 }
 
-/// How much event time the first lines are: fewer of them than there are in a file.
+/// Event time up to which `Pace::first` applies. Covers less than one file.
 const FIRST_MS: i64 = 15_000;
 
-/// Runs a version of the job, at that pace until the file `release` is there, on lines that come late by `disorder`.
+/// Runs the job, throttled by `pace` until the release file exists. Watermarks lag by `disorder`.
 ///
 /// # Errors
 ///

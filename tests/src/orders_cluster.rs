@@ -10,7 +10,7 @@ use tidemill_model::id::{CheckpointId, JobId, TaskManagerName};
 use crate::cluster::{Submitted, TestCluster, sorted_lines};
 use crate::orders;
 
-/// What every job is set to: a checkpoint each 100 ms, and restarts at once and as often as need be.
+/// Settings for frequent checkpoints and many immediate restarts.
 const SETTINGS: &[&str] = &[
     "execution.runtime-mode=streaming",
     "execution.checkpointing.interval=100 ms",
@@ -20,36 +20,33 @@ const SETTINGS: &[&str] = &[
     "restart-strategy.fixed-delay.delay=10 ms",
 ];
 
-/// The usual pace: the input outlasts a test.
+/// Default pace, slow enough that the input outlasts a test.
 const PACE: &str = "5000";
 
-/// How many files the input is.
 const FILES: u64 = 8;
 
-/// How many files it is where parallelism changes, and how late lines may be then. A sub-task has one file open and a few
-/// that wait, and some more after each restart, of one second of event time each if there are 200,000 lines.
+/// File count and allowed disorder in milliseconds for rescaling tests. A sub-task has one open file and a few queued
+/// files, plus more after each restart. With 200,000 lines, each file spans one second of event time.
 const SMALL_FILES: (u64, &str) = (400, "200000");
 
-/// A cluster for the job.
 pub struct OrdersCluster {
-    /// The cluster.
     pub cluster: TestCluster,
     program: PathBuf,
     lines: u64,
     pace: &'static str,
     version: &'static str,
     disorder: &'static str,
-    /// Where checkpoints are kept.
+    /// Path or URL of the checkpoint storage.
     checkpoints: String,
     task_managers: u32,
 }
 
 impl OrdersCluster {
-    /// The job `program` on a cluster of so many task managers, with an input of so many lines.
+    /// Writes `lines` input lines and prepares to run `program` on the cluster.
     ///
     /// # Errors
     ///
-    /// When the input cannot be written.
+    /// The input cannot be written.
     pub fn new(cluster: TestCluster, program: &str, task_managers: u32, lines: u64) -> Result<Self> {
         let checkpoints = cluster.path("checkpoints").to_str().context("a UTF-8 path")?.to_owned();
         let orders = Self {
@@ -66,11 +63,11 @@ impl OrdersCluster {
         Ok(orders)
     }
 
-    /// The same with an input of which other sub-tasks may go on with what some began: no record is too late then, either.
+    /// Rewrites the input as small files and allows disorder, so that rescaling makes no record late.
     ///
     /// # Errors
     ///
-    /// When the input cannot be written.
+    /// The input cannot be written.
     pub fn rescaled(mut self) -> Result<Self> {
         let input = self.text("in")?;
         std::fs::remove_dir_all(&input).context("remove the input")?;
@@ -80,47 +77,47 @@ impl OrdersCluster {
         Ok(self)
     }
 
-    /// The same at another [`Pace`](orders::Pace).
+    /// Sets the [`Pace`](orders::Pace).
     #[must_use]
     pub fn at(self, pace: &'static str) -> Self {
         Self { pace, ..self }
     }
 
-    /// The same with another [`Version`](orders::Version) of the program.
+    /// Sets the program's [`Version`](orders::Version).
     #[must_use]
     pub fn with(self, version: &'static str) -> Self {
         Self { version, ..self }
     }
 
-    /// The same with its checkpoints elsewhere.
+    /// Sets the checkpoint storage.
     #[must_use]
     pub fn keeping(self, checkpoints: &str) -> Self {
         Self { checkpoints: checkpoints.to_owned(), ..self }
     }
 
-    /// A path in the test's folder.
+    /// Returns a path in the test's folder as a string.
     ///
     /// # Errors
     ///
-    /// When it is not UTF-8.
+    /// The path is not UTF-8.
     pub fn text(&self, name: &str) -> Result<String> {
         Ok(self.cluster.path(name).to_str().context("a UTF-8 path")?.to_owned())
     }
 
-    /// Submits the job with so many sub-tasks to write to `output`, with more settings.
+    /// Submits the job with the extra settings in `more`.
     ///
     /// # Errors
     ///
-    /// When it is not accepted.
+    /// The job is not accepted.
     pub async fn submit(&self, output: &str, parallelism: u32, more: &[&str]) -> Result<Submitted> {
         self.submit_with(&self.cluster, output, parallelism, more, &[]).await
     }
 
-    /// The same to another cluster.
+    /// Submits the job to another cluster.
     ///
     /// # Errors
     ///
-    /// When it is not accepted.
+    /// The job is not accepted.
     pub async fn submit_to(
         &self,
         cluster: &TestCluster,
@@ -131,11 +128,11 @@ impl OrdersCluster {
         self.submit_with(cluster, output, parallelism, more, &[]).await
     }
 
-    /// The same by a client that does not wait for the job's end.
+    /// Submits the job with `--detached`.
     ///
     /// # Errors
     ///
-    /// When it is not accepted.
+    /// The job is not accepted.
     pub async fn submit_detached(&self, output: &str, parallelism: u32, more: &[&str]) -> Result<Submitted> {
         self.submit_with(&self.cluster, output, parallelism, more, &["--detached"]).await
     }
@@ -161,12 +158,12 @@ impl OrdersCluster {
         cluster.submit(&self.program, &arguments).await
     }
 
-    /// Waits until a checkpoint is completed that is newer than `after` and than the one that was restored, and
-    /// everything runs again.
+    /// Waits for a completed checkpoint newer than both `after` and the restored checkpoint. All attempts must also be
+    /// running or finished.
     ///
     /// # Errors
     ///
-    /// When that does not happen within the limit.
+    /// The wait times out.
     pub async fn until_checkpoint(&self, job: JobId, after: Option<CheckpointId>) -> Result<JobDetails> {
         let went_on = |details: &JobDetails| {
             let runs = |attempt: &AttemptDetails| matches!(attempt.report.state.name(), "RUNNING" | "FINISHED");
@@ -176,45 +173,45 @@ impl OrdersCluster {
         self.cluster.until_job(job, "a checkpoint is completed", went_on).await
     }
 
-    /// Has the job run to its end at full speed.
+    /// Lets the job finish at full speed.
     ///
     /// # Errors
     ///
-    /// When it cannot be told.
+    /// The release file cannot be written.
     pub fn release(&self) -> Result<()> {
         std::fs::write(self.text("release")?, "").context("release the job")
     }
 
-    /// Checks that the job has ended well, and with the output of a run without failures.
+    /// Waits for the job and compares its output with a run without failures.
     ///
     /// # Errors
     ///
-    /// When it has not.
+    /// The job did not succeed, or the output differs.
     pub async fn check_result(&self, submitted: Submitted, output: &str) -> Result<()> {
         let ended = submitted.wait().await?;
         ensure!(ended.code == Some(0), "{}", ended.stderr);
         orders::check(&sorted_lines(Path::new(&self.text(output)?))?, self.lines)
     }
 
-    /// The process of a task manager.
+    /// Returns a task manager's process name.
     ///
     /// # Errors
     ///
-    /// When it is none of this cluster.
+    /// The task manager is not part of this cluster.
     pub fn task_manager(&self, name: &TaskManagerName) -> Result<ProcessName> {
         let mut processes = (1..=self.task_managers).map(ProcessName::TaskManager);
         processes.find(|process| process.to_string() == name.0).with_context(|| format!("which process is {name}?"))
     }
 }
 
-/// Kills a process as the kernel does.
+/// Sends SIGKILL to a process.
 ///
 /// # Errors
 ///
-/// When the number is no process id.
+/// The number is not a valid process id.
 pub fn kill_process(process_id: u32) -> Result<()> {
     let process = rustix::process::Pid::from_raw(i32::try_from(process_id)?).context("a process id")?;
-    // It may have ended by itself.
+    // The process may have exited already.
     let _ = rustix::process::kill_process(process, rustix::process::Signal::KILL);
     Ok(())
 }

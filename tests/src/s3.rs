@@ -1,4 +1,4 @@
-//! A real S3 server on this machine for tests, and a proxy before it that is out of order when it is told to be.
+//! A local S3 server for tests, behind a proxy that injects faults.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -9,21 +9,21 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-/// What the proxy does with requests.
+/// The proxy's fault mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Mood {
-    /// Passes them on.
+    /// Forwards all requests.
     Well,
-    /// Answers each second one that it has too much to do, as S3 does.
+    /// Answers every second request with S3's 503 Slow Down.
     Throttling,
     /// Closes connections.
     Away,
-    /// Allows nothing.
+    /// Answers 403 Forbidden.
     Denying,
-    /// Has never heard of anything, as a gateway whose servers are being started.
+    /// Answers 404 Not Found, like a gateway whose back-ends are starting.
     Ignorant,
-    /// Writes nothing until it behaves otherwise, but for what only tries whether it would.
+    /// Blocks PUT requests until the mode changes, except for write access checks.
     Holding,
 }
 
@@ -33,24 +33,24 @@ pub struct S3Server {
     address: String,
     proxy: String,
     mood: Arc<AtomicU8>,
-    /// While it throttles, or holds them.
+    /// Number of requests that were blocked, or received while throttling.
     requests: Arc<AtomicU64>,
 }
 
 impl Drop for S3Server {
     fn drop(&mut self) {
-        // It may have ended.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
 impl S3Server {
-    /// Starts it with a bucket; none, with a loud line, where none is installed.
+    /// Starts the server and creates a bucket. Prints a notice and returns `None` if `moto_server` is not installed.
     ///
     /// # Errors
     ///
-    /// When it does not start.
+    /// The server or proxy fails to start.
     pub fn start(bucket: &str) -> Result<Option<Self>> {
         let mut command = Command::new("moto_server");
         command.args(["-H", "127.0.0.1", "-p", "0"]).stdout(Stdio::null()).stderr(Stdio::piped());
@@ -62,7 +62,7 @@ impl S3Server {
         };
         let mut lines = BufReader::new(process.stderr.take().context("its output")?).lines();
         let address = lines.find_map(|line| Some(line.ok()?.split_once("Running on http://")?.1.to_owned()));
-        // What it goes on saying must go somewhere.
+        // Drain the pipe so that the server never blocks on logging.
         std::thread::spawn(move || lines.for_each(drop));
         let listener = TcpListener::bind("127.0.0.1:0").context("a port for the proxy")?;
         let server = Self {
@@ -80,7 +80,7 @@ impl S3Server {
                 let upstream = upstream.clone();
                 let mood = Arc::clone(&mood);
                 let requests = Arc::clone(&requests);
-                // A connection that ends is the client's to notice.
+                // The client handles connection failures.
                 std::thread::spawn(move || drop(serve(client, &upstream, &mood, &requests)));
             }
         });
@@ -89,24 +89,24 @@ impl S3Server {
         Ok(Some(server))
     }
 
-    /// Has the proxy behave otherwise from the next request on.
+    /// Sets the fault mode for subsequent requests.
     pub fn set(&self, mood: Mood) {
         self.mood.store(mood as u8, Ordering::SeqCst);
     }
 
-    /// How many requests were answered with "slow down".
+    /// Returns the number of 503 responses.
     #[must_use]
     pub fn throttled(&self) -> u64 {
         self.requests.load(Ordering::SeqCst).div_ceil(2)
     }
 
-    /// Whether a request waits for it to behave otherwise.
+    /// Returns whether `Mood::Holding` has blocked a request.
     #[must_use]
     pub fn holds(&self) -> bool {
         self.requests.load(Ordering::SeqCst) > 0
     }
 
-    /// The environment in which programs find it, through the proxy.
+    /// Returns environment variables that point S3 clients at the proxy.
     #[must_use]
     pub fn environment(&self) -> Vec<(String, String)> {
         let variables = [
@@ -118,11 +118,11 @@ impl S3Server {
         variables.map(|(name, value)| (name.to_owned(), value)).into()
     }
 
-    /// The keys of all objects of a bucket, as the server tells them.
+    /// Lists a bucket's object keys, bypassing the proxy.
     ///
     /// # Errors
     ///
-    /// When it does not answer.
+    /// The server is unreachable.
     pub fn keys(&self, bucket: &str) -> Result<Vec<String>> {
         let listed = self.request(&format!("GET /{bucket}?list-type=2"))?;
         let keys = listed.split("<Key>").skip(1).filter_map(|rest| rest.split_once("</Key>"));
@@ -184,7 +184,7 @@ fn serve(client: TcpStream, upstream: &str, mood: &AtomicU8, requests: &AtomicU6
             let mut answer = Vec::new();
             server.read_to_end(&mut answer)?;
             client.write_all(&answer)?;
-            // Its answer says that it closes the connection.
+            // The forwarded response has `Connection: close`.
             return Ok(());
         }
     }

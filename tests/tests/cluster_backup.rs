@@ -1,4 +1,4 @@
-//! The worst day: a backup restored into a new cluster, and a new cluster out of the last survivor.
+//! Disaster recovery: restoring a backup, and forming a new cluster from the last surviving coordinator.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -24,7 +24,7 @@ fn text(output: &[u8]) -> String {
     String::from_utf8_lossy(output).into_owned()
 }
 
-/// The sentence that a report asks for.
+/// Extracts the confirmation phrase from a command's output.
 fn phrase(report: &Output) -> Result<String> {
     let text = text(&report.stderr);
     let (_, rest) = text.split_once("--confirm \"").with_context(|| format!("a phrase in {text}"))?;
@@ -60,7 +60,7 @@ async fn a_backup_is_restored_into_a_cluster_that_the_old_one_cannot_disturb() -
     let raft = old.processes.raft_address(coordinator)?;
     old.processes.kill(coordinator).await?;
 
-    // The machine is new: an empty directory behind the old addresses.
+    // Simulate a replacement machine: same addresses, empty directory.
     let dir = old.processes.process_dir(coordinator);
     std::fs::remove_dir_all(&dir)?;
     let dir = dir.to_str().context("a UTF-8 path")?;
@@ -76,13 +76,13 @@ async fn a_backup_is_restored_into_a_cluster_that_the_old_one_cannot_disturb() -
     assert!(text(&again.stderr).contains("is a member of cluster"), "a restored directory is not empty");
 
     old.processes.start_process(coordinator).await?;
-    // Before the leadership has begun, the newest epoch is that of the backup.
+    // The status shows the backup's epoch until the new leadership begins.
     until("an epoch far beyond any that was seen", || async {
         epoch(&old).await.ok().filter(|after| after.0 > before.0 + 1_000_000)
     })
     .await?;
     assert!(knows(&old, held.job).await? && !knows(&old, later.id).await?);
-    // The old cluster's task manager is refused until it is started again; then the job runs from its beginning.
+    // The old task manager is rejected until it restarts. The job then runs from the beginning.
     let task_manager = ProcessName::TaskManager(1);
     until("the task manager's refusal", || async {
         let log = std::fs::read_to_string(old.processes.log(task_manager)).ok()?;
@@ -176,7 +176,7 @@ async fn the_last_survivor_of_a_lost_quorum_begins_a_new_cluster() -> Result<()>
     assert!(done.status.success(), "{}", text(&done.stderr));
     assert!(text(&done.stdout).contains("the old log is kept in"), "{}", text(&done.stdout));
 
-    // All three start: the old ones have no majority of the old cluster, and are no part of the new one.
+    // Start all three. The two old members must stay out of the new cluster.
     for &name in &names {
         cluster.processes.start_process(name).await?;
     }
@@ -193,7 +193,7 @@ async fn the_last_survivor_of_a_lost_quorum_begins_a_new_cluster() -> Result<()>
     assert!(client.list_jobs().await?.iter().any(|job| job.id == known.id), "what the survivor had is kept");
     client.submit_job(&waiting_job()).await?;
 
-    // An emptied one joins the new cluster like any other.
+    // A wiped old member can join the new cluster.
     let emptied = names[0];
     cluster.processes.kill(emptied).await?;
     let stray = client.add_member(&cluster.processes.raft_address(names[2])?).await;

@@ -1,4 +1,4 @@
-//! Crashes in each window of a checkpoint's life: the output is that of a run without failures.
+//! Crashes in each phase of a checkpoint must not change a job's output.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -16,10 +16,10 @@ const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 
 const TASK_MANAGERS: u32 = 2;
 
-/// How often the job is restarted at each point.
+/// Restarts per fail point.
 const RESTARTS: u32 = 3;
 
-/// Where executors crash: after some time, so that there is something new to restore, or at once.
+/// Executor fail points. Most skip the first hits, so that there is new state to restore.
 const IN_EXECUTORS: [(&str, &str); 7] = [
     ("ckpt.ack", "3*off->1*abort"),
     ("ckpt.notify", "3*off->1*abort"),
@@ -30,7 +30,7 @@ const IN_EXECUTORS: [(&str, &str); 7] = [
     ("sink.commit.post", "5*off->1*abort"),
 ];
 
-/// Where leaders crash: between acknowledgement and completion, between completion and notification, and around them.
+/// Leader fail points: at the trigger, before and after completion, and before garbage deletion.
 const IN_LEADERS: [&str; 4] = ["ckpt.trigger", "ckpt.pre_commit", "ckpt.post_commit", "gc.pre_delete"];
 
 struct Windows {
@@ -56,7 +56,7 @@ impl Windows {
         Ok(details)
     }
 
-    /// Executors take over what their task manager has when they start, so that all of them have to start again.
+    /// Sets a fail point and kills all executors, which inherit their task manager's fail points only at startup.
     async fn set_in_executors(&mut self, details: &JobDetails, point: &str, action: &str) -> Result<()> {
         for name in task_managers() {
             set_fail_point(&self.orders.cluster, name, point, action)?;
@@ -79,14 +79,14 @@ impl Windows {
         for name in task_managers() {
             set_fail_point(&self.orders.cluster, name, point, "off")?;
         }
-        // Those that have the point still: they crash once more, or end here.
+        // Kill the executors that still have the fail point.
         let last = self.orders.cluster.client().get_job(job).await?;
         self.set_in_executors(&last, point, "off").await?;
         self.until_checkpoint(job, after.latest_checkpoint).await?;
         Ok(())
     }
 
-    /// The leader crashes, and with `and_task_manager` what its successor restores is needed at once.
+    /// Crashes the leader at `point` and kills the executors, so that the next leader must restore immediately.
     async fn crash_leader(&mut self, job: JobId, point: &str) -> Result<()> {
         let before = self.until_checkpoint(job, None).await?;
         let leader = self.orders.cluster.leader().await?;
@@ -100,7 +100,7 @@ impl Windows {
         Ok(())
     }
 
-    /// Everything is gone that could still know what the leader was about to do: all task managers are killed with it.
+    /// Crashes the leader at `point` and kills all task managers, so that no process remembers the pending operation.
     async fn crash_leader_and_task_managers(&mut self, job: JobId, point: &str) -> Result<()> {
         let before = self.until_checkpoint(job, None).await?;
         let leader = self.orders.cluster.leader().await?;
@@ -113,7 +113,7 @@ impl Windows {
         Ok(())
     }
 
-    /// Task managers are killed while the sub-tasks on them are about to read what they start from.
+    /// Kills the task managers just before their sub-tasks read restored state.
     async fn kill_task_managers_during_restore(&mut self, job: JobId) -> Result<()> {
         let before = self.until_checkpoint(job, None).await?;
         self.set_in_executors(&before, "restore.pre", "sleep(600000)").await?;
@@ -168,7 +168,7 @@ async fn task_managers_killed_in_each_window_together_with_the_leader_lose_and_r
     }
     windows.kill_task_managers_during_restore(job).await?;
     ensure!(windows.restored.len() >= 3, "each time a checkpoint is restored: {:?}", windows.restored);
-    // The end takes long enough to be hit.
+    // Delay the final commit so that the kills interrupt it.
     let details = windows.until_checkpoint(job, None).await?;
     windows.set_in_executors(&details, "sink.commit.pre", "sleep(1000)").await?;
     windows.orders.release()?;
@@ -182,12 +182,12 @@ async fn task_managers_killed_in_each_window_together_with_the_leader_lose_and_r
 }
 
 #[tokio::test]
-async fn whoever_commits_the_last_output_and_leads_meanwhile_may_crash_at_any_point() -> Result<()> {
+async fn executors_and_the_leader_may_crash_during_the_final_commit() -> Result<()> {
     let mut windows = Windows::start(20_000).await?;
     let submitted = windows.orders.submit("out", 4, &[]).await?;
     let job = submitted.job;
     let details = windows.until_checkpoint(job, None).await?;
-    // The end takes long enough to be hit.
+    // Delay the final commit so that the kills interrupt it.
     windows.set_in_executors(&details, "sink.commit.pre", "sleep(200)").await?;
     windows.until_checkpoint(job, details.latest_checkpoint).await?;
     windows.orders.release()?;

@@ -1,5 +1,4 @@
-//! A stateful job loses executors, task managers and leaders at seeded moments; its transactional output is that of a run
-//! without failures.
+//! Kills executors, task managers and leaders at seeded times. A stateful job's transactional output must not change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,46 +15,42 @@ use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
 
 const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 
-/// How often something is killed: more often than work has to be restored, since a leader's death disturbs nothing.
+/// Number of kills. Exceeds `RESTORES` because killing only the leader causes no restore.
 const KILLS: usize = 26;
 
-/// How many checkpoints are restored, at least.
+/// Minimum number of distinct restored checkpoints.
 const RESTORES: usize = 20;
 
-/// State on disk, with so little memory that most of it is there.
+/// RocksDB with so little memory that most state is on disk.
 const ON_DISK: &[&str] = &["state.backend.type=rocksdb", "state.backend.rocksdb.memory.fixed-per-slot=1 mb"];
 
-/// How often a job that may repeat records is killed.
 const KILLS_AT_LEAST_ONCE: usize = 5;
 
-/// How often a job with unaligned checkpoints is killed.
 const KILLS_UNALIGNED: usize = 8;
 
-/// How many unaligned checkpoints are restored, at least.
 const RESTORES_UNALIGNED: usize = 5;
 
-/// The parallelism of a job that is killed, suspended and gone on with.
+/// Parallelism of each successive job in the rescaling test.
 const RESCALED: [u32; 3] = [4, 1, 3];
 
-/// How often it is killed with each.
+/// Kills per parallelism.
 const KILLS_RESCALED: usize = 4;
 
-/// How many checkpoints are restored then, at least.
+/// Minimum number of restores over all parallelisms.
 const RESTORES_RESCALED: usize = 6;
 
-/// Results are slower than lines: channels are full.
+/// Pace with a slow sink, which keeps channels full.
 const SLOW_RESULTS: &str = "20,20,200";
 
-/// The barriers of one sub-task come long after those of the others, who have sent a lot by then.
+/// Pace that delays one sub-task's barriers while the other sub-tasks send many records.
 const UNEVEN: &str = "100000,100";
 
-/// How many task managers there are: one more than the job needs.
+/// One task manager more than the job needs.
 const TASK_MANAGERS: u32 = 3;
 
-/// The moments and victims of the kills follow from it.
+/// Seed for the timing and victims of kills.
 const SEED: u64 = 5;
 
-/// What is killed.
 #[derive(Debug, Clone, Copy)]
 enum Victim {
     Executor,
@@ -75,7 +70,6 @@ impl Victim {
     }
 }
 
-/// Kills what the seed says.
 struct Killer {
     orders: OrdersCluster,
     random: StdRng,
@@ -88,7 +82,7 @@ impl Killer {
         Ok(Self { orders, random: StdRng::seed_from_u64(SEED) })
     }
 
-    /// Kills something so many times, and waits each time for a new checkpoint; answers those that were restored.
+    /// Kills random victims, waiting for a new checkpoint after each kill. Returns the restored checkpoints.
     async fn kill_again_and_again(&mut self, job: JobId, kills: usize) -> Result<BTreeSet<CheckpointId>> {
         let mut restored = BTreeSet::new();
         let mut latest = None;
@@ -97,7 +91,7 @@ impl Killer {
             restored.extend(details.restored_checkpoint);
             latest = details.latest_checkpoint;
             if kill < kills {
-                // Not to wait for something, but to strike at another moment each time.
+                // The sleep only randomizes the time of the kill.
                 tokio::time::sleep(Duration::from_millis(self.random.random_range(0..150))).await;
                 let victim = Victim::choose(&mut self.random);
                 println!("kill {victim:?} at checkpoint {latest:?}");
@@ -173,9 +167,9 @@ async fn a_savepoint_is_gone_on_from_with_another_parallelism_on_another_back_en
     let mut last = sorted_lines(Path::new(&orders.text("out-1")?))?;
     last.extend(sorted_lines(Path::new(&orders.text("out-2")?))?);
     let expected = orders::expected(lines);
-    // What was suspended and what went on from there is together what one job would have written after the savepoint that
-    // both come from: each window once, and all counts from there to their ends. (Sums may lack what was late: after a
-    // change of parallelism one reader may go on with files of different times.)
+    // The last two jobs together must match one job restored from the first savepoint. Each window fires once, and
+    // counts run to their totals without gaps. Sums may lack late records: after rescaling, one reader may resume files
+    // of different times.
     let mut windows: Vec<&str> = last
         .iter()
         .filter(|line| line.starts_with("window "))
@@ -221,7 +215,7 @@ async fn killed_at_any_moment_a_job_of_one_sub_task_each_commits_each_result_onc
     killed_at_any_moment(1, &[], (KILLS, RESTORES)).await
 }
 
-/// Each job goes on from where the one before it was suspended: all of them together write what one would have written.
+/// Each job resumes from its predecessor's savepoint. Their combined output must match one uninterrupted job.
 #[tokio::test]
 async fn killed_and_rescaled_in_between_a_job_commits_each_result_once() -> Result<()> {
     let lines = 200_000;
@@ -254,7 +248,7 @@ async fn killed_and_rescaled_in_between_a_job_commits_each_result_once() -> Resu
     Ok(())
 }
 
-/// With checkpoints that overtake what is in full channels.
+/// Runs the kill test with unaligned checkpoints under back-pressure.
 async fn killed_with_full_channels(parallelism: u32) -> Result<()> {
     let mut killer = Killer::start(400_000).await?;
     killer.orders = killer.orders.at(SLOW_RESULTS);
@@ -278,7 +272,7 @@ async fn killed_at_any_moment_a_job_of_one_sub_task_each_with_full_channels_comm
     killed_with_full_channels(1).await
 }
 
-/// The numbers that an output has of each key, and of each key and window.
+/// Groups the output's counts by key, and its sums by key and window.
 fn numbers(lines: &[String]) -> Result<BTreeMap<&str, BTreeSet<u64>>> {
     let mut numbers = BTreeMap::<&str, BTreeSet<u64>>::new();
     for line in lines {
@@ -307,6 +301,6 @@ async fn without_alignment_nothing_is_lost() -> Result<()> {
         let whole = if of.starts_with("count ") { found.is_superset(&once) } else { found.last() >= once.last() };
         ensure!(whole, "{of}: a record is lost");
     }
-    // Which records count twice is up to chance here, and told where a test has barriers in its hands: in the executor's.
+    // Duplicates depend on timing here. The executor's tests check them with controlled barriers.
     Ok(())
 }

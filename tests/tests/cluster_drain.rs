@@ -1,4 +1,4 @@
-//! A task manager is drained: its job moves and loses nothing, nothing new comes, whoever leads; its restart ends it.
+//! Draining relocates jobs without loss and blocks new work, across leader changes, until the task manager restarts.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -16,7 +16,7 @@ fn hosts(details: &JobDetails) -> BTreeSet<TaskManagerName> {
     details.attempts.iter().filter_map(|attempt| attempt.task_manager.clone()).collect()
 }
 
-/// The task manager as the leader lists it, once that satisfies the condition.
+/// Waits until the leader's status of the task manager satisfies the condition.
 async fn listed(
     cluster: &TestCluster,
     name: &TaskManagerName,
@@ -40,11 +40,11 @@ async fn a_drained_task_manager_is_left_and_gets_nothing_until_it_is_restarted()
     let before = hosts(&cluster.until_flowing(job, 1_000).await?);
     assert_eq!(before.len(), 2, "the job is spread over both task managers");
     let drained = before.first().context("a task manager")?.clone();
-    let unknown = cluster.client().drain("nobody").await;
+    let unknown = cluster.client().drain("unknown").await;
     assert!(matches!(unknown, Err(Error::NotFound(_))), "{unknown:?}");
     assert_eq!(cluster.client().drain(&drained.0).await?.name, drained);
 
-    // It moves to where there is room, and that is no failure.
+    // The job relocates to free slots, which does not count as a failure.
     let elsewhere = |details: &JobDetails| details.restarts == 1 && !hosts(details).contains(&drained);
     cluster.until_job(job, "the job has moved", elsewhere).await?;
     let details = cluster.until_flowing(job, 1_000).await?;
@@ -55,7 +55,7 @@ async fn a_drained_task_manager_is_left_and_gets_nothing_until_it_is_restarted()
     let empty = |manager: &TaskManagerStatus| manager.draining && manager.jobs.is_empty() && manager.free_slots == 2;
     let former = listed(&cluster, &drained, "nothing is left there", empty).await?;
 
-    // Another leader knows, and gives nothing there.
+    // The next leader also schedules nothing on the draining task manager.
     cluster.processes.kill(cluster.leader().await?).await?;
     listed(&cluster, &drained, "the next leader knows", |manager| manager.draining).await?;
     let output = cluster.path("waits");
@@ -65,7 +65,7 @@ async fn a_drained_task_manager_is_left_and_gets_nothing_until_it_is_restarted()
     let says = |details: &JobDetails| details.waiting_reason.as_ref().is_some_and(|reason| reason.contains(&told));
     cluster.until_job(waits.job, "the new job waits, and says for whom", says).await?;
 
-    // The next incarnation takes work.
+    // The next incarnation accepts work.
     let names = [1, 2].map(ProcessName::TaskManager);
     let process = names.into_iter().find(|name| cluster.processes.pid(*name) == Some(former.process_id));
     let process = process.context("one of the cluster's processes")?;

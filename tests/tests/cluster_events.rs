@@ -1,4 +1,4 @@
-//! A cluster that writes down what it does shows a change of leader as it was.
+//! The event log records leader changes, checkpoints and restores accurately.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,12 +12,12 @@ use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
 const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 const NUMBERS: Numbers = Numbers { count: 400_000, rate: 40_000, parallelism: 2 };
 
-/// Everything that was written so far, in the order of the machine's clock.
+/// Reads all records so far, sorted by monotonic time.
 fn records(dir: &Path) -> Result<Vec<EventRecord>> {
     let mut records = Vec::new();
     for entry in std::fs::read_dir(dir).context("the folder of events")? {
         let text = std::fs::read_to_string(entry?.path())?;
-        // The last line may be under way.
+        // The last line may be incomplete.
         let complete = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
         for line in complete {
             records.push(EventRecord::parse(line)?);
@@ -84,7 +84,7 @@ async fn a_killed_leader_is_followed_by_one_of_a_higher_epoch_with_which_all_tas
     assert!(accepted.iter().any(|&(kind, _, job)| kind == "deploy" && job == Some(id)), "{accepted:?}");
     assert!(accepted.iter().any(|&(kind, term, job)| kind == "commit" && job == Some(id) && term >= new));
     assert!(records.iter().any(|record| matches!(&record.event, Event::SinkCommit { job, .. } if *job == id)));
-    // Each replica that lives has applied the end of the job, and as the same entry.
+    // The surviving replicas apply `EndJob` at the same log index.
     let ends = records.iter().filter_map(|record| {
         let Event::ProposalApplied { kind, index, job, effective: true, .. } = &record.event else { return None };
         (kind == "EndJob" && *job == Some(id)).then_some(*index)

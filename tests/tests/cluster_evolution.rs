@@ -1,4 +1,4 @@
-//! A program goes on from the savepoint of an earlier one that had other types of state, and kept it otherwise.
+//! Restores a savepoint into a program with different state types and settings.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +13,7 @@ const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 
 const LINES: u64 = 20_000;
 
-/// A cluster whose job has been suspended half-way, and the savepoint.
+/// Starts a cluster, suspends its job partway and returns the savepoint's path.
 async fn suspended() -> Result<(OrdersCluster, String)> {
     let orders = OrdersCluster::new(TestCluster::start(1, 1, 2, &[]).await?, JOB, 1, LINES)?;
     let first = orders.submit("out", 1, &[]).await?;

@@ -1,4 +1,4 @@
-//! Records that cannot travel between task managers.
+//! Serialization failures in exchanges between task managers.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! Servers that fail at the worst places: what was acknowledged holds, what was not is done once when it is repeated.
+//! Server failures at fail points: acknowledged operations survive, and retried operations take effect once.
 
 use std::path::Path;
 
@@ -34,7 +34,7 @@ fn attempts(details: &JobDetails) -> Vec<(ExecutionAttemptId, Option<u32>)> {
     details.attempts.iter().map(|attempt| (attempt.report.attempt, attempt.process_id)).collect()
 }
 
-/// Starts what has ended, and waits until all three replicas hold the same state at the same index.
+/// Restarts exited coordinators and waits until all three replicas have the same state at the same index.
 async fn all_agree(cluster: &mut TestCluster) -> Result<()> {
     for name in coordinators() {
         cluster.processes.start_process(name).await?;
@@ -87,7 +87,7 @@ async fn a_leader_is_elected_although_a_sync_takes_longer_than_a_candidate_waits
     let mut cluster = TestCluster::start(3, 1, 1, &[]).await?;
     let old = cluster.leader_status().await?;
     for name in coordinators() {
-        // Candidates of test clusters wait for a second.
+        // The minimum election timeout of test clusters is one second.
         set_fail_point(&cluster, name, "raft.sync", "sleep(1200)")?;
     }
     cluster.processes.kill(cluster.leader_of(&old)?).await?;
@@ -119,7 +119,7 @@ async fn a_committer_that_crashes_before_or_after_it_has_published_is_followed_b
     for point in ["sink.commit.pre", "sink.commit.post"] {
         let cluster = TestCluster::start(3, 1, 2, &[]).await?;
         let worker = ProcessName::TaskManager(1);
-        // Executors take over what their task manager has when they start.
+        // Executors inherit their task manager's fail points at startup.
         set_fail_point(&cluster, worker, point, "abort")?;
         let job = submit(&cluster).await?;
         cluster.until_flowing(job.job, 1_000).await?;
@@ -155,7 +155,7 @@ async fn a_job_s_master_that_panics_begins_again_and_disturbs_nothing() -> Resul
     let after = cluster.until_flowing(job.job, before.records_in + 1).await?;
     assert_eq!((attempts(&after), after.restarts), (attempts(&before), 0));
     check_result(&cluster, job).await?;
-    assert_eq!(cluster.leader_status().await?.epoch, epoch, "nobody else was concerned");
+    assert_eq!(cluster.leader_status().await?.epoch, epoch, "the leadership is unaffected");
     Ok(())
 }
 
@@ -174,6 +174,6 @@ async fn a_job_whose_master_panics_again_and_again_fails_with_words_and_leaves_i
     let next = cluster.submit_held(Path::new(JOB), "other", NUMBERS).await?;
     cluster.until_flowing(next.job, 1_000).await?;
     assert_eq!(next.release().await?.code, Some(0));
-    assert_eq!(cluster.leader_status().await?.epoch, epoch, "nobody else was concerned");
+    assert_eq!(cluster.leader_status().await?.epoch, epoch, "the leadership is unaffected");
     Ok(())
 }

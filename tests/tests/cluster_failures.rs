@@ -1,4 +1,4 @@
-//! Executors and task managers die, user code panics, jobs are cancelled: only that job is concerned, and nothing is left.
+//! Process crashes, user panics and cancellation affect only the job involved and leak no resources.
 
 use std::path::Path;
 
@@ -23,7 +23,7 @@ fn text(path: &Path) -> Result<&str> {
     path.to_str().context("a UTF-8 path")
 }
 
-/// The causes in a job's history.
+/// Returns the failure causes in a job's history.
 async fn causes(cluster: &TestCluster, job: JobId) -> Result<Vec<FailureKind>> {
     let details = cluster.client().get_job(job).await?;
     Ok(details.history.into_iter().filter_map(|entry| Some(entry.cause?.kind)).collect())

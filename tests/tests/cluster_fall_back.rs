@@ -1,4 +1,4 @@
-//! The newest checkpoint is damaged: the job fails with the file's name, and goes on from an older one when it is told to.
+//! A damaged checkpoint fails the job with the file's name. An administrator can then fall back to an older checkpoint.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,8 +16,8 @@ const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 
 const LINES: u64 = 100_000;
 
-/// The second job goes on from what the first had committed with the older checkpoint: nothing is lost, and only what
-/// the first committed with the newest is there twice.
+/// Checks that no line is lost after falling back. Lines that the first job committed after the older checkpoint appear
+/// twice.
 fn check_repeated(orders: &OrdersCluster, lines: u64) -> Result<()> {
     let first = sorted_lines(Path::new(&orders.text("out")?))?;
     let second = sorted_lines(Path::new(&orders.text("again")?))?;
@@ -47,7 +47,7 @@ async fn a_damaged_checkpoint_fails_the_restore_by_name_and_an_operator_may_take
             retained.is_some_and(|retained| retained.len() == 2 && retained.iter().all(|one| has_files(&one.id)))
         })
         .await?;
-    // No checkpoint is completed any more once the job has to start again, which it cannot before there are slots.
+    // Without slots the job cannot restart, so no further checkpoint completes.
     orders.cluster.processes.kill(ProcessName::TaskManager(1)).await?;
     let restarting = |details: &JobDetails| details.status == JobStatus::Restarting;
     let details = orders.cluster.until_job(job, "it has lost its tasks", restarting).await?;

@@ -1,4 +1,4 @@
-//! Files of checkpoints in RocksDB that no retained checkpoint refers to are deleted, and those that one does stay.
+//! Garbage collection deletes exactly the RocksDB checkpoint files that no retained checkpoint references.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
 
 const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 
-/// State on disk, of which several checkpoints are kept, also when the job is cancelled.
+/// RocksDB state with three retained checkpoints, which survive cancellation.
 const SETTINGS: &[&str] = &[
     "state.backend.type=rocksdb",
     "state.backend.rocksdb.memory.fixed-per-slot=1 mb",
@@ -21,10 +21,10 @@ const SETTINGS: &[&str] = &[
     "execution.checkpointing.externalized-checkpoint-retention=retain-on-cancellation",
 ];
 
-/// How many checkpoints are taken, many times as many as are retained.
+/// Checkpoints per phase, many more than are retained.
 const CHECKPOINTS: u64 = 20;
 
-/// All files below a folder, by their paths in it.
+/// Lists files recursively, relative to `folder`.
 fn files(folder: &Path) -> BTreeSet<PathBuf> {
     let mut files = BTreeSet::new();
     let mut folders = vec![folder.to_owned()];
@@ -41,7 +41,7 @@ fn files(folder: &Path) -> BTreeSet<PathBuf> {
     files
 }
 
-/// The files that the retained checkpoints of a job refer to, each with the checkpoint.
+/// Lists the files that each retained checkpoint references.
 async fn referred_to(client: &JobClient, job: JobId, details: &JobDetails) -> Result<Vec<(CheckpointId, PathBuf)>> {
     let mut paths = Vec::new();
     let retained = details.checkpoints.iter().flat_map(|checkpoints| &checkpoints.retained);
@@ -54,12 +54,12 @@ async fn referred_to(client: &JobClient, job: JobId, details: &JobDetails) -> Re
     Ok(paths)
 }
 
-/// Which checkpoint wrote a file.
+/// Returns the checkpoint that wrote a file; `None` if the path starts with no checkpoint id.
 fn writer(path: &Path) -> Option<CheckpointId> {
     path.iter().next()?.to_str()?.parse().ok().map(CheckpointId)
 }
 
-/// Waits for so many more checkpoints.
+/// Waits for `count` more checkpoints.
 async fn until_later(orders: &OrdersCluster, job: JobId, count: u64) -> Result<JobDetails> {
     let from = orders.until_checkpoint(job, None).await?.latest_checkpoint.context("a checkpoint")?;
     orders.until_checkpoint(job, Some(CheckpointId(from.0 + count))).await
@@ -100,7 +100,7 @@ async fn what_no_retained_checkpoint_refers_to_is_deleted_and_what_one_does_stay
         let (left, lost): (Vec<_>, Vec<_>) = (found.difference(&wanted).collect(), wanted.difference(&found).collect());
         anyhow::bail!("left: {left:?}; lost: {lost:?}");
     }
-    // Each file of the oldest is verified on the way.
+    // Falling back verifies every file of the oldest checkpoint.
     let plan = client.plan_fall_back(job, retained[0].id).await?;
     client.fall_back(&plan, &orders.text("fallen-back")?, &plan.phrase()).await?;
     Ok(())

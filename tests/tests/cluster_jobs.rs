@@ -1,4 +1,4 @@
-//! What a user does with a cluster that is well: results, collected records, and each bad input with its error.
+//! Jobs on a healthy cluster: results, collected records and errors for invalid input.
 
 use std::path::Path;
 use std::process::Command;
@@ -101,13 +101,13 @@ async fn word_count_counts_real_text_on_a_cluster() -> Result<()> {
 }
 
 #[tokio::test]
-async fn clients_of_nobody_are_told_so() -> Result<()> {
-    // Bound, so that nobody else is given the port meanwhile, and never listening.
+async fn a_client_names_an_unreachable_coordinator() -> Result<()> {
+    // Binding without listening reserves the port and refuses connections.
     let socket = tokio::net::TcpSocket::new_v4()?;
     socket.bind(([127, 0, 0, 1], 0).into())?;
     let closed = socket.local_addr()?.to_string();
     let client = JobClient::new(vec![closed.clone()]).with_timeout(std::time::Duration::from_secs(2));
-    let error = client.list_jobs().await.expect_err("nobody is there");
+    let error = client.list_jobs().await.expect_err("the port is closed");
     assert!(error.retryable() && error.to_string().contains(&closed), "{error}");
     Ok(())
 }
@@ -121,7 +121,7 @@ async fn a_data_directory_serves_one_process_and_one_cluster() -> Result<()> {
         let mut command = Command::new(program);
         command.args(["-D", &dir, "-D", &address]);
         if key == "taskmanager.dir" {
-            // It listens before it looks at its directory.
+            // The task manager binds its ports before checking its directory.
             command.args(["-D", "taskmanager.data.port=0", "-D", "taskmanager.http.port=0"]);
         }
         let output = command.output()?;
@@ -147,7 +147,7 @@ async fn servers_refuse_unknown_keys_bad_values_and_open_ports() -> Result<()> {
             let mut command = Command::new(program);
             command.args(["-D", &own_dir]);
             if prefix == "taskmanager" {
-                // It knows what its host means only when it listens.
+                // The task manager resolves its host only when binding.
                 command.args(["-D", "taskmanager.data.port=0"]);
             }
             let output = command.args(["-D", option]).output()?;
@@ -164,7 +164,7 @@ async fn servers_refuse_unknown_keys_bad_values_and_open_ports() -> Result<()> {
     Ok(())
 }
 
-/// The example, which Cargo builds beside this test's own programs.
+/// Returns the path of the built `word_count` example.
 fn word_count() -> Result<std::path::PathBuf> {
     let built = Path::new(JOB).parent().context("a folder")?.join("examples/word_count");
     anyhow::ensure!(built.exists(), "{} is not built: run `make test`", built.display());

@@ -1,4 +1,4 @@
-//! What is started again where it ran has its state from there.
+//! A sub-task restarted on the same task manager restores from its local copy of the state.
 
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write};
@@ -11,7 +11,7 @@ use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
 
 const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 
-/// All files below a folder that is there.
+/// Lists files recursively, ignoring missing folders.
 fn files(folder: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     let mut folders = vec![folder.to_owned()];
@@ -24,7 +24,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Damages what is there; a checkpoint that is not needed any more may be deleted meanwhile.
+/// Corrupts files. Skips missing files, since obsolete checkpoints may be deleted concurrently.
 fn damage(files: impl IntoIterator<Item = PathBuf>) -> Result<()> {
     for path in files {
         match OpenOptions::new().write(true).truncate(true).open(path) {
@@ -47,17 +47,17 @@ async fn state_is_read_from_the_machine_s_own_copy_and_from_the_storage_when_tha
     let copies = || -> Vec<PathBuf> {
         files(&own).into_iter().filter(|file| file.components().any(|part| part.as_os_str() == "state")).collect()
     };
-    // While there is little state, it stands in the metadata.
+    // Small state is stored inline in the metadata.
     let kept = || async { (!copies().is_empty() && !files(&remote).is_empty()).then_some(()) };
     until("state is kept in files", kept).await?;
     let before = orders.until_checkpoint(job, None).await?;
     let before = orders.until_checkpoint(job, before.latest_checkpoint).await?;
-    // Without the copies nothing could be restored.
+    // Force a restore from the local copies.
     damage(files(&remote))?;
     kill_process(before.attempts[0].process_id.context("an executor")?)?;
     let restored = orders.until_checkpoint(job, before.latest_checkpoint).await?;
     ensure!(restored.restored_checkpoint >= before.latest_checkpoint && restored.restarts == 1, "{restored:?}");
-    // Without the storage nothing could be restored.
+    // Force a restore from the checkpoint storage.
     damage(copies())?;
     kill_process(restored.attempts[0].process_id.context("an executor")?)?;
     let again = orders.until_checkpoint(job, restored.latest_checkpoint).await?;

@@ -1,4 +1,4 @@
-//! What a job's processes wrote can be read after it has failed, and after its task managers were started again.
+//! Executor logs remain readable after the job fails and after its task managers restart.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,7 +9,7 @@ use tidemill_tests::cluster::{TestCluster, until};
 
 const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 
-/// The exit code of `tidemill logs`, what it printed and what it complained about.
+/// Runs `tidemill logs` and returns its exit code, standard output and standard error.
 fn logs(cluster: &TestCluster, arguments: &[&str]) -> Result<(Option<i32>, String, String)> {
     let program = Programs::find()?.coordinator.with_file_name("tidemill");
     let mut command = Command::new(&program);
@@ -29,7 +29,7 @@ async fn what_a_panicking_job_wrote_is_there_after_its_end_and_after_a_restart_o
     let ended = submitted.wait().await?;
     assert!(ended.stderr.contains(&format!("`tidemill logs {job}`")), "{}", ended.stderr);
 
-    // By name, as a person would.
+    // Select the job by name.
     let (code, shown, _) = logs(&cluster, &["sequence"])?;
     assert!(code == Some(0) && shown.contains("record 5001 is the one"), "{code:?} {shown}");
     let header =

@@ -1,4 +1,4 @@
-//! Coordinators come, go and are restarted while a job runs and others are submitted: nobody notices.
+//! Adding, removing and restarting coordinators disturbs neither running jobs nor submissions.
 
 use std::fs;
 use std::path::Path;
@@ -14,12 +14,12 @@ use tidemill_tests::load::Load;
 const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 const NUMBERS: Numbers = Numbers { count: 200_000, rate: 40_000, parallelism: 4 };
 
-/// The attempts with their processes: what must not change.
+/// Returns each attempt with its executor's process id.
 fn placements(details: &JobDetails) -> Vec<(ExecutionAttemptId, Option<u32>)> {
     details.attempts.iter().map(|attempt| (attempt.report.attempt, attempt.process_id)).collect()
 }
 
-/// A running job, and what must be the same of it at the end.
+/// A running job with its initial details, for comparison at the end.
 struct Undisturbed {
     job: HeldJob,
     before: JobDetails,
@@ -57,25 +57,25 @@ fn text(output: &[u8]) -> String {
     String::from_utf8_lossy(output).into_owned()
 }
 
-/// Runs a command that must do what it says.
+/// Runs a command, asserts success and returns its standard output.
 fn done(cluster: &TestCluster, arguments: &[&str]) -> Result<String> {
     let output = tidemill(cluster, arguments)?;
     assert!(output.status.success(), "{arguments:?}: {}", text(&output.stderr));
     Ok(text(&output.stdout))
 }
 
-/// Waits until every member answers and lacks nothing.
+/// Waits until all members are voters with little replication lag.
 async fn until_caught_up(client: &JobClient, count: usize) -> Result<()> {
     until("every coordinator has caught up", || async {
         let members = client.members().await.ok()?;
-        // Under load the last entries are always on their way.
+        // Under load, the latest entries are always in flight.
         let caught_up = members.iter().all(|member| member.lag.is_some_and(|lag| lag <= 20) && member.node.voter);
         (members.len() == count && caught_up).then_some(())
     })
     .await
 }
 
-/// Waits until all coordinators that answer have applied the same, and compares their states.
+/// Waits until all coordinators have the same applied index, and compares their state checksums.
 async fn until_equal(client: &JobClient, count: usize) -> Result<()> {
     let statuses = until("equal applied indexes", || async {
         let members = client.members().await.ok()?;
@@ -103,7 +103,7 @@ async fn a_cluster_grows_from_one_to_five_and_back_while_a_job_runs() -> Result<
     let listed: serde_json::Value = serde_json::from_str(&listed)?;
     let members = listed["members"].as_array().context("a list")?;
     assert_eq!(members.iter().filter(|member| member["leader"] == true).count(), 1, "{listed}");
-    // The leader of five is among those that go, wherever it is.
+    // Ensure that the leader is among the removed members.
     done(&cluster, &["cluster", "transfer-leader", "coordinator-4"])?;
     for number in (2..=5).rev() {
         let name = ProcessName::Coordinator(number);
@@ -126,7 +126,7 @@ async fn a_rolling_restart_of_all_coordinators_leaves_a_job_untouched() -> Resul
         let leads = cluster.leader().await? == name;
         cluster.processes.stop_process(name).await?;
         let log = fs::read_to_string(cluster.processes.log(name))?;
-        // On a busy machine it may have lost its leadership before the signal reached it.
+        // On a busy machine, the coordinator may lose leadership before the signal arrives.
         led += usize::from(leads && log.contains("hand leadership over"));
         cluster.processes.start_process(name).await?;
         until_caught_up(&cluster.client(), 3).await?;
@@ -143,7 +143,7 @@ async fn a_rolling_restart_of_all_coordinators_leaves_a_job_untouched() -> Resul
 async fn a_new_member_gets_a_snapshot_while_writes_go_on() -> Result<()> {
     let mut cluster = TestCluster::start(1, 0, 1, &["coordinator.raft.snapshot-every=20"]).await?;
     let load = Load::start(cluster.client());
-    // What it needs is not in the log any more, so that nothing but a snapshot helps.
+    // Wait for log compaction, so that the new member needs a snapshot.
     until("a snapshot that is far into the log", || async {
         metric(&cluster, ProcessName::Coordinator(1), "raft_snapshot_index").await.filter(|&index| index > 100)
     })
@@ -183,7 +183,7 @@ async fn a_wiped_coordinator_is_replaced_and_never_gets_its_old_number() -> Resu
     undisturbed.check(&cluster).await
 }
 
-/// A number of a coordinator's `/metrics`.
+/// Reads a value from a coordinator's `/metrics`; `None` if the request fails or the metric is missing.
 async fn metric(cluster: &TestCluster, name: ProcessName, metric: &str) -> Option<u64> {
     let address = cluster.processes.http_address(name).ok()?;
     let text = tidemill_tests::http::get(&address, "/metrics").await.ok()?;

@@ -1,4 +1,4 @@
-//! What operators mix up when they start servers by hand: names and addresses.
+//! Misconfigured names and addresses of manually started servers.
 
 use std::fs::File;
 use std::path::Path;
@@ -13,7 +13,7 @@ use tidemill_tests::cluster::{TestCluster, until};
 struct Server(Child);
 
 impl Server {
-    /// Its log goes to `dir` with `.log`, and its ready line, which has its addresses, to `dir` with `.out`.
+    /// Starts a server. Its log goes to `DIR.log`, and the ready line with its addresses to `DIR.out`.
     fn start(program: &Path, dir: &Path, settings: &[String]) -> Result<Self> {
         let mut command = Command::new(program);
         for setting in settings {
@@ -26,7 +26,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

@@ -1,4 +1,4 @@
-//! Checkpoints in a bucket, by way of a server that throttles, is away or denies access at times.
+//! Checkpoints in S3 under throttling, outages and denied access.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +14,9 @@ const BUCKET: &str = "tidemill-checkpoints";
 
 const TASK_MANAGERS: u32 = 2;
 
-/// How often something is killed.
 const KILLS: usize = 8;
 
-/// At which kill the bucket is away.
+/// Index of the kill during which S3 is unavailable.
 const OUTAGE: usize = KILLS / 2;
 
 async fn start(server: &S3Server, lines: u64) -> Result<OrdersCluster> {
@@ -54,7 +53,7 @@ async fn killed_with_its_state_in_a_bucket_that_throttles_and_goes_away_a_job_co
         } else if kill == OUTAGE {
             server.set(Mood::Away);
             kill_process(attempt.process_id.context("an executor")?)?;
-            // Once because of the kill, and once more because what is to be restored cannot be had.
+            // The kill causes one restart, and the failed restore another.
             let again = |now: &JobDetails| now.restarts >= details.restarts + 2;
             orders.cluster.until_job(job, "it cannot be restored", again).await?;
             server.set(Mood::Throttling);
@@ -134,7 +133,7 @@ async fn a_gateway_that_denies_or_does_not_know_a_checkpoint_for_a_while_ends_no
         let before = orders.until_checkpoint(job, None).await?;
         server.set(mood);
         kill_process(before.attempts[0].process_id.context("an executor")?)?;
-        // Once because of the kill, and more often because what is to be restored cannot be had.
+        // The kill causes one restart, and failed restores cause the rest.
         let again = |now: &JobDetails| now.restarts >= before.restarts + 3 || now.status.is_terminal();
         let during = orders.cluster.until_job(job, "it cannot be restored", again).await?;
         ensure!(!during.status.is_terminal(), "{mood:?}: {:?}", during.status);

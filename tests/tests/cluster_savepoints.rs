@@ -1,4 +1,4 @@
-//! Savepoints of a running job, while others are taken of it, and checkpoints that serve as such.
+//! Concurrent savepoints of a running job, and checkpoints used as savepoints.
 
 use std::fs::DirEntry;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 
 const BUCKET: &str = "tidemill-savepoints";
 
-/// While there is little state, it stands in the metadata.
+/// Returns whether the newest checkpoint is too large to be stored inline.
 fn in_files(details: &JobDetails) -> bool {
     let newest = details.checkpoints.as_ref().and_then(|checkpoints| checkpoints.retained.last());
     newest.is_some_and(|newest| newest.size_bytes > 16 << 10)
@@ -53,7 +53,7 @@ async fn a_savepoint_is_copied_to_a_slow_folder_while_others_are_taken_and_each_
         .spawn()?;
     until("it is being copied", || async { server.holds().then_some(()) }).await?;
     let second = client.take_savepoint(job, &orders.text("second")?).await?.savepoint.checkpoint;
-    // By then everything that the slow copy reads would have been deleted.
+    // By then, unprotected source files of the slow copy would have been deleted.
     orders.until_checkpoint(job, Some(CheckpointId(second.0 + 3))).await?;
     server.set(Mood::Well);
     let copied = slow.wait_with_output()?;
@@ -81,7 +81,7 @@ async fn a_job_starts_from_the_folder_of_a_checkpoint_whose_cluster_is_gone() ->
     let from = format!("execution.state-recovery.path={}", newest.display());
     let ended = orders.submit_to(&another, "again", 2, &[&from]).await?.wait().await?;
     ensure!(ended.code == Some(0), "{}", ended.stderr);
-    // The first job has left parts that it had not published, and never will.
+    // Skip the first job's unpublished parts.
     let mut written = Vec::new();
     for part in std::fs::read_dir(orders.text("out")?)?.flatten() {
         if !part.file_name().to_string_lossy().starts_with('.') {

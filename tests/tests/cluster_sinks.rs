@@ -1,4 +1,4 @@
-//! What sinks have open is shown while it is open, and no longer.
+//! Sink transactions are listed only while they are pending.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
 
 const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 
-/// A checkpoint takes milliseconds: if one is under way for so long, the executor does not hear of it.
+/// Age of a pending checkpoint that indicates a blocked executor. Checkpoints normally take milliseconds.
 const DEAF: Duration = Duration::from_secs(3);
 
 const TASK_MANAGER: ProcessName = ProcessName::TaskManager(1);
@@ -29,7 +29,7 @@ async fn prepared_parts_are_shown_until_their_checkpoint_is_known_to_be_committe
     let submitted = orders.submit("out", 2, &[]).await?;
     let job = submitted.job;
     let before = orders.until_checkpoint(job, None).await?;
-    // The next executor hears of its third completed checkpoint, and nobody in it: it hears of nothing any more.
+    // The next executor blocks on its third completion notification, before informing its tasks.
     set_fail_point(&orders.cluster, TASK_MANAGER, "ckpt.notify", "2*off->sleep(600000)")?;
     kill_executor(&before)?;
     let stuck = |details: &JobDetails| {
@@ -55,7 +55,7 @@ async fn prepared_parts_are_shown_until_their_checkpoint_is_known_to_be_committe
     Ok(())
 }
 
-/// Each is a hidden file that waits for the newest checkpoint.
+/// Checks that each transaction is a hidden file waiting for the newest checkpoint.
 fn check_open(open: &PendingSinks, orders: &OrdersCluster) -> Result<()> {
     let newest = open.newest.context("a checkpoint")?.checkpoint;
     let output = orders.text("out")?;

@@ -1,4 +1,4 @@
-//! Who shares a slot with whom: slot sharing groups of a program, as a real cluster places them.
+//! Placement of slot sharing groups on a real cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -9,10 +9,10 @@ use tidemill_tests::cluster::TestCluster;
 
 const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 
-/// Vertices and sub-tasks.
+/// Pairs of vertex id and sub-task index.
 type Tenants = BTreeSet<(u32, u32)>;
 
-/// What each slot serves.
+/// Groups the sub-tasks by slot.
 fn tenants(details: &JobDetails) -> Result<BTreeSet<Tenants>> {
     let mut tenants: BTreeMap<(String, u32), Tenants> = BTreeMap::new();
     for attempt in &details.attempts {

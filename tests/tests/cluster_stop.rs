@@ -1,4 +1,4 @@
-//! Jobs are stopped at a savepoint, or as if their sources had no more input, on a whole cluster.
+//! Suspending jobs at a savepoint, and draining jobs, on a real cluster.
 
 use std::path::Path;
 
@@ -32,13 +32,13 @@ async fn a_job_is_suspended_into_an_empty_folder_and_asked_again_it_is_the_same_
     Ok(())
 }
 
-/// Sources without splits: each sub-task knows its share by itself, and has to know it among others, too.
+/// In sources without splits, each sub-task computes its own share, also after rescaling.
 #[tokio::test]
 async fn more_or_fewer_sub_tasks_go_on_with_a_sequence_and_a_collection_and_emit_each_number_once() -> Result<()> {
     go_on_with_numbers(&[]).await
 }
 
-/// What jobs that were suspended had staged and nobody has seen appears with the last one.
+/// The last job publishes the output that the suspended jobs staged.
 #[tokio::test]
 async fn more_or_fewer_sub_tasks_go_on_with_staged_files_and_publish_each_number_once() -> Result<()> {
     go_on_with_numbers(&["staged"]).await
@@ -94,7 +94,7 @@ async fn a_job_that_drains_finishes_with_what_it_has_read_and_nothing_of_it_is_l
     let submitted = orders.submit("out", 2, &[]).await?;
     orders.until_checkpoint(submitted.job, None).await?;
     orders.cluster.client().stop_job(submitted.job, StopMode::Drain).await?;
-    // Nobody releases it: by itself it would go on for long.
+    // The job stays throttled, so only the drain can end it this early.
     let ended = submitted.wait().await?;
     ensure!(ended.code == Some(0), "{}", ended.stderr);
     let output = sorted_lines(Path::new(&orders.text("out")?))?;

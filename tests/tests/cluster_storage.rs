@@ -1,5 +1,5 @@
-//! Full disks: a coordinator's replica stops, says so and loses nothing, and the others go on; without room for checkpoints
-//! a job goes on without them, and says so.
+//! Full disks. An affected replica stops with an alarm and loses no data, while the other replicas continue. A job with
+//! full checkpoint storage keeps running and reports failed checkpoints.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -17,11 +17,11 @@ use tidemill_tests::orders_cluster::OrdersCluster;
 
 const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 
-/// A small file system in memory, taken away again at the end.
+/// A small tmpfs, unmounted on drop.
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// None, with the reason on standard output, where file systems must not be mounted.
+    /// Prints the reason and returns `None` if mounting is not permitted.
     fn mount(path: &Path) -> Result<Option<Self>> {
         if !rustix::process::geteuid().is_root() {
             println!("SKIPPED: a small file system can be mounted by root only");
@@ -35,7 +35,7 @@ impl SmallDisk {
         Ok(Some(Self(path.to_owned())))
     }
 
-    /// Writes a file until there is no room.
+    /// Writes a file until the disk is full.
     fn fill(&self) -> Result<PathBuf> {
         let path = self.0.join("filler");
         let mut file = File::create(&path)?;
@@ -51,7 +51,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // A process that still has it open keeps it until it ends.
+        // Unmount lazily, since a process may still have files open.
         drop(Command::new("umount").arg("--lazy").arg(&self.0).status());
     }
 }
@@ -71,7 +71,7 @@ async fn a_full_disk_stops_one_replica_with_an_alarm_and_loses_nothing() -> Resu
     let mut cluster = TestCluster::start(3, 0, 1, &["coordinator.raft.snapshot-every=20"]).await?;
     let leader = cluster.leader().await?;
     let full = (1..=3).map(ProcessName::Coordinator).find(|name| *name != leader).context("a follower")?;
-    // Its folder moves to the small disk.
+    // Move the follower's data to the small disk.
     cluster.processes.stop_process(full).await?;
     let dir = cluster.processes.process_dir(full);
     let copy = cluster.path("copy");
@@ -89,7 +89,7 @@ async fn a_full_disk_stops_one_replica_with_an_alarm_and_loses_nothing() -> Resu
     };
     let mut accepted = Vec::new();
     let alarm = loop {
-        // None of them fails: a quorum has room.
+        // Submissions succeed because a quorum has free space.
         let spec = large_job();
         client.submit_job(&spec).await.context("submit a job while one disk is full")?;
         accepted.push(spec.id);
@@ -106,7 +106,7 @@ async fn a_full_disk_stops_one_replica_with_an_alarm_and_loses_nothing() -> Resu
     assert!(metrics.contains("tidemill_coordinator_disk_full 1"), "{metrics}");
     assert!(cluster.processes.pid(full).is_some(), "the process stays and can be asked");
 
-    // Whoever starts it again and again, as a supervisor does, harms nothing.
+    // Repeated restarts, as by a supervisor, must cause no damage.
     for _ in 0..3 {
         cluster.processes.kill(full).await?;
         if let Err(error) = cluster.processes.start_process(full).await {
@@ -167,7 +167,7 @@ async fn without_room_for_checkpoints_they_fail_with_the_reason_and_the_job_goes
     let orders = orders.keeping(folder.to_str().context("a UTF-8 path")?);
     let submitted = orders.submit("out", 2, &[]).await?;
     let job = submitted.job;
-    // While there is little state, it stands in the metadata.
+    // Small state is stored inline in the metadata.
     let large = |details: &JobDetails| {
         let checkpoints = details.checkpoints.as_ref();
         checkpoints
@@ -191,7 +191,7 @@ async fn without_room_for_checkpoints_they_fail_with_the_reason_and_the_job_goes
     orders.check_result(submitted, "out").await
 }
 
-/// No checkpoint is completed, and the reason names the process whose folder is another one.
+/// Checks that no checkpoint completes, and that the error names the process without the shared folder.
 async fn apart(who: ProcessName, reason: &str) -> Result<()> {
     let Some(cluster) = TestCluster::start_apart(who, 2, 1).await? else { return Ok(()) };
     let orders = OrdersCluster::new(cluster, JOB, 2, 100_000)?;

@@ -1,4 +1,4 @@
-//! Coordinators die, pause and return while a job runs: nothing of the job is disturbed.
+//! Killing, pausing and restarting coordinators does not disturb a running job.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use tidemill_tests::cluster::{HeldJob, Numbers, TestCluster, expected_sums, is_a
 const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 const NUMBERS: Numbers = Numbers { count: 400_000, rate: 40_000, parallelism: 4 };
 
-/// The attempts with their processes: what must not change.
+/// Returns each attempt with its executor's process id.
 fn placements(details: &JobDetails) -> Vec<(ExecutionAttemptId, Option<u32>)> {
     details.attempts.iter().map(|attempt| (attempt.report.attempt, attempt.process_id)).collect()
 }
@@ -39,7 +39,7 @@ async fn a_job_does_not_notice_that_its_leader_was_killed() -> Result<()> {
     let old = cluster.leader_status().await?;
     cluster.processes.kill(cluster.leader_of(&old)?).await?;
     let client = cluster.client();
-    // On a busy machine leaders also change by themselves: earlier takeovers do not count.
+    // Ignore earlier takeovers, since a busy machine causes spurious elections.
     let takeover = until("the takeover is recorded", || async {
         let status = client.leader_status().await.ok()?;
         status.takeovers.into_iter().find(|takeover| takeover.job == submitted.job && Some(takeover.epoch) > old.epoch)
@@ -101,7 +101,7 @@ async fn a_job_runs_on_while_all_coordinators_are_dead_and_is_adopted_when_they_
 }
 
 #[tokio::test]
-async fn a_pause_of_everything_declares_nobody_dead() -> Result<()> {
+async fn a_pause_of_everything_declares_no_process_dead() -> Result<()> {
     let cluster = TestCluster::start(3, 2, 2, &[]).await?;
     let submitted = submit(&cluster).await?;
     let before = cluster.until_flowing(submitted.job, 1_000).await?;
@@ -118,7 +118,7 @@ async fn a_pause_of_everything_declares_nobody_dead() -> Result<()> {
         Ok(())
     };
     signal(rustix::process::Signal::STOP)?;
-    // The pause itself is what is tested: longer than every time-out of the control plane.
+    // The pause under test exceeds every timeout of the control plane.
     tokio::time::sleep(std::time::Duration::from_secs(5)).await;
     signal(rustix::process::Signal::CONT)?;
     submitted.go_on()?;

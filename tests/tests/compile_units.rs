@@ -1,4 +1,4 @@
-//! What `scripts/compile_units.sh` promises, by which RocksDB is built: small sources stand for RocksDB's.
+//! Tests `scripts/compile_units.sh`, which builds RocksDB, on small source files.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -26,7 +26,7 @@ impl Sources {
         self.dir.path().join(name)
     }
 
-    /// A shell that builds the library, with four files a unit.
+    /// Returns a command that builds the library with four files per unit.
     fn build(&self) -> Command {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/compile_units.sh");
         let mut command = Command::new("bash");
@@ -57,7 +57,7 @@ fn files_that_do_not_compile_together_are_compiled_in_halves() {
     ]);
     let output = sources.build().output().expect("start the script");
     assert!(output.status.success(), "{}", text(&output));
-    // a and b, c, d: no more cuts than it takes. And e, which is a unit by itself.
+    // The first unit splits only as needed, into a+b, c and d. File e forms the second unit.
     assert_eq!(sources.members(), "000-a.o 000-b-a.o 000-b-b.o 001.o");
     assert!(!sources.path("library.a.units").exists(), "what the build needed on its way is still there");
 }
@@ -75,7 +75,7 @@ fn a_file_that_does_not_compile_by_itself_ends_the_build_with_the_compilers_mess
 async fn a_killed_build_leaves_no_compiler_and_the_next_one_goes_on() {
     let files = ["a", "b", "c", "d", "e"].map(|name| (format!("{name}.cc"), format!("int {name}() {{ return 1; }}")));
     let sources = Sources::new(&files.each_ref().map(|(name, code)| (name.as_str(), code.as_str())));
-    // Compiles the first unit, and lingers over the second as long as there is a file.
+    // This compiler blocks on the second unit while the file `linger` exists.
     let compiler = sources.path("compiler");
     let script = "#!/bin/bash\ncd \"$(dirname \"$0\")\"\necho \"$*\" >>calls\n\
         if [[ \"$*\" = *001.cc* ]]; then echo $$ >lingers; while [ -e linger ]; do sleep 0.05; done; fi\n\

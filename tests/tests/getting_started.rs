@@ -1,5 +1,5 @@
-//! `docs/getting-started.md` is true: its commands run as they are written, print what it shows, and the job's output is
-//! exactly once across both versions of the program.
+//! Runs the commands of `docs/getting-started.md` and compares their output with the page. Also checks exactly-once
+//! output across both versions of the program.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,9 +15,9 @@ use tidemill::cli::local_cluster::Programs;
 use tidemill_tests::cluster::{sorted_lines, until};
 
 const PAGE: &str = include_str!("../../docs/getting-started.md");
-/// The file that the page's `diff` changes, from the new crate's folder.
+/// The file that the page's `diff` changes, relative to the new crate.
 const CHANGED: &str = "src/main.rs";
-/// The longest that one command may take: the first one that compiles a job compiles what it depends on.
+/// Timeout per command, long enough for the first build to compile all dependencies.
 const COMMAND_MAX: Duration = Duration::from_secs(900);
 
 #[tokio::test]
@@ -38,12 +38,11 @@ async fn the_page_leads_from_an_empty_folder_to_a_job_that_was_upgraded_without_
     Ok(())
 }
 
-/// What a reader does.
 #[derive(Debug)]
 enum Step {
-    /// Commands to type, and the lines that the page shows of what they print.
+    /// Commands and their expected output lines.
     Commands { commands: Vec<String>, shown: Vec<String> },
-    /// A change of the program.
+    /// An edit to the program.
     Change { old: String, new: String },
 }
 
@@ -63,7 +62,7 @@ impl Step {
                     printed += &shell.type_in(command)?;
                 }
                 if last.starts_with("cat ") || last.starts_with("tidemill status ") {
-                    // Who looks at a job that runs may have to look again.
+                    // Retry, since the running job may not have reached the expected state.
                     let seen = || async { shell.type_in(last).is_ok_and(|text| shows(&text, shown)).then_some(()) };
                     return until(&format!("{last} prints {shown:?}"), seen).await;
                 }
@@ -75,7 +74,7 @@ impl Step {
     }
 }
 
-/// Whether these lines are among the printed ones, in this order; `...` stands for anything.
+/// Returns whether the `shown` lines appear in order in `printed`. `...` is a wildcard.
 fn shows(printed: &str, shown: &[String]) -> bool {
     let fits = |line: &str, shown: &str| {
         let mut rest = line;
@@ -91,13 +90,13 @@ fn shows(printed: &str, shown: &[String]) -> bool {
     shown.iter().all(|shown| printed.any(|line| fits(without_subtask(line), without_subtask(shown))))
 }
 
-/// A line without the number of the sub-task that has printed it: there are as many as the machine has cores.
+/// Strips the sub-task prefix, which depends on the number of cores.
 fn without_subtask(line: &str) -> &str {
     let printed = line.split_once("> ").filter(|(number, _)| number.parse::<u32>().is_ok());
     printed.map_or(line, |(_, record)| record).trim()
 }
 
-/// The blocks of the page: `sh` to type, with the `text` behind it, and `diff`.
+/// Parses the page's code blocks: `sh` for commands, `text` for their output and `diff` for edits.
 fn steps(page: &str) -> Result<Vec<Step>> {
     let mut steps = Vec::new();
     let mut lines = page.lines();
@@ -132,9 +131,9 @@ struct Shell {
     process: Child,
     input: ChildStdin,
     output: Receiver<String>,
-    /// All that was printed.
+    /// Output of all commands so far.
     printed: RefCell<String>,
-    /// The last command with what it printed, which is not told again while it stays the same.
+    /// The last logged command and output, used to suppress duplicates.
     told: RefCell<String>,
 }
 
@@ -145,7 +144,7 @@ impl Shell {
         let path = std::env::join_paths(
             std::iter::once(programs).chain(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())),
         )?;
-        // Cargo and its crates stay where they are; all else that belongs to a user's home is the test's own.
+        // Use a temporary home, but keep the user's toolchain and crate cache.
         let home = std::env::home_dir().context("a home")?;
         let kept = |name: &str, usual: &str| std::env::var_os(name).unwrap_or_else(|| home.join(usual).into());
         let mut process = Command::new("sh")
@@ -164,7 +163,7 @@ impl Shell {
         let input = process.stdin.take().context("a pipe")?;
         let stdout = BufReader::new(process.stdout.take().context("a pipe")?);
         let (line, output) = channel();
-        // Ends with the shell, or with the test, which then reads no more.
+        // The thread ends when the shell exits or the test drops the receiver.
         std::thread::spawn(move || stdout.lines().map_while(Result::ok).try_for_each(|text| line.send(text)));
         let scratch = scratch.to_owned();
         Ok(Self { scratch, process, input, output, printed: RefCell::default(), told: RefCell::default() })
@@ -179,15 +178,15 @@ impl Shell {
         Ok(printed)
     }
 
-    /// The command as it can be run here: this is all that differs from the page.
+    /// Adapts a command to the test environment. Commands deviate from the page only here.
     fn as_run(&self, command: &str) -> Result<String> {
         if let Some(package) = command.strip_prefix("cargo install --git URL ") {
-            // The programs are those of this workspace, which are built already.
+            // Use the workspace's built binaries instead of installing.
             check_package(package)?;
             return Ok("true".to_owned());
         }
         let printed = self.printed.borrow();
-        // What the page leaves out of the line that tells where the cluster is was printed last.
+        // Fill the page's placeholder with the most recently printed coordinator addresses.
         let value = printed.rsplit("TIDEMILL_COORDINATORS=").next();
         let value = value.and_then(|rest| rest.split_whitespace().next()).unwrap_or("...");
         Ok(command.replace("=...", &format!("={value}")).replace("/tmp/", &format!("{}/", self.scratch.display())))
@@ -195,7 +194,7 @@ impl Shell {
 
     fn run(&self, command: &str) -> Result<String> {
         const END: &str = "the command has ended with ";
-        // In braces, `cd` and `export` hold for what follows.
+        // Braces avoid a subshell, so `cd` and `export` persist.
         writeln!(&self.input, "{{ {command}\n}} </dev/null 2>&1; echo; echo \"{END}$?\"")?;
         let mut printed = String::new();
         loop {
@@ -213,14 +212,14 @@ impl Shell {
         }
     }
 
-    /// Lets the new crate find what an earlier run has compiled, and take the versions that this workspace is tested with.
+    /// Gives the new crate a persistent target folder and the workspace's lock file.
     fn share_target(&self) -> Result<()> {
         let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("getting-started");
         std::fs::create_dir_all(&target)?;
         let job = self.scratch.join("my-job");
         std::os::unix::fs::symlink(target, job.join("target"))?;
         std::fs::copy(root().join("Cargo.lock"), job.join("Cargo.lock"))?;
-        // Each run's job is another crate for Cargo, which keeps them all.
+        // Cargo treats each run's job as a new crate, so build outputs would accumulate.
         self.run("cargo clean --quiet --package my-job --manifest-path my-job/Cargo.toml").map(drop)
     }
 }
@@ -229,7 +228,7 @@ impl Drop for Shell {
     fn drop(&mut self) {
         let cluster = self.scratch.join("my-job-cluster");
         if cluster.exists() {
-            // The test has failed, and says why; what it has started must not stay.
+            // The test has already failed with its own error. Stop the cluster that it left running.
             let _ = self.run(&format!("tidemill cluster stop --dir {}", cluster.display()));
         }
         drop(self.process.kill().and_then(|()| self.process.wait()));
@@ -240,7 +239,7 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace")
 }
 
-/// Whether this workspace has the package, a program in it, and the features: `PACKAGE [--features FEATURE]`.
+/// Checks that `PACKAGE [--features FEATURE]` names a workspace package with a binary, and its required feature.
 fn check_package(wanted: &str) -> Result<()> {
     let mut words = wanted.split_whitespace();
     let name = words.next().context("a package")?;
@@ -259,7 +258,7 @@ fn check_package(wanted: &str) -> Result<()> {
     Ok(())
 }
 
-/// Compares all that the job wrote with what the orders that it got make.
+/// Compares the job's output with the totals of the orders that it read.
 fn check_sales(folder: &Path) -> Result<()> {
     let mut written = BTreeMap::new();
     let mut orders = 0;

@@ -1,4 +1,4 @@
-//! A few combinations of the matrix of operators, with each operator and each setting among them. `make matrix` runs all.
+//! Runs a sample of the operator matrix that covers each operator and setting. `make matrix` runs all combinations.
 
 use std::process::Command;
 

@@ -1,8 +1,8 @@
-//! The control plane under seeds: every invariant after every step, and everything heals.
+//! Seeded simulations of the control plane check every invariant after each step, and eventual recovery.
 
 use tidemill_tests::sim::{Scenario, Telling, play, simulate, simulate_all};
 
-/// What leaderships decide in simulations. (Publishing fails for good in none of them.)
+/// Commands that leaders propose in simulations. Publishing never fails permanently there.
 const DECISIONS: [&str; 16] = [
     "CancelJob",
     "CompleteCheckpoint",
@@ -28,7 +28,7 @@ fn two_hundred_seeds_hold_every_invariant_and_heal() {
     println!("{totals}");
     let texts: Vec<String> = failures.iter().map(ToString::to_string).collect();
     assert!(texts.is_empty(), "{}", texts.join("\n"));
-    // A simulation in which nothing happens proves nothing.
+    // Guard against a vacuous simulation.
     assert!(totals.leaderships > 600 && totals.faults > 2000, "{totals}");
     assert!(totals.adopted > 500 && totals.published > 200 && totals.comparisons > 1000, "{totals}");
     for name in
@@ -36,8 +36,8 @@ fn two_hundred_seeds_hold_every_invariant_and_heal() {
     {
         assert!(totals.applied(name) > 20, "{name}: {totals}");
     }
-    // Whatever comes too late is refused, of every kind that there is. (The lease sees to it that next to no task manager
-    // is ever welcomed by a leader that is out of office; the agent's own tests do that.)
+    // Every kind of stale message and command must be rejected. Leases make a stale `Welcome` very rare, so the agent's
+    // own tests cover that case.
     for kind in ["Deploy", "Cancel", "Acknowledge", "Finalize", "Release", "Checkpoint"] {
         assert!(totals.refused.get(kind).is_some_and(|count| *count > 3), "{kind}: {totals}");
     }
@@ -64,7 +64,7 @@ fn directed_scenarios_hold_every_invariant_and_heal() {
         let faults = match scenario {
             Scenario::LeaderStopped | Scenario::JobEndedMeanwhile | Scenario::DestinationAway => 1..=1,
             Scenario::MasterPanicsOverGrant | Scenario::MasterPanicsBesideCheckpoint => 3..=3,
-            // So often that it is given up, and tried again.
+            // Enough panics that the leader gives up and retries.
             Scenario::MasterPanicsOverCommit => 6..=u64::MAX,
         };
         let totals = outcome.totals;

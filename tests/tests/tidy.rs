@@ -1,6 +1,6 @@
-//! The workspace's own rules, checked as a test: who may know whom, what is pure, and what a file looks like.
+//! Checks the workspace's rules on dependencies, purity and file layout.
 //!
-//! Each rule is a function over text that returns its violations, with a test that it finds one.
+//! Each rule is a function from text to violations. A test shows that each rule detects a violation.
 
 #[path = "tidy/code.rs"]
 mod code;
@@ -68,7 +68,7 @@ const ARROWS: [(&str, &[&str]); 15] = [
     ("tidemill-workloads", &["tidemill"]),
 ];
 
-/// Words that pure code has no use for: effects, clocks, chance, hash order.
+/// Identifiers forbidden in pure code: I/O, clocks, randomness and hash order.
 const IMPURE_WORDS: [&str; 14] = [
     "tokio",
     "tonic",
@@ -86,10 +86,10 @@ const IMPURE_WORDS: [&str; 14] = [
     "await",
 ];
 
-/// What pure code must not take from the standard library.
+/// Standard library items forbidden in pure code.
 const IMPURE_STD: [&str; 6] = ["fs", "net", "thread", "process", "env", "Instant"];
 
-/// A file of this length has more than one subject.
+/// Line limit. A longer file has more than one subject.
 const MAX_LINES: usize = 600;
 
 /// Crates that a user's job must build without, unless it asks for them.
@@ -143,7 +143,7 @@ fn every_operator_is_in_the_matrix() {
     report(&operators::untried(&methods, &tried.lines().collect::<Vec<_>>()));
 }
 
-/// Dependencies between the workspace's crates that no arrow allows, and server features where they do not belong.
+/// Finds dependencies missing from `ARROWS`, and misplaced server features.
 fn forbidden_arrows(metadata: &Value) -> Vec<String> {
     let mut violations = Vec::new();
     for package in array(&metadata["packages"]) {
@@ -171,7 +171,7 @@ fn forbidden_arrows(metadata: &Value) -> Vec<String> {
     violations
 }
 
-/// Crates of servers in the dependency tree of a user's job, one package a line.
+/// Finds server crates in a dependency tree with one package per line.
 fn server_crates(tree: &str) -> Vec<String> {
     let packages = tree.lines().filter_map(|line| line.split_whitespace().next());
     packages.filter(|package| SERVER_ONLY.contains(package)).map(|package| format!("tidemill -> {package}")).collect()
@@ -181,7 +181,7 @@ fn is_pure(path: &str) -> bool {
     path.starts_with("model/src/") || path.contains("/src/engine/") || path.ends_with("/src/engine.rs")
 }
 
-/// Uses of clocks, files, sockets, threads, chance, hash order and asynchronous code.
+/// Finds uses of clocks, files, sockets, threads, randomness, hash order and async code.
 fn impurities(path: &str, text: &str) -> Vec<String> {
     let code = code_only(text);
     let mut violations = Vec::new();
@@ -190,7 +190,7 @@ fn impurities(path: &str, text: &str) -> Vec<String> {
             violations.push(format!("{path}:{}: `{word}` in pure code", number + 1));
         }
     }
-    // From `std::` to the end of the path or of the braces behind it, which may span lines.
+    // Scan from `std::` to the end of the path or import list, which may span lines.
     for (start, _) in code.match_indices("std::") {
         let rest = &code[start + "std::".len()..];
         let in_braces = |character: char| character.is_alphanumeric() || "_:{}, \n*".contains(character);
@@ -208,7 +208,7 @@ fn impurities(path: &str, text: &str) -> Vec<String> {
     violations
 }
 
-/// A file that does not start with a sentence on what it owns.
+/// Reports a file that does not start with a module comment.
 fn missing_header(path: &str, text: &str) -> Vec<String> {
     let first = text.lines().next().unwrap_or_default();
     let fits = first.strip_prefix("//! ").is_some_and(|sentence| sentence.len() > 10);
@@ -220,7 +220,7 @@ fn too_long(path: &str, text: &str) -> Vec<String> {
     if lines > MAX_LINES { vec![format!("{path}: {lines} lines, at most {MAX_LINES}: split it")] } else { Vec::new() }
 }
 
-/// Marks of unfinished work, and tests that are switched off.
+/// Finds markers of unfinished work, and ignored tests.
 fn unfinished(path: &str, text: &str) -> Vec<String> {
     let marks = [concat!("TO", "DO"), concat!("FIX", "ME")];
     let mut violations = Vec::new();
@@ -235,7 +235,7 @@ fn unfinished(path: &str, text: &str) -> Vec<String> {
     violations
 }
 
-/// Sleeps in test code: a test waits for a condition, not for a time.
+/// Finds sleeps in test code. Tests must wait for conditions instead.
 fn sleeping_tests(path: &str, text: &str) -> Vec<String> {
     let code = code_only(text);
     let is_test = path.contains("/tests/") || path.ends_with("/tests.rs");
@@ -266,7 +266,7 @@ fn on_sources(rule: impl Fn(&str, &str) -> Vec<String>) -> Vec<String> {
     sources.iter().flat_map(|(path, text)| rule(path, text)).collect()
 }
 
-/// Every Rust file of the workspace's crates that people write, with its path from the root.
+/// Returns the relative path and text of every non-generated Rust file in the workspace.
 fn sources() -> Vec<(String, String)> {
     let manifest = fs::read_to_string(root().join("Cargo.toml")).expect("the workspace's manifest");
     let members = manifest.split("members = [").nth(1).and_then(|rest| rest.split(']').next()).expect("the members");

@@ -19,7 +19,7 @@ pub(crate) fn count(env: &Environment, options: &Options) -> Result<(), Error> {
     Ok(())
 }
 
-/// The lower-case words of a line: runs of ASCII letters, digits and underscores.
+/// Splits a line into lower-case words: runs of ASCII letters, digits and underscores.
 fn split_words(line: &str, mut take: impl FnMut(SmolStr)) {
     let letter = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     for word in line.as_bytes().split(|byte| !letter(byte)).filter(|word| !word.is_empty()) {

@@ -29,7 +29,6 @@ pub fn epochs(events: u64) -> impl Iterator<Item = (u64, Range<u64>)> {
 
 /// A hand-written operator with the state of one thread.
 pub trait Operator: Clone + Send + Sync + 'static {
-    /// The input.
     type Event: Data;
 
     /// The time of an event, if the operator needs its input ordered by time.
@@ -80,7 +79,7 @@ pub trait Driver {
 /// Runs the workload that the options name.
 ///
 /// # Errors
-/// It is not a keyed workload.
+/// The workload is not keyed.
 pub fn run(options: &Options, driver: impl Driver) -> Result<Digest, String> {
     let keys = options.keys;
     let keyed = move |number: u64| events::keyed(number, keys);

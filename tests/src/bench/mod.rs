@@ -1,4 +1,4 @@
-//! The benchmark: each workload as a process of its own, in every form that it is compared in.
+//! The throughput and latency benchmark. Each form of each workload runs in a separate process.
 
 mod run;
 mod table;
@@ -15,22 +15,21 @@ use run::{ClusterCpu, Run};
 pub use workload::WORKLOADS;
 use workload::{Form, Workload};
 
-/// What is run, and where.
+/// Settings of a benchmark run.
 #[derive(Debug, Clone)]
 pub struct Bench {
-    /// The folder for text, output and the cluster; the text is kept and used again.
+    /// Folder for input text, output and cluster data. Later runs reuse the text.
     pub dir: PathBuf,
     /// The folder of the built binaries and `examples/`.
     pub bin_dir: PathBuf,
-    /// Which workloads.
     pub workloads: Vec<String>,
-    /// Fewer events.
+    /// Whether W2 and W5 use fewer events.
     pub small: bool,
-    /// The text of W1.
+    /// Size of W1's input text.
     pub bytes: u64,
-    /// The measured part of W6.
+    /// Duration of W6, excluding warm-up.
     pub seconds: u64,
-    /// How often the forms of a workload are run in turn; the table has the median.
+    /// Number of runs of each form. The table shows the median.
     pub repetitions: usize,
 }
 
@@ -46,7 +45,7 @@ impl Bench {
         let mut memory = Vec::new();
         for name in &self.workloads {
             let workload = Workload::named(name, self.small)?;
-            // These take long, or spend their time in making events.
+            // The excluded workloads are slow, or spend their time generating events.
             let is_repeated = !matches!(workload.name, "w1" | "w6") && !name.starts_with('q');
             let mut all = Vec::new();
             for repetition in 0..if is_repeated { self.repetitions } else { 1 } {
@@ -75,11 +74,11 @@ impl Bench {
         Ok(())
     }
 
-    /// Checks that Tidemill and its peers agree on so many events of each workload.
+    /// Checks that Tidemill and its peers compute the same results for each workload.
     ///
     /// # Errors
     ///
-    /// A run failed, or has no results or other ones.
+    /// A run failed, or its results are empty or differ.
     pub fn compare_results(&self, events: u64) -> Result<()> {
         for name in &self.workloads {
             let workload = Workload { events, ..Workload::named(name, self.small)? };
@@ -96,7 +95,7 @@ impl Bench {
         Run::alone(form.engine(), self.command(workload, form)?)
     }
 
-    /// Measures the peak memory beyond that of a short run, for each further result. All are held until the end.
+    /// Measures peak memory per result, with a short run as baseline. All results stay in memory until the end.
     fn bytes_per_result(&self, workload: Workload<'_>, form: Form) -> Result<f64> {
         let measure = |events: u64| -> Result<(f64, f64)> {
             let mut command = self.command(Workload { events, ..workload }, form)?;
@@ -133,7 +132,7 @@ impl Bench {
         Ok(())
     }
 
-    /// What `cat parts | sort | sha256sum` says of the words counted last.
+    /// Computes `cat parts | sort | sha256sum` for the latest word count.
     fn counts_digest(&self) -> Result<String> {
         let output = self.dir.join("counts");
         let mut parts = vec![output.clone()];
@@ -151,7 +150,6 @@ impl Bench {
         Ok(hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
-    /// The workload's program with its arguments.
     fn command(&self, workload: Workload<'_>, form: Form) -> Result<Command> {
         let (program, arguments) = workload.program(form);
         let mut command = Command::new(self.bin_dir.join("examples").join(program));
@@ -172,7 +170,7 @@ impl Bench {
         Ok(command)
     }
 
-    /// The text of W1, made when it is not there.
+    /// Returns the path of W1's input text, generating the text if it is missing.
     fn text(&self) -> Result<PathBuf> {
         let text = self.dir.join(format!("text-{}.txt", self.bytes));
         if !text.exists() {
@@ -185,7 +183,7 @@ impl Bench {
         Ok(text)
     }
 
-    /// The workload at parallelism 2 on three coordinators and two task managers with one slot each.
+    /// Runs the workload at parallelism 2 on three coordinators and two task managers with one slot each.
     async fn on_a_cluster(&self, workload: Workload<'_>) -> Result<Run> {
         let dir = self.dir.join("cluster");
         remove(&dir)?;

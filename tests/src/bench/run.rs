@@ -1,4 +1,4 @@
-//! One run of a workload: its process, what it printed, and what the cluster's processes took.
+//! Runs a workload once and collects its results and resource usage.
 
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -9,20 +9,20 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tidemill::cli::local_cluster::{LocalCluster, ProcessName};
 
-/// How often the executors' memory is looked at: their peak is the kernel's own figure, it only must be read in time.
+/// Polling interval for executor memory. The kernel tracks the peak, which must be read before the executor exits.
 const MEMORY_POLL: Duration = Duration::from_millis(50);
 
-/// What a run took.
+/// Measurements of one run.
 #[derive(Debug, Clone)]
 pub(super) struct Run {
     pub(super) workload: String,
-    /// The engine, as a form names it.
+    /// Engine name from `Form::engine`.
     pub(super) form: &'static str,
     pub(super) events: u64,
     pub(super) parallelism: u64,
     pub(super) seconds: f64,
     pub(super) cpu_seconds: f64,
-    /// The largest of its processes.
+    /// Peak memory of the largest process.
     pub(super) memory_mb: f64,
     pub(super) count: Option<u64>,
     pub(super) digest: Option<String>,
@@ -31,14 +31,14 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// A run in one process, whose CPU and memory it prints itself.
+    /// Runs a single process that reports its own CPU time and memory.
     pub(super) fn alone(form: &'static str, command: Command) -> Result<Self> {
         let run = Self::parse(form, &output(command)?)?;
         ensure!(run.cpu_seconds > 0.0 && run.memory_mb > 0.0, "{form}: CPU time or memory is missing");
         Ok(run)
     }
 
-    /// A run whose work the task managers' executors do.
+    /// Runs a client and measures the cluster's task managers and executors.
     pub(super) fn on_cluster(command: Command, cpu: &ClusterCpu) -> Result<Self> {
         let before = cpu.seconds();
         let (text, memory_mb) = cpu.watch_memory(|| output(command))?;
@@ -59,7 +59,7 @@ impl Run {
             events: json["n"].as_u64().context("n")?,
             parallelism: json["p"].as_u64().context("p")?,
             seconds: number("seconds")?,
-            // On a cluster the program does not know; the caller does.
+            // On a cluster the program reports no usage, so the caller fills it in.
             cpu_seconds: json["cpu_s"].as_f64().unwrap_or_default(),
             memory_mb: json["rss_mb"].as_f64().unwrap_or_default(),
             count: json["count"].as_u64(),
@@ -76,17 +76,16 @@ impl Run {
         same.get(same.len() / 2).copied().unwrap_or(self).clone()
     }
 
-    /// Millions of events per second.
+    /// Returns millions of events per second.
     pub(super) fn rate(&self) -> f64 {
         self.events as f64 / self.seconds / 1e6
     }
 
-    /// Millions of events per second of CPU time.
+    /// Returns millions of events per CPU second.
     pub(super) fn cpu_rate(&self) -> f64 {
         self.events as f64 / self.cpu_seconds / 1e6
     }
 
-    /// One line.
     pub(super) fn json(&self) -> String {
         let Self { workload, form, events, parallelism, seconds, cpu_seconds, memory_mb, .. } = self;
         let digest = self.digest.as_ref().map_or(String::new(), |digest| format!(r#","digest":"{digest}""#));
@@ -119,13 +118,13 @@ impl ClusterCpu {
         Self { task_managers: names.filter_map(|name| cluster.pid(name)).collect() }
     }
 
-    /// Of the task managers, and of those executors of theirs that have ended and were waited for.
+    /// Returns the CPU time of the task managers and their reaped executors.
     pub(super) fn seconds(&self) -> f64 {
         let ticks: u64 = self.task_managers.iter().map(|pid| cpu_ticks(*pid)).sum();
         ticks as f64 / rustix::param::clock_ticks_per_second() as f64
     }
 
-    /// Runs something, and answers the peak memory in megabytes of the largest executor meanwhile, too.
+    /// Calls `run` and also returns the largest executor's peak memory in megabytes.
     fn watch_memory<R>(&self, run: impl FnOnce() -> Result<R>) -> Result<(R, f64)> {
         let ended = Arc::new(AtomicBool::new(false));
         let peak = Arc::new(AtomicU64::new(0));
@@ -148,11 +147,11 @@ impl ClusterCpu {
     }
 }
 
-/// User and system time of a process and of its children that have been waited for, in clock ticks.
+/// Returns the user and system time of a process and its reaped children.
 fn cpu_ticks(pid: u32) -> u64 {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
-    // Fields 14 to 17 of the line; the first one behind the name is number 3.
+    // Fields 14 to 17. The first field after the name is field 3.
     fields.split_whitespace().skip(11).take(4).filter_map(|ticks| ticks.parse::<u64>().ok()).sum()
 }
 
@@ -166,7 +165,6 @@ fn peak_kilobytes(pid: u32) -> u64 {
     status_kilobytes(pid, "VmHWM:")
 }
 
-/// How much memory a process has now.
 pub(super) fn resident_kilobytes(pid: u32) -> u64 {
     status_kilobytes(pid, "VmRSS:")
 }

@@ -1,10 +1,10 @@
-//! The table of a benchmark's runs, above what peers reached elsewhere.
+//! Formats benchmark results, followed by separately measured figures of other engines.
 
 use std::fmt::Write;
 
 use super::run::Run;
 
-/// What a workload must give: count and digest.
+/// Returns the expected count and digest; `None` if they are not recorded for this workload and size.
 pub(super) fn expected(workload: &str, events: u64) -> Option<(u64, &'static str)> {
     match (workload, events) {
         ("w2", 50_000_000) => Some((50_000_000, "b74752d9aab3faa6")),
@@ -15,7 +15,7 @@ pub(super) fn expected(workload: &str, events: u64) -> Option<(u64, &'static str
     }
 }
 
-/// Peers' figures on a machine of this kind: workload, who, millions of events per CPU-second and per second.
+/// Throughput on a comparable machine: workload, engine, million events per CPU second and per second.
 const PEERS: &[(&str, &str, &str, &str)] = &[
     ("w1", "Flink 2.2.1", "0.54, 3.8 with a combiner by hand", "0.88, 6.4"),
     ("w1", "Renoir 0.6", "2.6, 4.8 pre-aggregated", "4.8, 8.5"),
@@ -28,14 +28,14 @@ const PEERS: &[(&str, &str, &str, &str)] = &[
     ("w5", "timely 0.32", "72", "-"),
 ];
 
-/// Peers' latencies: who, p50 and p99 in milliseconds.
+/// Latencies of other engines: name, p50 and p99 in milliseconds.
 const LATENCIES: &[(&str, &str, &str)] = &[
     ("Flink 2.2.1", "15, 0.66 with 1 ms buffers", "36, 9.4"),
     ("Renoir 0.6", "0.67", "2.5"),
     ("timely 0.32", "0.027", "0.18"),
 ];
 
-/// Markdown, to be pasted into the documentation.
+/// Formats the runs as Markdown for the documentation.
 pub(super) fn table(runs: &[Run]) -> String {
     let mut text = String::new();
     let mut row = |cells: &[&str]| {
@@ -73,7 +73,7 @@ pub(super) fn table(runs: &[Run]) -> String {
     text
 }
 
-/// Markdown: for each workload, the bytes that the loop and Tidemill need for an open window or pair.
+/// Formats the bytes per open window or pair as Markdown, for the loop and for Tidemill.
 pub(super) fn memory(rows: &[(&str, f64, f64)]) -> String {
     let head = "| bytes per live key and window | loop | Tidemill |\n| --- | --- | --- |\n".to_owned();
     let lines = rows.iter().map(|(workload, plain, ours)| format!("| {workload} | {plain:.0} | {ours:.0} |\n"));

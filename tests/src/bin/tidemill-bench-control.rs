@@ -1,4 +1,4 @@
-//! Measures the control plane: leader kills, submissions beside etcd, the takeover of many jobs.
+//! Measures the control plane: leader failover, submission rate compared with etcd, and takeover of many jobs.
 
 use std::path::PathBuf;
 
@@ -6,28 +6,28 @@ use anyhow::Result;
 use clap::Parser;
 use tidemill_tests::control::{ControlBench, Part};
 
-/// Kills leaders under a running job, submits jobs beside puts to a three-member etcd on the same disk, and has a
-/// thousand jobs on simulated task managers taken over; the last line sums it up.
+/// Measures leader failover, job submission and the takeover of many jobs on simulated task managers. Submissions are
+/// compared with puts to a three-member etcd on the same disk. The last line is a summary.
 ///
-/// Figures are `median (least-most)` over all repetitions.
+/// Figures are `median (min-max)` over all repetitions.
 #[derive(Parser)]
 struct Arguments {
-    /// The folder for the clusters' data; it decides which disk is measured.
+    /// Folder for cluster data, on the disk to measure.
     #[arg(long)]
     dir: PathBuf,
     /// The folder of the built binaries.
     #[arg(long)]
     bin_dir: PathBuf,
-    /// How often each figure is taken.
+    /// Number of samples per figure.
     #[arg(long, default_value_t = 20)]
     repetitions: usize,
-    /// Only these parts.
+    /// Parts to run.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "failover,submissions,takeover")]
     parts: Vec<Part>,
-    /// How many jobs are taken over, of ten tasks each.
+    /// Number of jobs to take over, with ten tasks each.
     #[arg(long, default_value_t = 1000)]
     jobs: u32,
-    /// For how many seconds the part `soak` counts elections.
+    /// Duration of the `soak` part, which counts elections.
     #[arg(long, default_value_t = 600)]
     seconds: u64,
     /// `key=value` options for all servers, such as coordinator.raft.election-timeout-max=300ms.

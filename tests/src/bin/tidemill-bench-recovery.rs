@@ -1,5 +1,4 @@
-//! Measures what it takes to come back: the kill of a task manager to the next output of all, with a spare slot; a
-//! savepoint, and the start of a job from one.
+//! Measures recovery from task manager loss with a spare slot, savepoint throughput, and startup from a savepoint.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -14,14 +13,14 @@ use tidemill_model::id::{JobId, TaskManagerName};
 use tidemill_tests::cluster::{Submitted, TestCluster, until};
 use tidemill_tests::control::figures::Figures;
 
-/// Runs a job with so much keyed state on two of three task managers, kills one of them with SIGKILL again and again, and
-/// prints how long after each kill every new sub-task had output; then takes savepoints and starts jobs from them.
+/// Runs a stateful job on two of three task managers and repeatedly kills one with SIGKILL. Prints the time until every
+/// new sub-task produces output. Then takes savepoints and starts jobs from them.
 #[derive(Parser)]
 struct Arguments {
-    /// How often.
+    /// Number of kills. Half as many savepoints are taken.
     #[arg(long, default_value_t = 10)]
     repetitions: usize,
-    /// How many keys, each with a state of a kilobyte.
+    /// Number of keys, each with one kilobyte of state.
     #[arg(long, default_value_t = 100_000)]
     keys: u64,
     /// `key=value` options for the job.
@@ -29,14 +28,14 @@ struct Arguments {
     settings: Vec<String>,
 }
 
-/// How many sub-tasks have output.
+/// Number of sub-tasks that produce output.
 const PARALLELISM: usize = 2;
 
 struct Bench {
     cluster: TestCluster,
     program: PathBuf,
     arguments: Arguments,
-    /// How many jobs were submitted.
+    /// Number of jobs submitted so far.
     jobs: u32,
 }
 
@@ -92,7 +91,7 @@ impl Bench {
         Ok(self.cluster.path(name).to_str().context("a UTF-8 path")?.to_owned())
     }
 
-    /// Starts the job; answers where each process of it makes a file when it first has output.
+    /// Starts the job. Returns the folder in which each executor creates a file on its first output.
     async fn submit(&mut self, more: &[&str]) -> Result<(Submitted, PathBuf)> {
         self.jobs += 1;
         let output = self.cluster.path(&format!("output-{}", self.jobs));
@@ -114,7 +113,7 @@ impl Bench {
         self.until_checkpoint(job, full.latest_checkpoint).await
     }
 
-    /// Waits for two checkpoints more: the first may have been triggered before.
+    /// Waits for two more checkpoints, since the first may have been triggered before the call.
     async fn until_checkpoint(&self, job: JobId, after: Option<tidemill_model::id::CheckpointId>) -> Result<()> {
         let mut latest = after;
         for _ in 0..2 {
@@ -125,7 +124,7 @@ impl Bench {
         Ok(())
     }
 
-    /// Kills a task manager of the job; answers after how many milliseconds all new sub-tasks had output.
+    /// Kills one of the job's task managers. Returns the milliseconds until all new sub-tasks produce output.
     async fn kill(&mut self, job: JobId, output: &Path) -> Result<f64> {
         let details = self.cluster.client().get_job(job).await?;
         let victim = details.attempts.first().and_then(|attempt| attempt.task_manager.clone());
@@ -146,7 +145,7 @@ impl Bench {
         Ok(took)
     }
 
-    /// The time by the clock of the file system.
+    /// Reads the file system's clock.
     fn time(&self) -> Result<SystemTime> {
         let path = self.cluster.path("clock");
         std::fs::write(&path, "tick")?;
@@ -165,12 +164,12 @@ fn process_of(name: &TaskManagerName) -> Result<ProcessName> {
     found.with_context(|| format!("which process is {name}?"))
 }
 
-/// The processes that have had output, each a file that was made then.
+/// Lists the marker files of executors that have produced output.
 fn processes(output: &Path) -> Result<BTreeSet<PathBuf>> {
     std::fs::read_dir(output)?.map(|entry| Ok(entry?.path())).collect()
 }
 
-/// How many milliseconds after `begin` the last of the processes that are not known had its first output.
+/// Returns the milliseconds from `begin` until all new executors have produced output.
 async fn until_output(output: &Path, known: &BTreeSet<PathBuf>, begin: SystemTime) -> Result<f64> {
     let all = until("output of all", || async {
         let new: Vec<PathBuf> = processes(output).ok()?.difference(known).cloned().collect();
@@ -196,13 +195,13 @@ fn bytes_of(folder: &Path) -> Result<u64> {
     Ok(bytes)
 }
 
-/// Megabytes a second.
+/// Returns megabytes per second.
 #[expect(clippy::cast_precision_loss, reason = "a rate")]
 fn rate(bytes: u64, took: Duration) -> f64 {
     bytes as f64 / 1e6 / took.as_secs_f64()
 }
 
-/// What the disk takes, a file of so many bytes at once.
+/// Measures disk throughput by writing and syncing one file.
 fn disk_rate(path: &Path, bytes: u64) -> Result<f64> {
     let content = vec![7u8; usize::try_from(bytes)?];
     let begin = now();

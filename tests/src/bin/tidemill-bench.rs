@@ -1,4 +1,4 @@
-//! Runs the benchmark's workloads embedded and on a local cluster, beside a hand-written loop, and prints a table.
+//! Compares the workloads embedded, on a local cluster and as a hand-written loop, and prints a table.
 
 use std::path::PathBuf;
 
@@ -6,29 +6,29 @@ use anyhow::Result;
 use clap::Parser;
 use tidemill_tests::bench::{Bench, WORKLOADS};
 
-/// Runs the workloads in one process and on a local cluster of two task managers, beside a hand-written loop and timely
-/// dataflow. Checks that all have the same results, and prints what each took.
+/// Runs the workloads in one process and on a local cluster of two task managers. Compares results and resource usage
+/// with a hand-written loop and timely dataflow.
 #[derive(Parser)]
 struct Arguments {
-    /// The folder for text, output and the cluster; the text is kept and used again.
+    /// Folder for input text, output and cluster data. Later runs reuse the text.
     #[arg(long)]
     dir: PathBuf,
     /// The folder of the built binaries and `examples/`.
     #[arg(long)]
     bin_dir: PathBuf,
-    /// Only these workloads.
+    /// Workloads to run.
     #[arg(long, value_delimiter = ',', default_value = WORKLOADS)]
     workloads: Vec<String>,
     /// Runs W2 with 20,000,000 events and W5 with 12,000,000, instead of 50,000,000.
     #[arg(long)]
     small: bool,
-    /// How many bytes of text W1 counts the words of.
+    /// Size of W1's input text.
     #[arg(long, default_value_t = 500_000_000)]
     bytes: u64,
-    /// For how many seconds W6 is measured.
+    /// Duration of W6, excluding warm-up.
     #[arg(long, default_value_t = 30)]
     seconds: u64,
-    /// How often Tidemill and its peers are run in turn; the table has the median.
+    /// Number of alternating runs of Tidemill and its peers. The table shows the median.
     #[arg(long, default_value_t = 5)]
     repetitions: usize,
 }

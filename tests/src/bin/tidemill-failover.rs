@@ -1,15 +1,15 @@
-//! Measures how long a cluster takes from the death of its leader to the next acknowledged write.
+//! Measures the time from a leader crash to the next acknowledged write.
 
 use anyhow::{Context, Result};
 use clap::Parser;
 use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 use tidemill_demo::observe::{first_write, now};
 
-/// Kills the leader of three idle coordinators with SIGKILL again and again, and prints the time to the first write
-/// that any survivor acknowledges; the killed one returns before the next kill.
+/// Repeatedly kills the leader of three idle coordinators with SIGKILL. Prints the time until a survivor acknowledges a
+/// write. The killed coordinator restarts before the next kill.
 #[derive(Parser)]
 struct Arguments {
-    /// How often.
+    /// Number of leader kills.
     #[arg(long, default_value_t = 10)]
     kills: usize,
     /// `key=value` options for the coordinators, such as coordinator.raft.election-timeout-max=300ms.
@@ -34,7 +34,7 @@ async fn main() -> Result<()> {
     let mut milliseconds = Vec::new();
     for kill in 1..=arguments.kills {
         let leader = cluster.wait_for_leader().await?;
-        // A write that is acknowledged now shows that the cluster is well before the kill.
+        // Confirm that the cluster is healthy before the kill.
         first_write(&cluster.addresses(), now()).await?;
         let address = leader_address(&cluster).await?;
         let survivors: Vec<String> = cluster.addresses().into_iter().filter(|other| *other != address).collect();

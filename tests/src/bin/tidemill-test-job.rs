@@ -1,14 +1,21 @@
-//! Small jobs with known results and known ways to fail, for the tests of whole clusters.
+//! Small jobs with known results and failures, for cluster tests.
 //!
-//! `tidemill-test-job MODE ...`: `sequence COUNT RATE OUTPUT [GATE]` sums the numbers below COUNT by their last digit,
-//! RATE a second, the second half only when the file GATE.half is there, the last few when GATE.end is; `collect
-//! COUNT`; `panic AT`; `abort ONCE-FILE COUNT RATE OUTPUT` aborts the process the first time; `twice COUNT` runs two
-//! jobs, the second on the first one's result; `differs` builds another graph in the executor; `moody N` sends numbers
-//! that cannot be written when N is odd, or read when it is 2 modulo 4; `groups` runs without end, its source and its
-//! sums in one slot sharing group, the maps after them in another one; `leak` allocates without bound; `orders INPUT
-//! PACE OUTPUT RELEASE VERSION DISORDER` counts and windows what the files of a folder say, at full speed once the file
-//! RELEASE is there; lines may be late by DISORDER milliseconds; `numbers COUNT RATE OUTPUT [staged]` writes the
-//! numbers below COUNT, RATE a second, and a few more out of a collection, part by part or all at once.
+//! Usage: `tidemill-test-job MODE ...`. RATE is in records per second.
+//! - `sequence COUNT RATE OUTPUT [GATE]` sums the numbers below COUNT by last digit. The second half waits for the file
+//!   GATE.half, and the last few numbers for GATE.end.
+//! - `collect COUNT` collects squares in the client.
+//! - `panic AT OUTPUT` panics at record AT.
+//! - `abort ONCE-FILE COUNT RATE OUTPUT` aborts the process on the first attempt.
+//! - `twice COUNT` runs a second job on the first job's result.
+//! - `differs` builds a different graph in the executor.
+//! - `moody N` sends records that fail to serialize if N is odd, or to deserialize if N is 2 modulo 4.
+//! - `groups` runs forever, with source and sums in one slot sharing group and the maps in another.
+//! - `leak` allocates without bound.
+//! - `large KEYS OUTPUT` runs forever with one kilobyte of state per key.
+//! - `orders INPUT PACE OUTPUT RELEASE VERSION DISORDER` counts and windows orders, throttled until the file RELEASE
+//!   exists. DISORDER is the allowed out-of-orderness in milliseconds.
+//! - `numbers COUNT RATE OUTPUT [staged]` writes the numbers below COUNT and a few more from a collection. The output
+//!   is rolling unless `staged` is given.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,9 +25,8 @@ use clap::ValueEnum;
 use tidemill::{Collector, Environment, KeyedContext, KeyedProcessFunction, StateRegistry, UserError, ValueState};
 use tidemill_tests::{moody, orders};
 
-/// How many numbers wait for a gate: more than there are sub-tasks.
+/// Number of records that wait for a gate. Must exceed the parallelism.
 const HELD_BACK: u64 = 16;
-/// How often the gate is looked at.
 const GATE_POLL: Duration = Duration::from_millis(10);
 
 fn main() -> Result<()> {
@@ -34,7 +40,7 @@ fn main() -> Result<()> {
             let gates = arguments.get(4).map(|gate| ["half", "end"].map(|name| Path::new(gate).with_extension(name)));
             let hold = move |n: u64| {
                 let Some([half, end]) = &gates else { return };
-                // Each sub-task comes past these numbers, since they take turns.
+                // Numbers are assigned round robin, so every sub-task reaches these ranges.
                 if (count / 2..count / 2 + HELD_BACK).contains(&n) {
                     wait_for(half);
                 } else if n + HELD_BACK >= count {
@@ -71,7 +77,7 @@ fn main() -> Result<()> {
     }
 }
 
-/// The sums by last digit of the numbers below `count`, as lines `digit sum`; `trap` sees each number first.
+/// Sums the numbers below `count` by last digit and writes lines `digit sum`. Calls `trap` on each number first.
 fn sequence(
     env: &Environment,
     count: u64,
@@ -116,7 +122,7 @@ fn collect(env: &Environment, count: u64) -> Result<()> {
     Ok(())
 }
 
-/// An executor of the second job gets past the first `execute` by its recorded result.
+/// Runs two jobs. In the second job's executors, the first `execute` returns its recorded result.
 fn twice(env: &Environment, count: u64) -> Result<()> {
     let numbers = env.counter("numbers");
     env.generate_sequence(0..count, None).map(move |n: u64| numbers.add(i64::from(n > 0))).discard();
@@ -134,7 +140,7 @@ fn groups(env: &Environment) -> Result<()> {
     Ok(())
 }
 
-/// Numbers out of sources that have no splits, as they are.
+/// Writes numbers unchanged from sources without splits.
 fn numbers(env: &Environment, count: u64, rate: u64, output: PathBuf, staged: bool) -> Result<()> {
     let few = env.from_collection((count..count + HELD_BACK).collect::<Vec<u64>>()).uid("few");
     let numbers = env.generate_sequence(0..count, Some(rate)).uid("numbers").union(few);
@@ -147,7 +153,7 @@ fn numbers(env: &Environment, count: u64, rate: u64, output: PathBuf, staged: bo
     Ok(())
 }
 
-/// Keeps a mebibyte of each number, for ever.
+/// Leaks one mebibyte per record.
 fn leak(env: &Environment) -> Result<()> {
     env.generate_sequence(0.., Some(1_000))
         .map(|n: u64| std::mem::forget(vec![1u8; 1 << 20].repeat(usize::from(n > 0))))
@@ -156,12 +162,12 @@ fn leak(env: &Environment) -> Result<()> {
     Ok(())
 }
 
-/// A kilobyte for each key, for ever; each process makes a file of its own in `output` when it first has output.
+/// Runs forever with one kilobyte of state per key. Each executor creates a file in `output` on its first result.
 fn large(env: &Environment, keys: u64, output: PathBuf) -> Result<()> {
     let mut is_first = true;
     let write = move |_: u64| {
         if std::mem::take(&mut is_first) {
-            // A measurement without output would not go on.
+            // On failure, the benchmark times out waiting for the file.
             let _ = std::fs::File::create_new(output.join(std::process::id().to_string()));
         }
     };
@@ -201,7 +207,7 @@ impl KeyedProcessFunction<u64, u64> for Large {
     }
 }
 
-/// The operator's name differs from process to process, and with it the graph.
+/// Names an operator after the process id, so that each process builds a different graph.
 fn differs(env: &Environment) -> Result<()> {
     let name = format!("Map of process {}", std::process::id());
     env.generate_sequence(0..10, None).map(|n: u64| n).name(&name).discard();

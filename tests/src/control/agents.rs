@@ -1,4 +1,4 @@
-//! Task managers without executors: they speak the protocol and say that everything runs.
+//! Simulated task managers that report every deployed attempt as running, without starting executors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,22 +17,22 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
 
-/// Messages that may wait for the leader: the states of all attempts of one agent.
+/// Capacity of the queue to the leader, enough for the states of all attempts of one agent.
 const OUTBOUND_QUEUE: usize = 4096;
-/// The pause between two rounds over all coordinators, as a task manager's first one.
+/// Pause between rounds over all coordinators. Equals a real task manager's initial backoff.
 const PAUSE: Duration = Duration::from_millis(20);
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
-/// What the leaders wanted of all agents.
+/// Commands received by all agents.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
-    /// Attempts to start.
+    /// Number of deployed attempts.
     pub(super) deployed: AtomicU64,
-    /// Attempts to stop, and jobs to release.
+    /// Number of cancelled attempts plus released jobs.
     pub(super) stopped: AtomicU64,
 }
 
-/// The agents; they end when it is dropped.
+/// Running agents, aborted on drop.
 pub(super) struct Agents {
     pub(super) counts: Arc<Counts>,
     _tasks: JoinSet<()>,
@@ -71,11 +71,11 @@ struct Agent {
 }
 
 impl Agent {
-    /// One session after the other; which coordinator leads is found by asking each.
+    /// Reconnects forever, trying each coordinator in turn to find the leader.
     async fn run(mut self, coordinators: Vec<String>) {
         loop {
             for address in &coordinators {
-                // Why a session ended does not matter: the next one is looked for.
+                // Reconnect regardless of why the session ended.
                 drop(self.session(address).await);
             }
             tokio::time::sleep(PAUSE).await;

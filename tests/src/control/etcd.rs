@@ -1,4 +1,4 @@
-//! Three members of etcd on this machine's disk, and puts to their leader.
+//! A local three-member etcd cluster and a minimal client.
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -14,7 +14,7 @@ use tonic_prost::ProstCodec;
 
 use crate::cluster::until;
 
-/// etcd's `PutRequest`: key and value are all that a put needs.
+/// The required fields of etcd's `PutRequest`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Put {
     #[prost(bytes = "vec", tag = "1")]
@@ -23,7 +23,7 @@ struct Put {
     value: Vec<u8>,
 }
 
-/// An answer of which nothing is read, or a request without a field.
+/// An ignored response or an empty request.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Nothing {}
 
@@ -52,14 +52,14 @@ pub(super) struct Etcd {
 impl Drop for Etcd {
     fn drop(&mut self) {
         for member in &mut self.members {
-            // One that has ended is what we want.
+            // The member may have exited already.
             drop(member.kill().and_then(|()| member.wait()));
         }
     }
 }
 
 impl Etcd {
-    /// Starts three members with etcd's own defaults; none when etcd is not installed.
+    /// Starts three members with default settings; `None` if etcd is not installed.
     pub(super) async fn start(dir: &Path) -> Result<Option<Self>> {
         let there = Command::new("etcd").arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
         if there.is_err() {
@@ -89,7 +89,7 @@ impl Etcd {
         Ok(Some(etcd))
     }
 
-    /// A client of the leader, with a connection of its own.
+    /// Creates a client with its own connection to the leader.
     pub(super) fn client(&self) -> Result<Client> {
         Client::of(&self.leader)
     }
@@ -109,7 +109,7 @@ async fn leader(clients: &[String]) -> Option<String> {
     None
 }
 
-/// URLs of ports that nobody has now.
+/// Returns URLs with currently unused ports.
 fn free_ports(count: usize) -> Result<Vec<String>> {
     let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<std::io::Result<Vec<_>>>()?;
     listeners.iter().map(|listener| Ok(format!("http://{}", listener.local_addr()?))).collect()
@@ -124,7 +124,7 @@ impl Client {
         Ok(Self(Grpc::new(endpoint.connect_lazy())))
     }
 
-    /// Puts a value; answered when a majority has it on its disks.
+    /// Puts a value. Returns once a majority has persisted it.
     pub(super) async fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), tonic::Status> {
         let _: Nothing = self.call("/etcdserverpb.KV/Put", Put { key, value }).await?;
         Ok(())

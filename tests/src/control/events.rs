@@ -1,4 +1,4 @@
-//! The events of a cluster, read while it writes them.
+//! Reads the event logs of a running cluster.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use tidemill_model::event::EventRecord;
 
-/// Reads on in each file of a folder.
+/// Tails every file in a folder.
 pub(super) struct EventTail {
     dir: PathBuf,
     positions: BTreeMap<PathBuf, u64>,
@@ -19,7 +19,7 @@ impl EventTail {
         Self { dir, positions: BTreeMap::new() }
     }
 
-    /// The records of all complete lines since the last call.
+    /// Returns the records of all lines completed since the last call.
     pub(super) fn read(&mut self) -> Result<Vec<EventRecord>> {
         let mut records = Vec::new();
         for entry in std::fs::read_dir(&self.dir)? {
@@ -39,7 +39,7 @@ impl EventTail {
     }
 }
 
-/// The clock of the records.
+/// Reads the clock that timestamps event records.
 pub(super) fn monotonic_ns() -> u64 {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
     let seconds = u64::try_from(now.tv_sec);

@@ -1,4 +1,4 @@
-//! From the death of a leader to the next acknowledged submission, and to the adoption of all tasks of a running job.
+//! Measures the time from a leader crash to the next acknowledged submission, and to adoption of all tasks.
 
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -14,21 +14,20 @@ use super::jobs::{self, Stub};
 use crate::cluster::until;
 use tidemill_demo::observe::now;
 
-/// The pause between two tries of one prober.
 const PROBE_PAUSE: Duration = Duration::from_millis(2);
-/// A try without an answer by then is made again: a survivor that is not yet the leader may hold it.
+/// Time before a probe is retried. A survivor that is not yet leader may block the call.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
-/// Far longer than any takeover.
+/// Timeout, far longer than any takeover.
 const LIMIT: Duration = Duration::from_secs(60);
 /// The running job's sub-tasks: two vertices of parallelism four.
 const TASKS: u32 = 8;
 
-/// The job's program, which goes with the cluster.
+/// The job's client process, killed on drop.
 struct Program(Child);
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // It may have ended.
+        // The process may have exited already.
         drop(self.0.kill().and_then(|()| self.0.wait()));
     }
 }
@@ -72,7 +71,7 @@ fn ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
 }
 
-/// A job that emits some numbers and then waits for a file that never comes.
+/// Starts a job that emits some numbers and then blocks forever on a missing gate file.
 async fn start_job(bench: &ControlBench, cluster: &LocalCluster) -> Result<(Program, JobId)> {
     let mut command = Command::new(bench.bin_dir.join("tidemill-test-job"));
     command.args(["sequence", "200000", "20000"]).arg(bench.dir.join("failover/sums")).arg(bench.dir.join("no-gate"));
@@ -89,14 +88,14 @@ async fn start_job(bench: &ControlBench, cluster: &LocalCluster) -> Result<(Prog
     Ok((program, job))
 }
 
-/// The time to the first submission that any survivor acknowledges; each is asked again and again.
+/// Probes all survivors and returns the time until the first acknowledged submission.
 async fn first_submission(survivors: &[String], artifact: BlobId, killed: Instant) -> Result<Duration> {
     let mut probes = tokio::task::JoinSet::new();
     for address in survivors {
         let mut stub = jobs::stub(address)?;
         probes.spawn(async move {
             loop {
-                // More slots than there are: it is accepted and waits.
+                // The job needs more slots than exist, so it is accepted but never scheduled.
                 let submitted = jobs::submit(&mut stub, jobs::job(artifact, 100));
                 if matches!(tokio::time::timeout(PROBE_TIMEOUT, submitted).await, Ok(Ok(_))) {
                     return now();
@@ -109,7 +108,7 @@ async fn first_submission(survivors: &[String], artifact: BlobId, killed: Instan
     Ok(first.context("a prober")??.duration_since(killed))
 }
 
-/// The time until a later leader than `epoch`'s has found all tasks running.
+/// Returns the time until a leader newer than `epoch` has adopted all tasks.
 async fn adoption(survivors: &[String], job: JobId, epoch: u64, killed: Instant) -> Result<Duration> {
     let mut stubs = survivors.iter().map(|address| jobs::stub(address)).collect::<Result<Vec<Stub>>>()?;
     let wait = async {
@@ -133,7 +132,7 @@ async fn adoption(survivors: &[String], job: JobId, epoch: u64, killed: Instant)
     Ok(seen.duration_since(killed))
 }
 
-/// Ends the jobs that were submitted as probes.
+/// Cancels all jobs except `job`.
 async fn cancel_probes(cluster: &LocalCluster, job: JobId) -> Result<()> {
     let client = cluster.client();
     until("the probes have ended", || async {
@@ -147,7 +146,7 @@ async fn cancel_probes(cluster: &LocalCluster, job: JobId) -> Result<()> {
     .await
 }
 
-/// Waits until all three replicas have applied the same entries, so that any two can go on without the third.
+/// Waits until all three replicas have applied the same entries, so that any two can continue alone.
 async fn settled(cluster: &LocalCluster) -> Result<()> {
     let client = cluster.client();
     until("all replicas agree", || async {

@@ -1,21 +1,20 @@
-//! What a measurement that was repeated comes to.
+//! Summary statistics of repeated measurements.
 
 use std::fmt;
 
-/// Repetitions of one figure, in milliseconds or a second's count.
+/// Samples of one measurement, such as milliseconds or operations per second.
 #[derive(Debug, Clone, Default)]
 pub struct Figures {
     sorted: Vec<f64>,
 }
 
 impl Figures {
-    /// One more.
     pub fn add(&mut self, value: f64) {
         let place = self.sorted.partition_point(|known| *known < value);
         self.sorted.insert(place, value);
     }
 
-    /// The value below which this share of all values lies.
+    /// Returns the quantile for a `share` from 0 to 1, or NaN without samples.
     #[must_use]
     pub fn quantile(&self, share: f64) -> f64 {
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a place in the list")]
@@ -23,13 +22,11 @@ impl Figures {
         self.sorted.get(place.min(self.sorted.len().saturating_sub(1))).copied().unwrap_or(f64::NAN)
     }
 
-    /// The one in the middle.
     #[must_use]
     pub fn median(&self) -> f64 {
         self.quantile(0.5)
     }
 
-    /// How many there are.
     #[must_use]
     pub fn count(&self) -> usize {
         self.sorted.len()
@@ -37,7 +34,7 @@ impl Figures {
 }
 
 impl fmt::Display for Figures {
-    /// `median (least-most)`.
+    /// Formats as `median (min-max)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let digits = if self.median() < 100.0 { 2 } else { 0 };
         let [median, least, most] = [self.median(), self.quantile(0.0), self.quantile(1.0)];

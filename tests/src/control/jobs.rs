@@ -1,4 +1,4 @@
-//! Jobs that a benchmark submits without a program behind them, and the calls that it makes for them.
+//! Benchmark jobs without a real executable, and the RPCs that manage them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,21 +12,19 @@ use tidemill_proto::{convert, pb};
 use tonic::transport::{Channel, Endpoint};
 use uuid::Uuid;
 
-/// How long a call may take before it counts as failed.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client of one coordinator, with a connection of its own.
 pub(super) type Stub = ClientClient<Channel>;
 
-/// Dials at the first call.
+/// Creates a client that connects on its first call.
 pub(super) fn stub(address: &str) -> Result<Stub> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
     let endpoint = endpoint.tcp_nodelay(true).connect_timeout(Duration::from_millis(500)).timeout(CALL_TIMEOUT);
     Ok(ClientClient::new(endpoint.connect_lazy()).max_decoding_message_size(64 << 20))
 }
 
-/// A source of this parallelism and a keyed sum behind it, as a program with some arguments would submit them: it
-/// needs `parallelism` slots and has twice as many tasks.
+/// Builds a typical spec with a source and a keyed sum. The job needs `parallelism` slots and has twice as many tasks.
 pub(super) fn job(artifact: BlobId, parallelism: u32) -> JobSpec {
     let vertex = |id, name: &str| JobVertex {
         id: JobVertexId(id),
@@ -55,13 +53,13 @@ pub(super) fn job(artifact: BlobId, parallelism: u32) -> JobSpec {
     }
 }
 
-/// Submits a job; whether it was made by this call.
+/// Submits a job and returns whether this call created it.
 pub(super) async fn submit(stub: &mut Stub, spec: JobSpec) -> Result<bool, tonic::Status> {
     let answer = stub.submit_job(pb::SubmitJobRequest { spec: Some(spec.into()) }).await?;
     Ok(answer.into_inner().created)
 }
 
-/// Cancels jobs, many at once, and waits until the leader has none left that has not ended.
+/// Cancels all jobs concurrently and waits until they are terminal.
 pub(super) async fn cancel_all(address: &str) -> Result<()> {
     let stub = stub(address)?;
     loop {
@@ -73,7 +71,7 @@ pub(super) async fn cancel_all(address: &str) -> Result<()> {
         let mut calls = tokio::task::JoinSet::new();
         for job in alive {
             if calls.len() >= 64 {
-                // One that ends by itself meanwhile is as good.
+                // The job may have ended in the meantime.
                 drop(calls.join_next().await);
             }
             let mut stub = stub.clone();
@@ -88,7 +86,7 @@ fn has_ended(job: &pb::JobSummary) -> bool {
     matches!(status, Some(Ok(status)) if status.is_terminal())
 }
 
-/// Which of the coordinators leads, and its epoch.
+/// Returns the leader's index in `addresses` and its epoch.
 pub(super) async fn leader(addresses: &[String]) -> Result<(usize, u64)> {
     crate::cluster::until("a leader", || async {
         for (index, address) in addresses.iter().enumerate() {
@@ -110,7 +108,6 @@ pub(super) async fn artifact(cluster: &tidemill::cli::local_cluster::LocalCluste
     cluster.client().put_blob(bytes::Bytes::from_static(b"never started")).await.context("store an artifact")
 }
 
-/// The id in the form of the wire.
 pub(super) fn wire_id(job: JobId) -> pb::JobId {
     pb::JobId { id: convert::uuid_bytes(job.0) }
 }

@@ -1,5 +1,4 @@
-//! The control plane's benchmark: how long a dead leader is missed, how many submissions are acknowledged, and how a
-//! thousand jobs are taken over.
+//! The control plane benchmark: leader failover time, submission rate, and takeover of a thousand jobs.
 
 mod agents;
 mod etcd;
@@ -21,39 +20,38 @@ use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 pub enum Part {
     /// A leader is killed while a job runs.
     Failover,
-    /// Submissions beside puts to etcd.
+    /// Submissions are compared with puts to etcd.
     Submissions,
     /// A leader with a thousand running jobs is killed.
     Takeover,
-    /// Leader changes while executors have all cores busy.
+    /// Leader changes are counted while executors saturate all cores.
     Soak,
 }
 
-/// What is measured, and where.
+/// Settings of a benchmark run.
 #[derive(Debug, Clone)]
 pub struct ControlBench {
-    /// The folder for the clusters' data; it decides which disk is measured.
+    /// Folder for cluster data, on the disk to measure.
     pub dir: PathBuf,
     /// The folder of the built binaries.
     pub bin_dir: PathBuf,
-    /// How often each figure is taken.
+    /// Number of samples per figure.
     pub repetitions: usize,
-    /// Which parts.
     pub parts: Vec<Part>,
     /// `key=value` options for all servers.
     pub settings: Vec<String>,
-    /// How many jobs the last part takes over.
+    /// Number of jobs in the takeover part.
     pub jobs: u32,
-    /// For how long elections are counted.
+    /// Duration of the soak part.
     pub seconds: u64,
 }
 
 impl ControlBench {
-    /// Measures, prints what it finds as it goes, and returns a line of it all.
+    /// Runs the selected parts, prints their results and returns a one-line summary.
     ///
     /// # Errors
     ///
-    /// When a cluster does not do what it should: a benchmark of something broken shows nothing.
+    /// A cluster misbehaves, which invalidates the measurement.
     pub async fn run(&self) -> Result<String> {
         std::fs::create_dir_all(&self.dir).with_context(|| format!("make {}", self.dir.display()))?;
         let mut summary = Vec::new();
@@ -68,7 +66,7 @@ impl ControlBench {
         Ok(summary.join("; "))
     }
 
-    /// A fresh cluster of three coordinators.
+    /// Starts a new cluster of three coordinators.
     async fn cluster(&self, name: &str, task_managers: u32, more: &[String]) -> Result<LocalCluster> {
         let dir = self.fresh(name)?;
         let programs = Programs {
@@ -83,7 +81,7 @@ impl ControlBench {
         Ok(LocalCluster::start(spec).await?)
     }
 
-    /// An empty folder of this name.
+    /// Creates an empty folder, deleting previous contents.
     fn fresh(&self, name: &str) -> Result<PathBuf> {
         let dir = self.dir.join(name);
         remove(&dir)?;

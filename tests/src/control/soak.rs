@@ -1,4 +1,4 @@
-//! Elections that nobody needed: how often the leader changes while executors have all cores busy.
+//! Counts spurious leader changes while executors saturate all cores.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -11,15 +11,14 @@ use super::events::EventTail;
 use super::jobs;
 use crate::cluster::until;
 
-/// How often a line is printed.
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 
-/// The job's program, which goes with the cluster.
+/// The job's client process, killed on drop.
 struct Program(Child);
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // It may have ended.
+        // The process may have exited already.
         drop(self.0.kill().and_then(|()| self.0.wait()));
     }
 }
@@ -29,7 +28,7 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     let mut cluster = bench.cluster("soak", 2, &[format!("events.dir={}", dir.display())]).await?;
     let mut events = EventTail::of(dir);
     let mut command = Command::new(bench.bin_dir.join("tidemill-test-job"));
-    // More numbers than any run gets through, faster than any machine counts them.
+    // Count and rate are effectively unlimited.
     command.args(["sequence", "1000000000000000", "1000000000000"]).arg(bench.dir.join("soak/sums"));
     command.args(["-p", "4", "--coordinators", &cluster.addresses().join(",")]);
     let _program = Program(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().context("start the job")?);
@@ -59,13 +58,13 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     Ok(format!("soak {seconds} s at {used:.0} % CPU: {changes} leader changes"))
 }
 
-/// The machine's busy and all ticks so far.
+/// Returns the machine's busy and total ticks since boot.
 fn cpu_ticks() -> Result<(u64, u64)> {
     let stat = std::fs::read_to_string("/proc/stat").context("read /proc/stat")?;
     let line = stat.lines().next().context("a line of all cores")?;
     let ticks: Vec<u64> = line.split_whitespace().skip(1).take(8).map(str::parse).collect::<Result<_, _>>()?;
     let all: u64 = ticks.iter().sum();
-    // The fourth and fifth are idle and waiting for the disk.
+    // The fourth and fifth fields are idle and iowait.
     let idle: u64 = ticks.get(3..5).context("a line of eight figures")?.iter().sum();
     Ok((all - idle, all))
 }

@@ -1,4 +1,4 @@
-//! Acknowledged submissions a second, beside puts of the same size to etcd on the same disk in the same run.
+//! Compares the submission rate with etcd puts of equal size, on the same disk and in the same run.
 
 use std::future::Future;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use super::figures::Figures;
 use super::jobs;
 use tidemill_demo::observe::now;
 
-/// How many clients at once, and how many calls each makes in one repetition.
+/// Number of concurrent clients, and calls per client and repetition.
 const LOADS: [(usize, usize); 2] = [(1, 100), (64, 16)];
 
-/// How often a repetition may be begun again because the leader changed under it.
+/// Maximum retries per load after leader changes.
 const DISTURBANCES_MAX: usize = 20;
 
 /// The repetitions of one load.
@@ -59,7 +59,7 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
         let mut disturbances = 0;
         while ours.per_second.count() < bench.repetitions {
             if let Err(error) = repetition(&cluster.addresses(), artifact, clients, calls, &mut ours).await {
-                // On a machine that others saturate, leaders change; what was measured across a change is left out.
+                // Leaders change on an overloaded machine. Discard measurements that span a change.
                 disturbances += 1;
                 ensure!(disturbances <= DISTURBANCES_MAX, "the leader changes all the time: {error:#}");
                 println!("a repetition is begun again: {error:#}");
@@ -82,7 +82,7 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     Ok(summary.join("; "))
 }
 
-/// Submits, keeps the figures, and ends the jobs again.
+/// Submits jobs, cancels them and records the submission times.
 async fn repetition(
     addresses: &[String],
     artifact: BlobId,
@@ -97,12 +97,12 @@ async fn repetition(
     Ok(())
 }
 
-/// Jobs that nobody can place: there is no task manager.
+/// Submits jobs that stay unscheduled, since the cluster has no task manager.
 async fn submit(leader: &str, artifact: BlobId, clients: usize, calls: usize) -> Result<(Vec<Duration>, Duration)> {
     let mut stubs = Vec::new();
     for _ in 0..clients {
         let mut stub = jobs::stub(leader)?;
-        // The connection is there before the clock runs.
+        // Connect before timing starts.
         stub.has_blob(pb::BlobId { id: artifact.0.to_vec().into() }).await.context("connect")?;
         stubs.push(stub);
     }
@@ -128,7 +128,7 @@ async fn put(etcd: &Etcd, size: usize, clients: usize, calls: usize) -> Result<(
     .await
 }
 
-/// Has every client make so many calls, one after the other; the latencies of all and the time of the whole.
+/// Makes `calls` sequential calls per client. Returns all latencies and the elapsed time.
 async fn all<C, F>(
     clients: Vec<C>,
     calls: usize,

@@ -1,4 +1,4 @@
-//! From the death of a leader to the adoption of every task of a thousand jobs.
+//! Measures the time from a leader crash until all tasks of a thousand jobs are adopted.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -16,13 +16,13 @@ use super::figures::Figures;
 use super::jobs;
 use crate::cluster::until;
 
-/// Task managers.
+/// Number of simulated task managers.
 const AGENTS: u32 = 50;
-/// Slots of a job; its tasks are twice as many.
+/// Slots per job. A job has twice as many tasks.
 const PARALLELISM: u32 = 5;
-/// Clients that submit at once.
+/// Number of concurrent submissions.
 const CLIENTS: usize = 32;
-/// Far longer than a takeover takes.
+/// Timeout, far longer than any takeover.
 const LIMIT: Duration = Duration::from_secs(120);
 
 pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
@@ -81,7 +81,7 @@ async fn start_jobs(bench: &ControlBench, cluster: &tidemill::cli::local_cluster
     Ok(())
 }
 
-/// When the last of the jobs was recorded as taken over by one leadership after `epoch`.
+/// Returns the monotonic time in nanoseconds at which one leader newer than `epoch` had taken over all jobs.
 async fn all_adopted(events: &mut EventTail, epoch: u64, jobs: u32) -> Result<u64> {
     let wait = async {
         let mut newest = epoch;
@@ -95,7 +95,7 @@ async fn all_adopted(events: &mut EventTail, epoch: u64, jobs: u32) -> Result<u6
                     continue;
                 }
                 if term.0 > newest {
-                    // Another leader after the next one: it begins again.
+                    // The leader changed again, so restart the count.
                     newest = term.0;
                     seen.clear();
                 }

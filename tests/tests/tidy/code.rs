@@ -1,11 +1,11 @@
-//! Rust text as the rules see it: words, and code without what is written in it.
+//! Splits Rust source into words, and strips comments and literals.
 
-/// The identifiers, keywords and numbers of a text.
+/// Returns the identifiers, keywords and numbers of a text.
 pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|character: char| !character.is_alphanumeric() && character != '_').filter(|word| !word.is_empty())
 }
 
-/// The text with comments, strings and characters blanked out, line by line as it was.
+/// Blanks out comments, strings and character literals, preserving line numbers.
 pub(crate) fn code_only(text: &str) -> String {
     let mut code = String::with_capacity(text.len());
     let mut rest = text;
@@ -23,7 +23,7 @@ pub(crate) fn code_only(text: &str) -> String {
     code
 }
 
-/// How many bytes of a comment, string or character `rest` starts with; 0 when it starts with code.
+/// Returns the byte length of a leading comment, string or character literal; 0 if `rest` starts with code.
 fn non_code(rest: &str, before: Option<char>) -> usize {
     let until = |start: usize, end: &str| rest[start..].find(end).map_or(rest.len(), |at| start + at + end.len());
     if rest.starts_with("//") {
@@ -40,7 +40,7 @@ fn non_code(rest: &str, before: Option<char>) -> usize {
     match rest.as_bytes() {
         [b'"', ..] => quoted(rest, b'"'),
         [b'\'', b'\\', ..] => quoted(rest, b'\''),
-        // A character, unless it is a lifetime.
+        // A character literal or a lifetime.
         [b'\'', ..] => {
             let length = rest[1..].chars().next().map_or(0, char::len_utf8);
             if rest[1 + length..].starts_with('\'') { length + 2 } else { 0 }
@@ -49,7 +49,7 @@ fn non_code(rest: &str, before: Option<char>) -> usize {
     }
 }
 
-/// The length of what stands between two quotes, both included.
+/// Returns the length of a literal, including both quotes.
 fn quoted(rest: &str, quote: u8) -> usize {
     let mut escaped = false;
     for (index, byte) in rest.bytes().enumerate().skip(1) {

@@ -26,12 +26,12 @@ fn the_map_names_files_that_exist() {
     report(&missing_files(&map, |file| root().join(file).exists()));
 }
 
-/// The names in the first column.
+/// Returns the names in the table's first column.
 fn names(page: &str) -> BTreeSet<&str> {
     page.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect()
 }
 
-/// Names of several words in the comments of a text, with the numbers of their lines.
+/// Returns the hyphenated names in backticks within comments, with their line numbers.
 fn cited_names(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let comments = text.lines().enumerate().filter(|(_, line)| line.trim_start().starts_with("//"));
     let is_name = |word: &&str| {
@@ -43,7 +43,7 @@ fn cited_names(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// Names that stand neither on the page nor for something in the code: a program, a metric, a command.
+/// Finds cited names that are neither guarantees nor programs, metrics or commands.
 fn undefined(path: &str, text: &str, defined: &BTreeSet<&str>, code: &str) -> Vec<String> {
     let capital = |part: &str| part[..1].to_uppercase() + &part[1..];
     let is_of_code = |name: &str| {
@@ -54,7 +54,7 @@ fn undefined(path: &str, text: &str, defined: &BTreeSet<&str>, code: &str) -> Ve
     unknown.map(|(line, name)| format!("{path}:{line}: `{name}` is no guarantee of {PAGE}")).collect()
 }
 
-/// Files that the page names and that are not there.
+/// Finds Rust files that the page names but that do not exist.
 fn missing_files(page: &str, exists: impl Fn(&str) -> bool) -> Vec<String> {
     let files = page.split('`').skip(1).step_by(2).filter(|word| word.ends_with(".rs"));
     files.filter(|file| !exists(file)).map(|file| format!("{file} does not exist")).collect()

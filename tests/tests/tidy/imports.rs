@@ -1,4 +1,4 @@
-//! What the files of a crate import from each other, and which of them form circles.
+//! Finds imports and import cycles between the files of a crate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,12 +7,12 @@ use super::code::code_only;
 /// The path of a module below the root of its crate.
 type Module = Vec<String>;
 
-/// A name that one file takes from another.
+/// A name that one file imports from another.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Import {
     pub(crate) from: String,
     pub(crate) name: String,
-    /// The file that defines the name, which a `mod.rs` may only pass on.
+    /// The defining file, after following re-exports.
     pub(crate) defined_in: String,
 }
 
@@ -20,13 +20,13 @@ pub(crate) struct Import {
 struct File<'a> {
     path: &'a str,
     tokens: Vec<&'a str>,
-    /// What `use` brings into the module, by the name that it has there.
+    /// Imported paths by local name.
     names: BTreeMap<&'a str, Vec<&'a str>>,
 }
 
-/// The imports between files, each given by its path from the folder of the crate's root module, and its text.
+/// Returns the imports between files. Each source is a path relative to the crate root's folder, and its text.
 ///
-/// Code behind `#[cfg(test)]` does not count, and neither do modules that are declared so.
+/// Ignores code and modules under `#[cfg(test)]`.
 pub(crate) fn imports(sources: &[(&str, &str)]) -> BTreeSet<Import> {
     let codes: Vec<String> = sources.iter().map(|(_, text)| code_only(text)).collect();
     let mut files = BTreeMap::new();
@@ -54,7 +54,7 @@ pub(crate) fn imports(sources: &[(&str, &str)]) -> BTreeSet<Import> {
     imports
 }
 
-/// The groups of files that import each other, directly or by others; the largest first.
+/// Returns the groups of files that import each other transitively, largest first.
 pub(crate) fn circles(imports: &BTreeSet<Import>) -> Vec<Vec<&str>> {
     let mut edges: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for import in imports {
@@ -70,7 +70,7 @@ pub(crate) fn circles(imports: &BTreeSet<Import>) -> Vec<Vec<&str>> {
     circles
 }
 
-/// The files that a file imports from, directly or by others.
+/// Returns a file's transitive imports.
 fn reached_from<'a>(edges: &BTreeMap<&'a str, BTreeSet<&'a str>>, file: &'a str) -> BTreeSet<&'a str> {
     let mut seen = BTreeSet::new();
     let mut open = vec![file];
@@ -90,7 +90,7 @@ fn child(module: &[String], name: &str) -> Module {
     module.iter().cloned().chain([name.to_owned()]).collect()
 }
 
-/// Words, `::`, and each other character by itself.
+/// Splits code into words, `::` and single characters.
 fn tokens(code: &str) -> Vec<&str> {
     let mut tokens = Vec::new();
     let mut rest = code.trim_start();
@@ -109,7 +109,7 @@ fn tokens(code: &str) -> Vec<&str> {
     tokens
 }
 
-/// Takes out what `#[cfg(test)]` and the like stand before; answers the modules of other files among that.
+/// Removes test-only items. Returns the names of removed modules that have their own files.
 fn cut_tests<'a>(tokens: &mut Vec<&'a str>) -> Vec<&'a str> {
     let mut kept = Vec::new();
     let mut modules = Vec::new();
@@ -136,7 +136,7 @@ fn cut_tests<'a>(tokens: &mut Vec<&'a str>) -> Vec<&'a str> {
     modules
 }
 
-/// The attribute that the tokens begin with; empty: they begin with something else.
+/// Returns the leading attribute, or an empty slice.
 fn attribute<'t, 'a>(tokens: &'t [&'a str]) -> &'t [&'a str] {
     if !tokens.starts_with(&["#", "["]) {
         return &[];
@@ -149,16 +149,16 @@ fn attribute<'t, 'a>(tokens: &'t [&'a str]) -> &'t [&'a str] {
     &tokens[..end.map_or(tokens.len(), |end| end + 1)]
 }
 
-/// The words that items begin with, in which a comma is no end.
+/// Keywords of items, which a comma does not terminate.
 const ITEMS: [&str; 10] = ["const", "enum", "fn", "impl", "mod", "static", "struct", "trait", "type", "use"];
 
-/// The item, field, variant or arm that the tokens begin with, with its attributes.
+/// Returns the leading item, field, variant or match arm, with its attributes.
 fn item<'t, 'a>(tokens: &'t [&'a str]) -> &'t [&'a str] {
     let mut start = 0;
     while !attribute(&tokens[start..]).is_empty() {
         start += attribute(&tokens[start..]).len();
     }
-    // Types of fields and arguments have commas, too; those of items are behind one of these words.
+    // A comma ends a field or argument, but not an item, whose types may contain commas.
     let opening = tokens[start..].iter().position(|token| "{(;,=".contains(token)).unwrap_or(0);
     let begin = &tokens[start..start + opening];
     let is_item = begin.iter().any(|word| ITEMS.contains(word));
@@ -186,7 +186,7 @@ fn item<'t, 'a>(tokens: &'t [&'a str]) -> &'t [&'a str] {
     tokens
 }
 
-/// The paths of a `use`, each with the name that it gets.
+/// Expands a `use` tree into local names and paths.
 fn tree<'a>(tokens: &[&'a str]) -> Vec<(&'a str, Vec<&'a str>)> {
     let mut prefixes = Vec::<Vec<&str>>::new();
     let mut path = Vec::new();
@@ -217,7 +217,7 @@ fn tree<'a>(tokens: &[&'a str]) -> Vec<(&'a str, Vec<&'a str>)> {
     found
 }
 
-/// What stands between each `use` and its semicolon, that included; and whether it passes names on to other files.
+/// Returns the tokens of each `use` through its semicolon, and whether it is a re-export.
 fn uses<'t, 'a>(tokens: &'t [&'a str]) -> impl Iterator<Item = (&'t [&'a str], bool)> {
     let starts = tokens.iter().enumerate().filter(|(_, token)| **token == "use").map(|(index, _)| index + 1);
     starts.map(|start| {
@@ -231,7 +231,7 @@ fn names<'a>(tokens: &[&'a str]) -> BTreeMap<&'a str, Vec<&'a str>> {
     uses(tokens).flat_map(|(names, _)| tree(names)).collect()
 }
 
-/// Every path of several parts in the code, and what `use` names; if that is only passed on, the file does not use it.
+/// Returns all qualified paths and imports, except re-exports that the file does not use itself.
 fn paths<'a>(tokens: &[&'a str]) -> BTreeSet<Vec<&'a str>> {
     let is_word = |token: &str| token.starts_with(|first: char| first.is_alphabetic() || first == '_');
     let mut paths = BTreeSet::new();
@@ -263,7 +263,7 @@ fn paths<'a>(tokens: &[&'a str]) -> BTreeSet<Vec<&'a str>> {
     paths
 }
 
-/// The module that defines what a path names, and the name; none: it is of another crate, or a module itself.
+/// Resolves a path to its defining module and name; `None` for a module or an external item.
 fn resolve<'a>(files: &BTreeMap<Module, File<'a>>, module: &[String], path: &[&'a str]) -> Option<(Module, &'a str)> {
     let mut at = module.to_owned();
     let mut rest = path;
@@ -279,7 +279,7 @@ fn resolve<'a>(files: &BTreeMap<Module, File<'a>>, module: &[String], path: &[&'
             name if files.contains_key(&child(&at, name)) => at.push(name.to_owned()),
             name => {
                 return match file.names.get(name) {
-                    // A `use` of this very path: it is of another crate.
+                    // An import that starts with its own name refers to another crate.
                     Some(passed_on) if passed_on.first() == Some(&name) && !files.contains_key(&child(&at, name)) => {
                         None
                     }

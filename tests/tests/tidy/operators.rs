@@ -1,10 +1,10 @@
-//! Every method of streams and environments is in the matrix of operators (`tests/src/bin/tidemill-matrix`), or is none.
+//! Every stream and environment method must be covered by `tests/src/bin/tidemill-matrix` or explicitly exempt.
 
 use std::collections::BTreeSet;
 
 use crate::code::{code_only, words};
 
-/// Public methods that no row of the matrix is about, each with the reason.
+/// Public methods exempt from the matrix, each with the reason.
 const NO_OPERATORS: &[(&str, &str)] = &[
     ("Environment::from_args", "every row's job begins with it"),
     ("Environment::with_arguments", "it differs from `from_args` in nothing that a job sees"),
@@ -17,7 +17,7 @@ const NO_OPERATORS: &[(&str, &str)] = &[
     ("FileSink::uid", "every file sink of every row has one"),
 ];
 
-/// The public methods that a file has, as `Type::method`.
+/// Returns a file's public methods as `Type::method`.
 pub(crate) fn methods(text: &str) -> Vec<String> {
     let code = code_only(text);
     let mut types = Vec::new();
@@ -36,7 +36,7 @@ pub(crate) fn methods(text: &str) -> Vec<String> {
     methods
 }
 
-/// The type that an `impl` is for; several where a macro makes them.
+/// Returns the target type of an `impl`, or several types if a macro generates it.
 fn of_type(line: &str, code: &str) -> Vec<String> {
     let mut depth = 0;
     let after_parameters = line["impl".len()..].char_indices().find(|(_, character)| {
@@ -52,14 +52,14 @@ fn of_type(line: &str, code: &str) -> Vec<String> {
     calls.map(|(_, of)| of.to_owned()).collect()
 }
 
-/// The methods that a macro is told to make: `method: Something;`.
+/// Returns the method names in macro arguments of the form `method: Something;`.
 fn made_by_macro(code: &str) -> Vec<String> {
     let is_word = |text: &str| words(text).eq([text]);
     let told = code.lines().filter_map(|line| line.trim().strip_suffix(';')?.split_once(": "));
     told.filter(|(name, what)| is_word(name) && is_word(what)).map(|(name, _)| name.to_owned()).collect()
 }
 
-/// Methods that are neither in the matrix nor said to be no operators, and names of either that are no methods.
+/// Finds methods that are neither covered nor exempt, and listed names that do not exist.
 pub(crate) fn untried(methods: &[String], tried: &[&str]) -> Vec<String> {
     let known: BTreeSet<&str> = tried.iter().copied().chain(NO_OPERATORS.iter().map(|(name, _)| *name)).collect();
     let methods: BTreeSet<&str> = methods.iter().map(String::as_str).collect();
@@ -102,7 +102,7 @@ options!(Json);
 }
 
 #[test]
-fn a_method_that_nobody_tries_is_told_and_one_that_is_gone() {
+fn uncovered_and_removed_methods_are_reported() {
     let mut methods: Vec<String> = NO_OPERATORS.iter().map(|(name, _)| (*name).to_owned()).collect();
     methods.extend(["Stream::map", "Stream::new"].map(str::to_owned));
     let untried = untried(&methods, &["Stream::map", "Stream::old"]);

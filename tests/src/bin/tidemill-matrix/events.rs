@@ -1,4 +1,4 @@
-//! The input of most rows: events of several keys, out of order, from a source that waits in the middle.
+//! The input of most rows: keyed, out-of-order events from a source that pauses halfway.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -10,19 +10,16 @@ use tidemill::{
 
 use crate::halt::Halt;
 
-/// How many events there are.
 const COUNT: u64 = 210;
 
-/// How many keys they have.
 pub(crate) const KEYS: u64 = 7;
 
-/// How many milliseconds an event's time may be before that of one that came earlier.
+/// Maximum out-of-orderness of event times.
 pub(crate) const DISORDER_MS: i64 = 310;
 
-/// How often a source looks whether its wait is over.
+/// Polling interval of a paused source.
 const POLL: Duration = Duration::from_millis(1);
 
-/// A record of the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Event {
     pub(crate) number: u64,
@@ -31,7 +28,7 @@ pub(crate) struct Event {
     pub(crate) value: u64,
 }
 
-/// All events. Times run backwards for 32 of them, again and again, and after 64 there is a second without any.
+/// Returns all events. Times decrease within each block of 32. A one-second gap follows every 64 events.
 pub(crate) fn events() -> Vec<Event> {
     let event = |number: u64| Event {
         number,
@@ -42,7 +39,7 @@ pub(crate) fn events() -> Vec<Event> {
     (0..COUNT).map(event).collect()
 }
 
-/// Says after each event that later ones are at most so many milliseconds behind the latest.
+/// Emits a watermark after each event, allowing `disorder_ms` of out-of-orderness.
 #[derive(Clone)]
 pub(crate) struct Behind {
     disorder_ms: i64,
@@ -66,24 +63,22 @@ impl WatermarkGenerator<Event> for Behind {
     }
 }
 
-/// Reads the events in as many parts as it has sub-tasks. All events of a key are in one part, in order, so that what
-/// comes out for a key does not depend on who is faster.
+/// A source with one split per sub-task. Each key belongs to one split, so its results do not depend on scheduling.
 #[derive(Clone)]
 pub(crate) struct Events {
     pub(crate) halt: Halt,
 }
 
-/// A part of the events, from one of them on.
+/// A split with its read position.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Part {
     index: u32,
     of: u32,
     next: usize,
-    /// Whether it waited for a checkpoint, and this is from there.
+    /// Whether this snapshot was taken at the midpoint.
     has_waited: bool,
 }
 
-/// The events of one part.
 pub(crate) fn events_of_part(index: u32, of: u32) -> Vec<Event> {
     events().into_iter().filter(|event| event.key % u64::from(of) == u64::from(index)).collect()
 }
@@ -99,7 +94,7 @@ impl Source for Events {
     }
 
     fn open_splits_max(&self) -> usize {
-        // A part that waits in the middle must not keep another one from its own middle.
+        // A paused split must not keep other splits from reaching their midpoints.
         usize::MAX
     }
 
@@ -142,7 +137,7 @@ pub(crate) struct PartReader {
     events: Vec<Event>,
     part: Part,
     halt: Halt,
-    /// How many barriers have come while it waited.
+    /// Number of barriers seen at the midpoint.
     barriers: Cell<u32>,
 }
 

@@ -1,36 +1,35 @@
-//! What a source does in the middle of its input, so that a failure or a savepoint finds the job half done.
+//! Pauses a source at the midpoint of its input, so that a failure or savepoint interrupts a half-finished job.
 //!
-//! Sources do not know when a checkpoint is completed, only when its barrier passes. But a checkpoint is under way at a
-//! time: when a second barrier comes, the first one's is completed, or has come to nothing. In the latter case the source
-//! begins before the middle again, waits there again, and fails again, until it has been restored from a checkpoint of
-//! the middle.
+//! Sources see barriers but not checkpoint completions. Only one checkpoint is pending at a time, so a second barrier
+//! means that the first completed or aborted. After an abort, the source restarts before the midpoint, pauses and fails
+//! again. This repeats until the source is restored from a checkpoint of the midpoint.
 
 use std::fs;
 use std::path::PathBuf;
 
 use tidemill::UserError;
 
-/// How the name of the file begins by which a source says that it waits.
+/// Name prefix of the marker file that a paused source creates.
 pub(crate) const WAITS: &str = "waits-";
 
-/// The file by which a source says that it has gone on from the middle.
+/// Marker file that a source creates when restored at the midpoint.
 pub(crate) const RESTORED: &str = "restored";
 
-/// After how many barriers a source fails.
+/// Number of barriers after which a paused source fails.
 const BARRIERS: u32 = 2;
 
-/// What happens to a job in the middle of its input.
+/// The interruption at the midpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Middle {
     Nothing,
-    /// It fails, until it has gone on from there.
+    /// The job fails until it is restored at the midpoint.
     Failure,
-    /// It waits to be suspended.
+    /// The job waits to be suspended.
     Suspension,
 }
 
 impl Middle {
-    /// Its name, as an argument of the job.
+    /// Returns the value for the job's command line.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Nothing => "nothing",
@@ -44,18 +43,18 @@ impl Middle {
     }
 }
 
-/// What one source does there. It leaves files that tell others of it.
+/// One source's behaviour at the midpoint. Marker files report its progress to the runner.
 #[derive(Debug, Clone)]
 pub(crate) struct Halt {
     pub(crate) middle: Middle,
-    /// The files' folder.
+    /// Folder of the marker files.
     pub(crate) folder: PathBuf,
     /// The source's name in the job.
     pub(crate) source: String,
 }
 
 impl Halt {
-    /// Whether a source that is in the middle, and has seen so many barriers there, stays; it may fail instead.
+    /// Returns whether a source at the midpoint stays paused, or the injected failure.
     pub(crate) fn holds(&self, part: u32, barriers: u32) -> Result<bool, UserError> {
         match self.middle {
             Middle::Nothing => Ok(false),
@@ -71,7 +70,7 @@ impl Halt {
         }
     }
 
-    /// The source goes on from the middle.
+    /// Records that the source was restored at the midpoint.
     pub(crate) fn restored(&self) -> Result<(), UserError> {
         Ok(fs::write(self.folder.join(RESTORED), "")?)
     }

@@ -1,4 +1,4 @@
-//! The program of all jobs: describes the row that its arguments name, and runs it where they say.
+//! The job program: builds and executes the row named on the command line.
 
 use std::cell::Cell;
 use std::fmt::Debug;
@@ -14,31 +14,31 @@ use crate::halt::{Halt, Middle};
 use crate::rows::row;
 use crate::valve::Valve;
 
-/// What the first argument is when this program is a job.
+/// First argument that selects the job role.
 pub(crate) const JOB: &str = "job";
 
-/// The folder of what a row's jobs write, with one for each of the jobs.
+/// Output folder of a row, with one subfolder per stage.
 pub(crate) const OUTPUT: &str = "output";
 
-/// The job that does what is left after a savepoint; without one, the only job.
+/// Stage name of the job that resumes from a savepoint, or of the only job.
 pub(crate) const LAST: &str = "last";
 
-/// The file that says how many parts of sources will wait.
+/// File with the number of splits that will pause.
 pub(crate) const WAITING: &str = "waiting";
 
-/// When a file is complete that appears while the job runs: so that there are several, and none is waited for.
+/// Rolling limits, small enough to produce several parts without delay.
 const PART_BYTES: u64 = 2_000;
 const PART_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A job that a row describes.
+/// The context in which a row builds its job.
 pub(crate) struct Job {
     pub(crate) env: Environment,
-    /// Where its input is, and all that is to be seen of it.
+    /// Folder for input, output and marker files.
     pub(crate) folder: PathBuf,
     pub(crate) middle: Middle,
-    /// Which of the row's jobs it is.
+    /// Name that distinguishes the jobs before and after a savepoint.
     stage: String,
-    /// How many parts of sources wait in the middle.
+    /// Number of splits that pause at the midpoint.
     waiting: Cell<u32>,
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct Job {
 ///
 /// # Errors
 ///
-/// The job did not end well.
+/// The arguments are invalid, or the job did not finish successfully.
 pub(crate) fn run() -> Result<()> {
     let env = Environment::from_args()?;
     let [_, name, folder, stage, in_the_middle] = env.args() else {
@@ -60,20 +60,20 @@ pub(crate) fn run() -> Result<()> {
 }
 
 impl Job {
-    /// The events, with their times, from a source of this name.
+    /// Adds a source of timestamped events with `name` as its uid.
     pub(crate) fn events(&self, name: &str) -> DataStream<impl Pipe<Out = Event> + use<>> {
         let times = WatermarkStrategy::new(|event: &Event| event.time, Behind::by(DISORDER_MS));
         let source = Events { halt: self.halt(name, self.env.parallelism()) };
         self.env.from_source_with_watermarks(source, times).uid(name)
     }
 
-    /// What a source of this name does in the middle, in this many parts.
+    /// Registers a source with `parts` splits that pause at the midpoint.
     pub(crate) fn halt(&self, source: &str, parts: u32) -> Halt {
         self.waiting.set(self.waiting.get() + parts);
         Halt { middle: self.middle, folder: self.folder.clone(), source: source.to_owned() }
     }
 
-    /// The records of a source that cannot wait in the middle, slowly if something is to happen there.
+    /// Throttles a source that cannot pause, if the job is to be interrupted.
     pub(crate) fn slowly<P: Pipe>(
         &self,
         source: &str,
@@ -82,7 +82,7 @@ impl Job {
         records.process(Valve::new(self.halt(source, 1))).uid(&format!("{source}-valve"))
     }
 
-    /// Where files with lines of the result are looked for.
+    /// Returns the folder from which the runner reads the result.
     pub(crate) fn output(&self) -> PathBuf {
         self.folder.join(OUTPUT).join(&self.stage)
     }
@@ -94,20 +94,19 @@ impl Job {
         self.run().map(drop)
     }
 
-    /// The same with files that appear while the job runs.
+    /// Writes records as lines to rolling files, and runs the job.
     pub(crate) fn write_in_parts<P: Pipe<Out: Debug>>(&self, results: DataStream<P>) -> Result<()> {
         let lines = results.map(|record| format!("{record:?}")).uid("lines");
         lines.write_as_text(self.output()).uid("output").rolling(PART_BYTES, PART_INTERVAL);
         self.run().map(drop)
     }
 
-    /// Writes lines that the program has itself.
+    /// Writes result lines from the client.
     pub(crate) fn save(&self, lines: &[String]) -> Result<()> {
         fs::create_dir_all(self.output())?;
         Ok(fs::write(self.output().join("saved"), lines.join("\n"))?)
     }
 
-    /// Runs the job.
     pub(crate) fn run(&self) -> Result<JobExecutionResult> {
         fs::write(self.folder.join(WAITING), self.waiting.get().to_string())?;
         Ok(self.env.execute("matrix")?)

@@ -1,8 +1,8 @@
-//! Every operator in every setting: `make matrix`.
+//! Tests every operator in every setting: `make matrix`.
 //!
-//! A [row](row::Row) is an operator of the public API with a small job that uses it, and a plain program that says what
-//! must come out. A [column](setting::Setting) is where the job runs and what happens to it meanwhile. This program runs
-//! the combinations, and is each of their jobs itself.
+//! A [row](row::Row) has a small job for a public operator, and a reference implementation of its output. A
+//! [column](setting::Setting) selects where the job runs and how it is interrupted. This program is both the runner and
+//! the executable of each job.
 
 mod events;
 mod halt;
@@ -22,15 +22,15 @@ use anyhow::Result;
 use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Runs every operator in every setting, and says which differ from what they should do.
+/// Runs every operator in every setting and reports wrong results.
 #[derive(Parser)]
 struct Arguments {
-    /// Only combinations that have all of these words: of the row's name, or a column's value, such as `failure` or `p3`.
+    /// Words that a combination must all match: parts of a row name, or column values such as `failure` or `p3`.
     filter: Vec<String>,
-    /// Only a few combinations, with each row and each column's value among them.
+    /// Runs a sample that covers each row and each column value.
     #[arg(long)]
     sample: bool,
-    /// Prints the methods that rows are about, and runs nothing.
+    /// Prints the methods that the rows cover, and exits.
     #[arg(long)]
     methods: bool,
 }
@@ -55,7 +55,7 @@ fn main() -> Result<ExitCode> {
     })
 }
 
-/// Waits until somebody wants this program to end: its cluster must not outlive it.
+/// Waits for SIGINT or SIGTERM, so that the runner can stop its cluster before exiting.
 async fn interrupted() -> Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {

@@ -1,4 +1,4 @@
-//! The run of the matrix: which combinations there are, and what happens in each.
+//! Selects and runs the combinations of rows and settings.
 
 use std::fs;
 use std::path::Path;
@@ -18,17 +18,17 @@ use crate::row::Row;
 use crate::rows;
 use crate::setting::{Course, Place, Setting};
 
-/// How many jobs run at a time: most of what one does is to wait.
+/// Number of concurrent jobs. Jobs spend most of their time waiting.
 const AT_A_TIME: usize = 4;
 
-/// Task managers, each with so many slots: enough for all jobs.
+/// Number of task managers and slots per task manager, enough for all concurrent jobs.
 const TASK_MANAGERS: (u32, u32) = (2, 6);
 
-/// Runs the combinations that have all of these words, or a few of them.
+/// Runs the combinations that match all `words`, or a sample of them.
 ///
 /// # Errors
 ///
-/// There is none, or no cluster.
+/// No combination matches, or the cluster fails to start.
 pub(crate) async fn run(words: Vec<&str>, sample: bool) -> Result<ExitCode> {
     let mut combinations = Vec::new();
     for (number, row) in rows::all().enumerate() {
@@ -59,13 +59,13 @@ pub(crate) async fn run(words: Vec<&str>, sample: bool) -> Result<ExitCode> {
     Ok(report.end())
 }
 
-/// Two of the combinations of a row: one that takes checkpoints, and one that differs from row to row.
+/// Picks up to two settings for a row: an embedded failure, and a setting that varies by row.
 fn few(number: usize, possible: &[Setting]) -> Vec<Setting> {
     let failures =
         possible.iter().filter(|setting| setting.course == Course::Failure && setting.place == Place::Embedded);
     let failures = failures.copied().collect::<Vec<_>>();
     let mut few: Vec<Setting> = failures.get(number % failures.len().max(1)).copied().into_iter().collect();
-    // Seven has no divisor in common with the number of settings: rows in sequence try them all.
+    // Seven is coprime to the number of settings, so consecutive rows cover all settings.
     few.extend(possible.get(number * 7 % possible.len().max(1)).filter(|setting| !few.contains(setting)));
     few
 }
@@ -104,33 +104,33 @@ impl Combination<'_> {
         self.check(folder.path())
     }
 
-    /// Waits for the end of a job; one on the cluster that does not come to it must not stay there.
+    /// Waits for the job to end. Drains an endless cluster job, and cancels a cluster job after an error.
     async fn to_its_end(&self, program: Program, folder: &Path) -> Result<()> {
         if self.row.endless {
             let complete = || async { (program.has_ended() || self.check(folder).is_ok()).then_some(()) };
-            // What is missing is told by who looks at the output next.
+            // The caller's output check reports missing lines.
             let _ = until("all has been written", complete).await;
             return match program.job() {
                 Some(job) => Ok(self.client.drain_job(job).await.map(drop)?),
                 None if program.has_ended() => program.end_well().await,
-                // Nobody but its process can be asked to end it.
+                // An embedded job ends when `program` is dropped.
                 None => Ok(()),
             };
         }
         let ended = program.end_well().await;
         if let (true, Some(job)) = (ended.is_err(), program.job()) {
-            // It may have ended, but its client could not say so.
+            // The job may have ended without its client reporting it.
             let _ = self.client.cancel_job(job).await;
         }
         ended
     }
 
-    /// Whether the output is what it should be.
+    /// Compares the output with the reference.
     fn check(&self, folder: &Path) -> Result<()> {
         compare(&lines_below(&folder.join(OUTPUT))?, &(self.row.expected)(self.setting), self.row, self.setting)
     }
 
-    /// Runs the row's job up to the middle of its input; answers the savepoint that it ends at.
+    /// Runs the job to the midpoint, suspends it and returns the savepoint's path.
     async fn first_half(&self, folder: &TempDir) -> Result<String> {
         let folder = folder.path();
         let program = Program::start(&Start {
@@ -149,7 +149,7 @@ impl Combination<'_> {
         let savepoint = format!("{}/savepoint", folder.display());
         let taken = self.client.suspend_job(job, Some(&savepoint)).await;
         if taken.is_err() {
-            // It may have ended by itself, which its client knows best.
+            // The job may have ended already. Its client's errors are reported below.
             let _ = self.client.cancel_job(job).await;
         }
         program.end().await?;
@@ -158,14 +158,14 @@ impl Combination<'_> {
     }
 }
 
-/// Whether every part of every source waits; none: nobody knows yet how many there are.
+/// Returns whether all splits have paused; `None` until the job has written their number.
 fn waiting(folder: &Path) -> Option<bool> {
     let parts: usize = fs::read_to_string(folder.join(WAITING)).ok()?.parse().ok()?;
     let names = fs::read_dir(folder).ok()?.flatten().map(|entry| entry.file_name());
     Some(names.filter(|name| name.as_encoded_bytes().starts_with(WAITS.as_bytes())).count() >= parts)
 }
 
-/// The lines of all files below a folder that are not hidden.
+/// Reads the lines of all non-hidden files, recursively.
 fn lines_below(folder: &Path) -> Result<Vec<String>> {
     let mut lines = Vec::new();
     for entry in fs::read_dir(folder).into_iter().flatten() {

@@ -1,4 +1,4 @@
-//! A job's process: how it is started, and what is known of it from outside.
+//! Starts and observes a job's process.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::job::JOB;
 use crate::row::Row;
 use crate::setting::{Backend, Setting};
 
-/// A checkpoint every few milliseconds, and restarts at once and as often as need be.
+/// Settings for frequent checkpoints and many immediate restarts.
 const CHECKPOINTS: [&str; 5] = [
     "execution.checkpointing.interval=10 ms",
     "execution.checkpointing.tolerable-failed-checkpoints=1000",
@@ -23,22 +23,22 @@ const CHECKPOINTS: [&str; 5] = [
     "restart-strategy.fixed-delay.delay=1 ms",
 ];
 
-/// The folder in a job's folder for what is there only while the process is.
+/// Subfolder used as `TMPDIR`, which must be empty after the process exits.
 const TEMPORARY: &str = "temporary";
 
-/// How a job is started.
+/// Launch parameters of a job.
 pub(crate) struct Start<'a> {
     pub(crate) row: &'a Row,
     pub(crate) setting: Setting,
     pub(crate) parallelism: u32,
-    /// The folder for all that the row's jobs leave.
+    /// Folder for all files of the row's jobs.
     pub(crate) folder: &'a Path,
-    /// Which of the jobs it is.
+    /// Name that distinguishes the jobs before and after a savepoint.
     pub(crate) stage: &'a str,
     pub(crate) middle: Middle,
-    /// The savepoint that it goes on from.
+    /// Savepoint to restore; `None`: start without state.
     pub(crate) savepoint: Option<&'a str>,
-    /// Where it runs; none: in its own process.
+    /// Coordinator addresses; `None`: run embedded.
     pub(crate) coordinators: Option<&'a str>,
 }
 
@@ -68,7 +68,7 @@ impl Start<'_> {
     }
 }
 
-/// A job's process: the job itself, or the client that follows it. It does not outlive this value.
+/// The process of an embedded job or of a client. Killed on drop.
 pub(crate) struct Program {
     child: Mutex<Child>,
     errors: PathBuf,
@@ -96,14 +96,14 @@ impl Program {
         fs::read_to_string(&self.errors).unwrap_or_default()
     }
 
-    /// The job on the cluster, once it is accepted.
+    /// Returns the job id; `None` unless a cluster has accepted the job.
     pub(crate) fn job(&self) -> Option<JobId> {
         let errors = self.errors();
         let line = errors.lines().find(|line| line.contains("has been submitted"))?;
         line.strip_prefix("job ")?.split_whitespace().next()?.parse().ok()
     }
 
-    /// How the process has ended, if it has.
+    /// Returns `None` while the process runs.
     fn status(&self) -> Option<ExitStatus> {
         self.child.lock().ok()?.try_wait().ok()?
     }
@@ -117,7 +117,7 @@ impl Program {
         until("the job ends", || async { self.status() }).await
     }
 
-    /// Waits for the end of the job, which must have gone well and leave nothing behind.
+    /// Waits for the process and checks that it succeeded without leaving temporary files.
     pub(crate) async fn end_well(&self) -> Result<()> {
         let status = self.end().await?;
         ensure!(status.success(), "{status}: {}", self.complaints());
@@ -126,7 +126,7 @@ impl Program {
         Ok(())
     }
 
-    /// What it has complained about, in one line.
+    /// Returns standard error as one line, without job status lines.
     pub(crate) fn complaints(&self) -> String {
         let errors = self.errors();
         let told = errors.lines().filter(|line| !line.starts_with("job ") && !line.is_empty());
@@ -136,7 +136,7 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // One that has ended is what we want; nothing else can go wrong with SIGKILL.
+        // SIGKILL fails only if the process has already exited.
         let child = self.child.get_mut().unwrap_or_else(PoisonError::into_inner);
         drop(child.kill().and_then(|()| child.wait()));
     }

@@ -1,4 +1,4 @@
-//! What the plainest program makes of the events.
+//! Reference implementations that compute the expected output.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -7,19 +7,19 @@ use std::time::Duration;
 use crate::events::{Event, events, events_of_part};
 use crate::setting::Setting;
 
-/// A line for each record, as a job writes it.
+/// Formats records as a job writes them.
 pub(crate) fn lines<T: Debug>(records: impl IntoIterator<Item = T>) -> Vec<String> {
     records.into_iter().map(|record| format!("{record:?}")).collect()
 }
 
-/// The events of each key, in order.
+/// Groups the events by key, in arrival order.
 pub(crate) fn by_key() -> BTreeMap<u64, Vec<Event>> {
     let mut keys = BTreeMap::<u64, Vec<Event>>::new();
     events().into_iter().for_each(|event| keys.entry(event.key).or_default().push(event));
     keys
 }
 
-/// What an aggregate says of each key's events: at the end, and before that with each event in streaming mode.
+/// Returns an aggregate's results: one per key in batch mode, one per event in streaming mode.
 pub(crate) fn updates<T: Debug>(setting: Setting, of: impl Fn(&[Event]) -> T) -> Vec<String> {
     let keys = by_key().into_values();
     lines(keys.flat_map(|events| {
@@ -28,7 +28,7 @@ pub(crate) fn updates<T: Debug>(setting: Setting, of: impl Fn(&[Event]) -> T) ->
     }))
 }
 
-/// The events before the middle, and those after it.
+/// Returns the events before and after the midpoint.
 pub(crate) fn halves(setting: Setting) -> [Vec<Event>; 2] {
     let parts = (0..setting.parallelism_before()).map(|index| events_of_part(index, setting.parallelism_before()));
     let mut halves = [Vec::new(), Vec::new()];
@@ -40,7 +40,6 @@ pub(crate) fn halves(setting: Setting) -> [Vec<Event>; 2] {
     halves
 }
 
-/// A time of so many milliseconds.
 pub(crate) fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
@@ -53,7 +52,7 @@ pub(crate) struct Window {
     pub(crate) events: Vec<Event>,
 }
 
-/// The windows of time that have events. Those that overlap have them piece by piece.
+/// Returns the non-empty tumbling or sliding windows. Events are ordered by pane, then by arrival.
 pub(crate) fn regular(size: i64, slide: i64, offset: i64) -> Vec<Window> {
     let mut windows = Vec::new();
     let piece = (1..=size).rev().find(|piece| size % piece == 0 && slide % piece == 0).unwrap_or(size);
@@ -70,7 +69,7 @@ pub(crate) fn regular(size: i64, slide: i64, offset: i64) -> Vec<Window> {
     windows
 }
 
-/// The sessions that end when no event came for the time that the last ones ask for.
+/// Returns the session windows for a per-event gap.
 pub(crate) fn sessions(gap: impl Fn(&Event) -> i64) -> Vec<Window> {
     let mut windows = Vec::<Window>::new();
     for (key, mut events) in by_key() {
@@ -90,12 +89,12 @@ pub(crate) fn sessions(gap: impl Fn(&Event) -> i64) -> Vec<Window> {
     windows
 }
 
-/// One window with all events of a key.
+/// Returns one window per key with all its events.
 pub(crate) fn whole(start: i64, end: i64) -> Vec<Window> {
     by_key().into_iter().map(|(key, events)| Window { key, start, end, events }).collect()
 }
 
-/// The last `records` events of a key, at every `slide`th of them.
+/// Returns count windows of size `records`, one after every `slide` events of a key.
 pub(crate) fn counted(records: usize, slide: usize) -> Vec<Window> {
     let mut windows = Vec::new();
     for (key, events) in by_key() {

@@ -1,4 +1,4 @@
-//! What a person reads: a line for each row, and what differs from what it should be.
+//! Prints one line per row, and the differences from the expected output.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -8,10 +8,9 @@ use anyhow::{Error, Result, bail};
 use crate::row::{Guarantee, Row};
 use crate::setting::{Course, Setting};
 
-/// Where the numbers begin.
 const NAME_WIDTH: usize = 32;
 
-/// What has become of each row's combinations.
+/// Outcomes of the combinations, by row.
 pub(crate) struct Report {
     rows: BTreeMap<&'static str, Tally>,
     failed: usize,
@@ -32,7 +31,7 @@ impl Report {
         Self { rows, failed: 0, passed: 0 }
     }
 
-    /// Takes how a combination has ended; the last one of a row has the row's line printed.
+    /// Records an outcome. Prints the row's line after its last combination.
     pub(crate) fn add(&mut self, row: &'static Row, setting: Setting, outcome: Result<()>) {
         let tally = self.rows.entry(row.name).or_default();
         match outcome {
@@ -58,22 +57,22 @@ impl Report {
         }
     }
 
-    /// The last line, and whether all went well.
+    /// Prints the totals and returns the exit code.
     pub(crate) fn end(self) -> ExitCode {
         println!("{} passed, {} failed", self.passed, self.failed);
         if self.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 }
 
-/// Compares lines of an output with those that are expected.
+/// Compares the output with the expected lines, ignoring order.
 ///
 /// # Errors
 ///
-/// They differ more than the row may in this setting.
+/// The difference violates the row's guarantee for this setting.
 pub(crate) fn compare(found: &[String], expected: &[String], row: &Row, setting: Setting) -> Result<()> {
     let disturbed = matches!(setting.course, Course::Failure | Course::Savepoint);
     let guarantee = if disturbed { row.guarantee } else { Guarantee::Exact };
-    // How much more often than expected a line comes.
+    // Actual minus expected occurrences of each line.
     let mut surplus = BTreeMap::<&str, i64>::new();
     expected.iter().for_each(|line| *surplus.entry(line).or_default() -= 1);
     let known: Vec<&str> = surplus.keys().copied().collect();

@@ -1,4 +1,4 @@
-//! What a row declares: the operators that it tries, the job that does, and what must come out.
+//! The definition of a row: covered operators, job and expected output.
 
 use std::path::Path;
 
@@ -7,33 +7,31 @@ use anyhow::Result;
 use crate::job::Job;
 use crate::setting::{Course, Setting};
 
-/// One line of the matrix.
 pub(crate) struct Row {
-    /// What people call it.
+    /// Name in reports and filters.
     pub(crate) name: &'static str,
-    /// The methods of the public API that it is about, as `Type::method`.
+    /// Covered methods of the public API, as `Type::method`.
     pub(crate) tries: &'static [&'static str],
-    /// Makes the input that a job does not have in itself, in the job's folder.
+    /// Creates external input in the job's folder.
     pub(crate) prepare: fn(&Path, Setting) -> Result<()>,
-    /// Describes the job and runs it.
+    /// Builds and runs the job.
     pub(crate) run: fn(&Job) -> Result<()>,
-    /// The lines that come out, in any order.
+    /// Expected output lines, in any order.
     pub(crate) expected: fn(Setting) -> Vec<String>,
-    /// How far a failure and a savepoint show in the output.
     pub(crate) guarantee: Guarantee,
-    /// Whether somebody has to end the job.
+    /// Whether the runner must stop the job.
     pub(crate) endless: bool,
-    /// What cannot happen to it, each with the reason.
+    /// Unsupported courses, each with the reason.
     pub(crate) except: &'static [(Course, &'static str)],
 }
 
 impl Row {
-    /// Why this setting is none for the row, if it is none.
+    /// Returns why the row excludes the setting; `None` if the setting is supported.
     pub(crate) fn forbids(&self, setting: Setting) -> Option<&'static str> {
         self.except.iter().find(|(course, _)| *course == setting.course).map(|(_, reason)| *reason)
     }
 
-    /// What is less than everything, and why.
+    /// Lists excluded courses and weakened guarantees, with reasons.
     pub(crate) fn reservations(&self) -> Vec<String> {
         let guarantee = match self.guarantee {
             Guarantee::Exact => None,
@@ -45,18 +43,18 @@ impl Row {
     }
 }
 
-/// How far a failure and a savepoint show in the output.
+/// The delivery guarantee across a failure or savepoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Guarantee {
-    /// Not at all.
+    /// Exactly once.
     Exact,
-    /// Lines may come again, for this reason.
+    /// At least once, for the given reason.
     Repeats(&'static str),
-    /// Lines may be missing, for this reason.
+    /// At most once, for the given reason.
     Loses(&'static str),
 }
 
-/// A row that says the rest itself.
+/// Defaults for struct update syntax.
 pub(crate) const ROW: Row = Row {
     name: "",
     tries: &[],

@@ -1,30 +1,26 @@
-//! The columns: where a job runs, what happens to it, where its state is, and in how many sub-tasks it runs.
+//! The columns: deployment, execution scenario, state back-end and parallelism.
 
 use std::fmt;
 
-/// Where a job runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Place {
-    /// In its own process.
     Embedded,
-    /// On a cluster of real processes.
     Cluster,
 }
 
-/// What happens to a job.
+/// The execution scenario of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Course {
-    /// It says its results at the end.
+    /// Batch mode without interruption.
     Batch,
-    /// It says its results with each record, and nothing happens to it.
+    /// Streaming mode without interruption.
     Streaming,
-    /// It fails in the middle of its input, and goes on from a checkpoint.
+    /// The job fails halfway and restores a checkpoint.
     Failure,
-    /// It is suspended in the middle of its input, on a cluster, and another one goes on with another parallelism.
+    /// The job is suspended halfway on a cluster. A second job resumes with a different parallelism.
     Savepoint,
 }
 
-/// Where keyed state is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Backend {
     Heap,
@@ -41,7 +37,6 @@ pub(crate) struct Setting {
 }
 
 impl Setting {
-    /// Every combination there is.
     pub(crate) fn all() -> Vec<Self> {
         let mut all = Vec::new();
         for course in [Course::Batch, Course::Streaming, Course::Failure, Course::Savepoint] {
@@ -54,12 +49,11 @@ impl Setting {
         all
     }
 
-    /// Whether aggregates speak with each record.
     pub(crate) fn is_streaming(self) -> bool {
         self.course != Course::Batch
     }
 
-    /// In how many sub-tasks the first half of the input is read.
+    /// Returns the parallelism for the first half of the input.
     pub(crate) fn parallelism_before(self) -> u32 {
         match self.course {
             Course::Savepoint => 4 - self.parallelism,

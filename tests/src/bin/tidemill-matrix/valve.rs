@@ -1,5 +1,4 @@
-//! What goes behind a source that cannot wait in the middle: it lets records pass slowly until there has been what was to
-//! happen there.
+//! Throttles a source that cannot pause, until the job has been interrupted and restored.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,11 +9,10 @@ use tidemill::{Collector, Data, ProcessContext, ProcessFunction, Subtask, UserEr
 
 use crate::halt::{Halt, Middle};
 
-/// After so many records, each waits a millisecond longer. So a barrier gets through soon, and the input lasts however
-/// slow the machine is.
+/// The delay per record grows by one millisecond after this many records. Early barriers thus pass quickly, and the
+/// input lasts even on a slow machine.
 const RECORDS_PER_MILLISECOND: u32 = 16;
 
-/// Passes records on.
 #[derive(Clone)]
 pub(crate) struct Valve {
     halt: Halt,
@@ -34,7 +32,7 @@ impl<T: Data> ProcessFunction<T> for Valve {
     type Out = T;
 
     fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {
-        // Each sub-task has barriers of its own.
+        // Each sub-task counts its own barriers.
         self.barriers = Arc::default();
         Ok(())
     }

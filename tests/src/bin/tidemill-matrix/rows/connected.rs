@@ -89,7 +89,7 @@ pub(super) const ROWS: &[Row] = &[
         run: |job| {
             job.write(job.events("left").connect_broadcast(job.events("right")).process(Seen::default()).uid("seen"))
         },
-        // Each sub-task says at the end what it has seen.
+        // Each sub-task emits its broadcast state at the end.
         expected: |setting| {
             let numbers: BTreeSet<u64> = events().iter().map(|event| event.number).collect();
             let passed = lines(events().iter().map(|event| BTreeSet::from([event.number])));
@@ -138,7 +138,7 @@ impl CoProcessFunction<Event, Text> for Times {
     }
 }
 
-/// Sums the events' values and the texts' lengths of each key, and says both at the end of time.
+/// Sums event values and text lengths per key, and emits both at the final watermark.
 #[derive(Clone, Default)]
 struct Totals {
     values: ValueState<u64>,

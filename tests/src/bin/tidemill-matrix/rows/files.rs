@@ -1,4 +1,4 @@
-//! Sources of files.
+//! Rows for file sources.
 
 use std::fs;
 use std::path::Path;
@@ -11,16 +11,14 @@ use crate::reference::{lines, ms};
 use crate::row::{ROW, Row};
 use crate::setting::Course;
 
-/// How many files there are.
 const FILES: usize = 8;
 
-/// How often each event is written, so that jobs are still at it when something happens.
+/// Copies of each event, so that jobs are still reading when interrupted.
 const REPEATED: usize = 10;
 
-/// The folder of the files.
 const INPUT: &str = "input";
 
-/// Writes files with a line for each event, and lines before them.
+/// Writes the input files: the header `before`, then one line per event.
 fn write(folder: &Path, before: &str, line: impl Fn(&Event) -> String) -> Result<()> {
     fs::create_dir(folder.join(INPUT))?;
     let events = events().repeat(REPEATED);
@@ -44,10 +42,10 @@ fn written(text: impl Fn(&Event) -> String) -> Vec<String> {
     lines(events().repeat(REPEATED).iter().map(text))
 }
 
-/// Stands for a line that is no event.
+/// Placeholder for a malformed line.
 const BAD: Event = Event { number: u64::MAX, key: 0, time: 0, value: 0 };
 
-/// All events from a source that skips bad lines, and from one that diverts them, of which each file has one.
+/// Returns the combined output of a skipping and a diverting source. Each file has one malformed line.
 fn good_and_bad() -> Vec<String> {
     lines(events().repeat(2 * REPEATED).into_iter().chain([BAD; FILES]))
 }

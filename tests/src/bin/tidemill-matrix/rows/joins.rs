@@ -6,12 +6,12 @@ use crate::events::{Behind, Event, events};
 use crate::reference::{Window, by_key, lines, ms, regular, sessions};
 use crate::row::{ROW, Row};
 
-/// The second stream: every third event.
+/// Selects every third event for the right input.
 fn is_right(event: &Event) -> bool {
     event.number.is_multiple_of(3)
 }
 
-/// The numbers of both streams' events in each window, of which the second one is never empty without the first.
+/// Returns each window's key with its left and right event numbers. The right side is a subset of the left.
 fn groups(windows: Vec<Window>) -> impl Iterator<Item = (u64, Vec<u64>, Vec<u64>)> {
     windows.into_iter().map(|window| {
         let numbers = |events: &mut dyn Iterator<Item = &Event>| events.map(|event| event.number).collect::<Vec<_>>();
@@ -27,7 +27,7 @@ fn pairs(windows: Vec<Window>) -> Vec<String> {
     lines(groups(windows).flat_map(pair))
 }
 
-/// Two keyed streams, connected in a way.
+/// Combines two keyed streams with the method `$way`.
 macro_rules! both {
     ($job:expr, $way:ident $(, $argument:expr)*) => {{
         let right = $job.events("right").filter(is_right).uid("third").key_by(|event| event.key);
@@ -84,7 +84,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "co_group, late events",
         tries: &["WindowedJoin::trigger", "WindowedJoin::allowed_lateness", "WindowedJoin::late_output"],
         run: |job| {
-            // As if events came in order: many are late, and which are depends on who is faster.
+            // Watermarks allow no disorder, so many events are late. Scheduling decides which.
             let timed = |name: &str| {
                 let strategy = WatermarkStrategy::new(|event: &Event| event.time, Behind::by(0));
                 let timed = job.events(name).assign_timestamps_and_watermarks(strategy);

@@ -1,4 +1,4 @@
-//! One value for each key, and functions with state and timers for each key.
+//! Rolling aggregates, and keyed functions with state and timers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use crate::events::Event;
 use crate::reference::{by_key, lines, updates};
 use crate::row::{ROW, Row};
 
-/// How long the intervals are of which a timer tells the end.
+/// Length of the intervals that `Intervals` sums.
 const INTERVAL_MS: i64 = 500;
 
-/// How often a large collection has each value: it must have pages when the job is interrupted.
+/// Copies of each value, so that large collections are paged by the time the job is interrupted.
 const COPIES: usize = 3;
 
-/// Why the least and the greatest of a key's events are there.
+/// Message for `expect` on a key's minimum or maximum.
 pub(super) const SOME: &str = "each key has events";
 
 pub(super) const ROWS: &[Row] = &[
@@ -95,7 +95,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "min_by",
         tries: &["KeyedStream::min_by"],
         run: |job| job.write(job.events("events").key_by(|event| event.key).min_by(|event| event.value).uid("min-by")),
-        // Of several, `min_by` takes the first one.
+        // On a tie, `min_by` keeps the first event.
         expected: |setting| updates(setting, |events| *events.iter().min_by_key(|event| event.value).expect(SOME)),
         ..ROW
     },
@@ -103,7 +103,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "max_by",
         tries: &["KeyedStream::max_by"],
         run: |job| job.write(job.events("events").key_by(|event| event.key).max_by(|event| event.value).uid("max-by")),
-        // Of several, the iterator takes the last one.
+        // Reversed because `max_by_key` returns the last event on a tie.
         expected: |setting| {
             updates(setting, |events| *events.iter().rev().max_by_key(|event| event.value).expect(SOME))
         },
@@ -176,12 +176,12 @@ impl Aggregate<Event> for Mean {
     }
 }
 
-/// The same of events that are there.
+/// Computes the reference result of `Mean` for a non-empty slice.
 pub(super) fn mean(events: &[Event]) -> u64 {
     events.iter().map(|event| event.value).sum::<u64>() / events.len() as u64
 }
 
-/// The key, and what each kind of state knows of its values: the latest, all, how often each came, the greatest, the mean.
+/// The key and its states: latest value, all values, count per value, maximum and mean.
 type Known = (u64, Option<u64>, Vec<u64>, BTreeMap<u64, u64>, Option<u64>, Option<u64>);
 
 fn known(events: &[Event]) -> Known {
@@ -191,7 +191,7 @@ fn known(events: &[Event]) -> Known {
     (events[0].key, values.clone().next_back(), values.clone().collect(), counts, values.max(), Some(mean(events)))
 }
 
-/// Says with each event what each kind of state has.
+/// Emits the contents of every kind of state after each event.
 #[derive(Clone, Default)]
 struct States {
     latest: ValueState<u64>,
@@ -239,8 +239,7 @@ impl KeyedProcessFunction<u64, Event> for States {
     }
 }
 
-/// Sums values by intervals of event time, and says each sum when its interval is over; and by a timer of processing time
-/// that comes only with the end of input, of all.
+/// Emits a sum at the end of each event-time interval. A processing-time timer emits the total at the end of input.
 #[derive(Clone, Default)]
 struct Intervals {
     sums: MapState<i64, u64>,
@@ -287,7 +286,7 @@ impl KeyedProcessFunction<u64, Event> for Intervals {
     }
 }
 
-/// Retains each value in a list and a map, with so much padding that RocksDB has them in pages. Emits both at the end.
+/// Retains each value in a list and a map, padded so that RocksDB stores them in pages. Emits both at the end.
 #[derive(Clone, Default)]
 struct Hoard {
     list: ListState<(u64, String)>,

@@ -1,4 +1,4 @@
-//! All rows, by what their operators do.
+//! All rows, grouped by kind of operator.
 
 mod connected;
 mod files;
@@ -13,7 +13,7 @@ mod windows;
 
 use crate::row::Row;
 
-/// Every row, in the order of the report.
+/// Returns all rows in report order.
 pub(crate) fn all() -> impl Iterator<Item = &'static Row> {
     let rows = [
         records::ROWS,
@@ -30,7 +30,6 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Row> {
     rows.into_iter().flatten()
 }
 
-/// The row of this name.
 pub(crate) fn row(name: &str) -> Option<&'static Row> {
     all().find(|row| row.name == name)
 }

@@ -9,10 +9,10 @@ use crate::events::{Event, events};
 use crate::reference::lines;
 use crate::row::{ROW, Row};
 
-/// How many calls of an asynchronous function there may be at a time.
+/// Capacity of asynchronous operators.
 const CALLS: usize = 8;
 
-/// How long a call may take: the ones that end do so at once.
+/// Call timeout. Calls complete either immediately or never.
 const CALL_MAX: Duration = Duration::from_millis(1);
 
 pub(super) const ROWS: &[Row] = &[
@@ -110,7 +110,7 @@ pub(super) const ROWS: &[Row] = &[
     },
 ];
 
-/// Emits even values, and sends the events of odd ones aside, as text.
+/// Emits even values, and sends events with odd values to a side output as text.
 #[derive(Clone)]
 struct OddAside(OutputTag<String>);
 
@@ -132,7 +132,7 @@ impl ProcessFunction<Event> for OddAside {
     }
 }
 
-/// Keeps the numbers of all events, and emits them when the last one has come.
+/// Buffers all event numbers and emits them at the end of input.
 #[derive(Clone, Default)]
 struct AtTheEnd {
     subtask: Option<Subtask>,
@@ -162,7 +162,7 @@ impl ProcessFunction<Event> for AtTheEnd {
         Ok(Some(serde_json::to_vec(&(parallelism, &self.numbers))?))
     }
 
-    /// With another parallelism, each sub-task is given what all had, and takes its share.
+    /// Restores this sub-task's share. After rescaling, every sub-task receives all snapshots.
     fn restore(&mut self, snapshots: Vec<Vec<u8>>) -> Result<(), UserError> {
         let Subtask { index, parallelism } = self.subtask.ok_or("it was not opened")?;
         for snapshot in snapshots {

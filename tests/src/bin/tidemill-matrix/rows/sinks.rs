@@ -1,4 +1,4 @@
-//! Sinks of every kind, each with what it promises.
+//! Rows for all sinks, with their delivery guarantees.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
@@ -13,7 +13,7 @@ use crate::reference::{halves, lines, ms};
 use crate::row::{Guarantee, ROW, Row};
 use crate::setting::Course;
 
-/// Why sinks without transactions write lines again.
+/// Guarantee of non-transactional sinks.
 const REPEATS: Guarantee = Guarantee::Repeats("what came after the checkpoint is written again");
 
 fn csv(event: &Event) -> String {
@@ -26,7 +26,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "write_as_text",
         tries: &["DataStream::write_as_text", "FileSink::overwrite", "FileSink::set_parallelism", "FileSink::name"],
         prepare: |folder, _| {
-            // What an earlier job has left is replaced.
+            // Stale output that the sink must overwrite.
             fs::create_dir_all(folder.join(OUTPUT).join(LAST))?;
             Ok(fs::write(folder.join(OUTPUT).join(LAST).join("1"), "from an earlier job\n")?)
         },
@@ -127,7 +127,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "print",
         tries: &["DataStream::print"],
         run: |job| {
-            // Executors print where their task manager wants it; here it is this row's file.
+            // Redirect standard output, which the task manager would capture, to the row's output file.
             fs::create_dir_all(job.output())?;
             rustix::stdio::dup2_stdout(
                 OpenOptions::new().create(true).append(true).open(job.output().join("printed"))?,
@@ -152,7 +152,7 @@ pub(super) const ROWS: &[Row] = &[
             let seen = job.run()?.counter("seen").unwrap_or_default();
             job.save(&[seen.to_string()])
         },
-        // A job that goes on from a savepoint counts what it sees itself.
+        // Counters restart at zero in a job restored from a savepoint.
         expected: |setting| match setting.course {
             Course::Batch | Course::Streaming | Course::Failure => lines([events().len()]),
             Course::Savepoint => lines([halves(setting)[1].len()]),
@@ -171,7 +171,7 @@ pub(super) const ROWS: &[Row] = &[
     },
 ];
 
-/// Writes a line at the end of a file that sub-tasks in several processes write.
+/// Appends a line to a file shared by sub-tasks in several processes.
 fn append(folder: &Path, event: &Event) -> Result<(), UserError> {
     let mut file = OpenOptions::new().create(true).append(true).open(folder.join("appended"))?;
     Ok(file.write_all((csv(event) + "\n").as_bytes())?)
@@ -191,12 +191,11 @@ impl SinkFunction<Event> for Append {
 #[derive(Clone)]
 struct Transactions {
     folder: PathBuf,
-    /// What no other sub-task and no other attempt has.
+    /// File name prefix, unique per sub-task and attempt.
     name: String,
     count: u32,
 }
 
-/// Where it is hidden, where it will be, and what is not written yet.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Transaction {
     hidden: PathBuf,

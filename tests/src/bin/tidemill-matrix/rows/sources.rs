@@ -1,4 +1,4 @@
-//! Sources of records that the program makes itself, of a socket, and of one's own; and event time.
+//! Rows for generated, socket and custom sources, and for event time.
 
 use std::fs;
 use std::io::{self, Write};
@@ -13,10 +13,10 @@ use crate::reference::{by_key, lines, ms, regular};
 use crate::row::{Guarantee, ROW, Row};
 use crate::setting::Course;
 
-/// How many records sources make that cannot wait: enough to be still at it when something happens.
+/// Record count for sources that cannot pause, large enough to last until the interruption.
 const COUNT: u64 = 2_000;
 
-/// A number in so much room that a source takes few records at a time.
+/// A padded number, so that a source reads few records at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Roomy(u64, [[u64; 32]; 4]);
 
@@ -115,8 +115,8 @@ pub(super) const ROWS: &[Row] = &[
         ],
         run: |job| {
             job.env.ignore_watermarks();
-            // Numbers as times: a part has them in order, and several parts that one sub-task reads are never farther
-            // apart than all events.
+            // Event numbers serve as timestamps, since they ascend within a split. The skew between a sub-task's splits
+            // never exceeds the time span of all events.
             let source = Events { halt: job.halt("events", job.env.parallelism()) };
             let events = job.env.from_source(source).uid("events").share();
             let in_order = events.stream().filter(|event| event.key == 0).uid("one-key");
@@ -139,8 +139,8 @@ pub(super) const ROWS: &[Row] = &[
     },
 ];
 
-/// Sends the numbers to the first that connects; if it is about to go, slowly after the first ones, so that it finds time
-/// for that. The second gets nothing: what was sent is gone.
+/// Sends the numbers on the first connection and nothing on the second. With `will_go`, slows down after 100 numbers to
+/// leave time for the interruption.
 fn serve(server: &TcpListener, will_go: bool) -> io::Result<()> {
     let mut first = server.accept()?.0;
     for number in 0..COUNT {

@@ -1,5 +1,4 @@
-//! Operators that lead records elsewhere: several streams that become one, one that becomes several, who gets a record,
-//! and where the work is done.
+//! Rows for union, shared streams, partitioning, chaining and slot sharing.
 
 use crate::events::events;
 use crate::reference::{halves, lines};
@@ -66,7 +65,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "broadcast",
         tries: &["DataStream::broadcast"],
         run: |job| job.write(job.events("events").broadcast()),
-        // Each sub-task that there is when an event is read writes it.
+        // Each event is written once per sub-task of the job that reads it.
         expected: |setting| {
             let [before, after] = halves(setting);
             let often = |times: u32| move |event| std::iter::repeat_n(event, usize::try_from(times).unwrap_or(0));

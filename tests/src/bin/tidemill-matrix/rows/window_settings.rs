@@ -1,4 +1,4 @@
-//! When windows fire, what is taken out of them, and what becomes of late events.
+//! Rows for triggers, evictors and late events.
 
 use tidemill::stream::RegularWindows;
 use tidemill::{
@@ -11,11 +11,10 @@ use crate::events::{Behind, Event, events};
 use crate::reference::{Window, by_key, counted, lines, ms, regular};
 use crate::row::{ROW, Row};
 
-/// How far a value must be from that of the event that fired last.
+/// Threshold of the delta trigger and the delta evictor.
 const THRESHOLD: u64 = 20;
 
-/// The events of each key in pieces, each of which ends with an event of which `ends` is true. What is left over at the
-/// end is in none.
+/// Splits each key's events wherever `ends` returns true. Discards the remainder.
 fn pieces(mut ends: impl FnMut(&[Event]) -> bool) -> Vec<Window> {
     let mut pieces = Vec::new();
     for (key, all) in by_key() {
@@ -30,7 +29,7 @@ fn pieces(mut ends: impl FnMut(&[Event]) -> bool) -> Vec<Window> {
     pieces
 }
 
-/// What `Contents` says of these windows.
+/// Returns the expected output of `Contents`.
 fn contents(windows: impl IntoIterator<Item = Window>) -> Vec<String> {
     let numbers = |window: &Window| window.events.iter().map(|event| event.number).collect::<Vec<_>>();
     lines(windows.into_iter().map(|window| (window.key, window.start, window.end, numbers(&window))))
@@ -61,7 +60,7 @@ pub(super) const ROWS: &[Row] = &[
         },
         expected: |_| {
             let odd = pieces(|events| events.last().is_some_and(|event| event.value % 2 == 1));
-            // The value from which the distance is measured, of the key that it is of.
+            // The event from which the delta is measured. Reset for each key.
             let mut from: Option<Event> = None;
             let far = pieces(|events| {
                 let event = events[events.len() - 1];
@@ -85,7 +84,7 @@ pub(super) const ROWS: &[Row] = &[
         ],
         run: |job| {
             let events = job.events("events").share();
-            // Which events are there when a trigger fires is up to chance; but each of them is there once.
+            // The contents of each firing depend on timing, but each event appears exactly once.
             let fired = |uid: &str, windows: Windows<RegularWindows>, trigger: Trigger<Event>| {
                 let windowed = events.stream().key_by(|event| event.key).window(windows);
                 windowed.trigger(trigger.purging()).process(Numbers).uid(uid)
@@ -147,7 +146,7 @@ pub(super) const ROWS: &[Row] = &[
                 kept(&|_, event, events| event.value.abs_diff(last(events)) < THRESHOLD),
                 kept(&|_, event, _| event.value % 2 == 0),
             ];
-            // A window of which nothing is left has no result.
+            // A fully evicted window emits nothing.
             contents(windows.into_iter().flatten().filter(|window| !window.events.is_empty()))
         },
         ..ROW
@@ -156,7 +155,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "late events",
         tries: &["WindowedStream::allowed_lateness", "WindowedStream::late_output"],
         run: |job| {
-            // As if events came in order: many are late, and which are depends on who is faster.
+            // Watermarks allow no disorder, so many events are late. Scheduling decides which.
             let strategy = WatermarkStrategy::new(|event: &Event| event.time, Behind::by(0));
             let timed = job.events("events").assign_timestamps_and_watermarks(strategy).uid("times");
             let late = OutputTag::new("late");
@@ -198,7 +197,7 @@ impl CustomTrigger<Event> for AtOdd {
     }
 }
 
-/// Takes out odd values.
+/// Evicts odd values.
 struct WithoutOdd;
 
 impl CustomEvictor<Event> for WithoutOdd {

@@ -1,4 +1,4 @@
-//! Windows of each kind, each evaluated in every way.
+//! Rows that combine each kind of window with each window function.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -10,7 +10,7 @@ use crate::events::Event;
 use crate::reference::{Window, counted, lines, ms, regular, sessions, whole};
 use crate::row::{ROW, Row};
 
-/// Writes what the windows of each key give in every way that all kinds of windows have, each line with its way.
+/// Applies every function that all kinds of windows support. Labels each line with the function's name.
 macro_rules! each_way {
     ($job:expr, |$keyed:ident| $windowed:expr) => {{
         let events = $job.events("events").share();
@@ -40,12 +40,12 @@ macro_rules! each_way {
     }};
 }
 
-/// The same by a plain program.
+/// Returns the expected output of `each_way!`.
 fn each_way(windows: &[Window]) -> Vec<String> {
     let way = |name: &str, of: &dyn Fn(&[Event], &Window) -> String| {
         windows.iter().map(|window| format!("{:?}", (name, of(&window.events, window)))).collect::<Vec<_>>()
     };
-    /// The fields that are not aggregated are those of the first event.
+    /// Formats the first event with its value replaced by the aggregate.
     fn with(value: Option<u64>, events: &[Event]) -> String {
         text(Event { value: value.unwrap_or_default(), ..events[0] })
     }
@@ -70,10 +70,10 @@ fn each_way(windows: &[Window]) -> Vec<String> {
     .concat()
 }
 
-/// So many milliseconds that all events are in one window, which fires at the end of input.
+/// Window size in milliseconds that covers all events. The window fires at the end of input.
 pub(super) const AGES: u64 = 1 << 50;
 
-/// What `each_way` calls.
+/// Methods that `each_way!` calls.
 const WAYS: &[&str] = &[
     "KeyedStream::window",
     "WindowedStream::reduce",
