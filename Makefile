@@ -1,4 +1,4 @@
-# The only door to building, testing and trying Tidemill. `make` lists what there is.
+# Entry point for building, testing and trying Tidemill. `make` lists the targets.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -6,32 +6,32 @@ SHELL := /bin/bash
 .PHONY: help chaos chaos-mutants demo install uninstall test test-failpoints matrix verify verify-unsafe fix sim sim-soak mutants bench bench-checkpoints bench-control bench-disk \
   soak-elections microbench golden setup build-release
 
-# Where everything that is built goes; set it to share one folder between checkouts.
+# Build output folder. Set it to share one folder between checkouts.
 override CARGO_TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 export CARGO_TARGET_DIR
 
-# What scripts/setup.sh found out about this machine.
+# Build environment written by scripts/setup.sh.
 ENVIRONMENT := source "$(CARGO_TARGET_DIR)/tidemill-env.sh"
 
-# What a cluster consists of.
+# The cluster's binaries.
 PROGRAMS := -p tidemill-coordinator -p tidemill-taskmanager -p tidemill --bins \
   --features tidemill-coordinator/raft,tidemill/cli
 
-# Whole-cluster tests start the binaries, which `cargo test` alone would not build. With the tests beside them cargo
+# Cluster tests start the binaries, which `cargo test` alone would not build. With `--tests`, cargo
 # chooses the same features for both commands, and compiles dependencies once.
 define RUN_TESTS
 cargo build --workspace --bins --examples --tests
 TIDEMILL_BIN_DIR="$(CARGO_TARGET_DIR)/debug" cargo test --workspace --no-fail-fast
 endef
 
-# Fail points are in no default build; the binaries are built once more with them, in the same folder.
+# Default builds omit fail points, so rebuild the binaries with them in the same folder.
 define RUN_FAILPOINT_TESTS
 cargo build --workspace --bins --features tidemill-tests/failpoints
 TIDEMILL_BIN_DIR="$(CARGO_TARGET_DIR)/debug" cargo test -p tidemill-failpoint -p tidemill-tests \
   --features tidemill-failpoint/failpoints,tidemill-tests/failpoints --lib --test cluster_failpoints --test cluster_checkpoint_windows --test cluster_sinks
 endef
 
-help: ## This list.
+help: ## List the targets.
 	@echo "Tidemill: a distributed stream processor. What make can do here:"
 	@echo
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -40,7 +40,7 @@ help: ## This list.
 	@echo "The first build makes RocksDB: 4 to 10 minutes on two idle cores, once, kept in ~/.cache/tidemill."
 	@echo "To call cargo yourself: scripts/setup.sh && source $(CARGO_TARGET_DIR)/tidemill-env.sh"
 
-demo: setup ## A cluster of real processes, a job, a killed leader: see it work.
+demo: setup ## Run a job on a local cluster and kill its leader.
 	$(ENVIRONMENT)
 	cargo build $(PROGRAMS) -p tidemill-demo --example word_count --example generate_text
 	"$(CARGO_TARGET_DIR)/debug/tidemill-demo"
@@ -48,30 +48,30 @@ demo: setup ## A cluster of real processes, a job, a killed leader: see it work.
 PREFIX ?= /usr/local
 BIN = "$(DESTDIR)$(PREFIX)/bin"
 
-install: ## The command line and the two servers into PREFIX=/usr/local, below DESTDIR if that is set.
+install: ## Install the command line and both servers into PREFIX=/usr/local, under DESTDIR if set.
 	scripts/install.sh check $(BIN)
 	scripts/setup.sh
 	$(ENVIRONMENT)
 	cargo build --release $(PROGRAMS)
 	scripts/install.sh install $(BIN) "$(CARGO_TARGET_DIR)/release"
 
-uninstall: ## Takes them away from there.
+uninstall: ## Remove the installed programs.
 	scripts/install.sh uninstall $(BIN)
 
-test: setup ## All tests: unit, integration, whole clusters, documentation.
+test: setup ## Run unit, integration, cluster and documentation tests.
 	$(ENVIRONMENT)
 	$(RUN_TESTS)
 
-test-failpoints: setup ## Whole clusters whose servers crash, panic and fail at the worst places.
+test-failpoints: setup ## Run cluster tests that inject crashes, panics and errors at fail points.
 	$(ENVIRONMENT)
 	$(RUN_FAILPOINT_TESTS)
 
-matrix: setup ## Every operator in every setting, against plain programs; FILTER='join failure' for some.
+matrix: setup ## Compare every operator in every setting with a reference; FILTER='join failure' selects a subset.
 	$(ENVIRONMENT)
 	cargo build --workspace --bins
 	"$(CARGO_TARGET_DIR)/debug/tidemill-matrix" $(FILTER)
 
-verify: setup ## Everything that must hold before a change is handed in; changes no file.
+verify: setup ## Run all checks required before submitting a change; modifies no file.
 	$(ENVIRONMENT)
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets -- -D warnings
@@ -86,28 +86,28 @@ verify: setup ## Everything that must hold before a change is handed in; changes
 	$(RUN_FAILPOINT_TESTS)
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --lib --no-deps
 
-verify-unsafe: setup ## The tests of what little code is unsafe, under valgrind.
+verify-unsafe: setup ## Run the tests of unsafe code under valgrind.
 	$(ENVIRONMENT)
 	scripts/verify_unsafe.sh
 
-chaos: setup ## Break a cluster of real processes for three minutes and judge what it did; SEED=n for the same faults again.
+chaos: setup ## Inject faults into a real cluster for three minutes and check its history; SEED=n repeats the faults.
 	$(ENVIRONMENT)
 	cargo build --workspace --bins
 	cargo build -p tidemill-chaos
 	"$(CARGO_TARGET_DIR)/debug/tidemill-jepsen" run --suite smoke $(if $(SEED),--seed $(SEED))
 
-# One seed is told aloud; without one, the two hundred of the tests.
+# A single seed or scenario prints a trace. The default runs the same 200 seeds as the tests.
 SIM_ARGUMENTS = $(if $(SCENARIO),--scenario $(SCENARIO),$(if $(SEED),--seed $(SEED),--count 200))
 
-sim: setup ## The control plane simulated from seeds, every invariant checked; SEED=7 or SCENARIO=... for one, told aloud.
+sim: setup ## Simulate the control plane and check all invariants; SEED=7 or SCENARIO=... traces one run.
 	$(ENVIRONMENT)
 	cargo run -q -p tidemill-tests --bin tidemill-sim -- $(SIM_ARGUMENTS)
 
-sim-soak: setup ## The same with 20,000 seeds, optimised; FIRST=n for others.
+sim-soak: setup ## Simulate 20,000 seeds in a release build; FIRST=n sets the first seed.
 	$(ENVIRONMENT)
 	cargo run -q --release -p tidemill-tests --bin tidemill-sim -- --first $(or $(FIRST),0) --count $(or $(COUNT),20000)
 
-mutants: setup ## Known bugs put back one by one: which invariant finds each, with which seed.
+mutants: setup ## Inject known bugs one at a time and report the invariant and seed that detect each.
 	$(ENVIRONMENT)
 	cargo run -q -p tidemill-tests --features mutants --bin tidemill-sim -- --matrix --count 1000
 	is_found_by() {
@@ -123,7 +123,7 @@ mutants: setup ## Known bugs put back one by one: which invariant finds each, wi
 	is_found_by foreign-key-group what_is_restored_goes_on_exactly_where_the_checkpoint_was
 	is_found_by in-flight-forgotten what_was_in_flight_at_an_unaligned_checkpoint_comes_again
 
-chaos-mutants: setup ## Known bugs put back in real processes, one by one: does the checker named for each find it?
+chaos-mutants: setup ## Inject known bugs into real processes and verify that the expected checker detects each.
 	$(ENVIRONMENT)
 	servers="-p tidemill-coordinator -p tidemill-taskmanager --bins --features tidemill-coordinator/raft"
 	cargo build $$servers --features tidemill-coordinator/mutants,tidemill-taskmanager/mutants
@@ -133,38 +133,38 @@ chaos-mutants: setup ## Known bugs put back in real processes, one by one: does 
 	cp "$(CARGO_TARGET_DIR)"/debug/{tidemill-{coordinator,taskmanager,jepsen,jepsen-job},libtidemill_chaos.so} "$(CARGO_TARGET_DIR)/mutants/"
 	"$(CARGO_TARGET_DIR)/mutants/tidemill-jepsen" mutants
 
-fix: setup ## Formatting and what Clippy can repair by itself.
+fix: setup ## Apply Clippy's fixes and format the code.
 	$(ENVIRONMENT)
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
-bench: build-release ## The workloads beside a hand-written loop and timely dataflow; Nexmark; ten leader kills.
+bench: build-release ## Compare the workloads with a hand-written loop and timely dataflow; run Nexmark and ten leader kills.
 	scripts/bench.sh
 
-bench-control: build-release ## Leader kills, submissions beside etcd, the takeover of 1,000 jobs; REPETITIONS=20.
+bench-control: build-release ## Measure leader failover, submissions against etcd, and takeover of 1,000 jobs; REPETITIONS=20.
 	scripts/bench_control.sh --repetitions $(or $(REPETITIONS),20)
 
-bench-checkpoints: build-release ## What checkpoints cost (W2 and W6 with and without), and how soon a killed job is back; REPETITIONS=5.
+bench-checkpoints: build-release ## Measure checkpoint overhead (W2 and W6) and recovery time; REPETITIONS=5.
 	scripts/bench_checkpoints.sh
 
-soak-elections: build-release ## Leader changes while executors have all cores busy; SECONDS=600.
+soak-elections: build-release ## Count leader changes while executors saturate all cores; SECONDS=600.
 	scripts/bench_control.sh --parts soak --seconds $(or $(SECONDS),600)
 
-bench-disk: build-release ## Disk and time that a coordinator's log and snapshots need; JOBS=1000000 for a million submissions.
+bench-disk: build-release ## Measure disk usage and time of a coordinator's log and snapshots; JOBS=1000000 for a million submissions.
 	"$(CARGO_TARGET_DIR)/release/tidemill-disk" --submissions "$(or $(JOBS),100000)"
 
-microbench: setup ## CPU time of the hot path, piece by piece: chains, exchanges, state, windows, codec; FILTER=state for some.
+microbench: setup ## Measure CPU time of chains, exchanges, state, windows and codec; FILTER=state selects a subset.
 	$(ENVIRONMENT)
 	cargo bench -p tidemill-dataflow --bench hot_path -- $(FILTER)
 
-golden: setup ## Rewrite generated code, golden files and expected texts; read the difference before committing it.
+golden: setup ## Rewrite generated code, golden files and expected texts; review the diff before committing.
 	$(ENVIRONMENT)
 	TIDEMILL_UPDATE_GOLDEN=1 UPDATE_EXPECT=1 cargo test --workspace --no-fail-fast
 
 setup:
 	@scripts/setup.sh
 
-# What the benchmarks start. Optimising the matrix and the chaos harness as well would add minutes.
+# Binaries that the benchmarks start. Optimising the matrix and the chaos harness as well would add minutes.
 BENCH_BINARIES := coordinator taskmanager test-job bench bench-control bench-recovery disk failover
 
 build-release: setup

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Runs the workloads in one process and on a local cluster, beside a hand-written loop and timely, and checks their
-# digests and prints what they took; then kills leaders and prints how long the next acknowledged write takes.
+# Runs the workloads embedded and on a local cluster. Compares digests and timings with a hand-written loop and timely.
+# Then kills leaders and prints the time to the next acknowledged write.
 #
 # usage: scripts/bench.sh [option of tidemill-bench...]    (`make bench` builds the release binaries first)
-#   BENCH_KILLS   how many leaders are killed, default 10
-#   BENCH_DIR     where text, output and cluster go, default $CARGO_TARGET_DIR/bench; the text is kept and used again
+#   BENCH_KILLS   number of leader kills, default 10
+#   BENCH_DIR     folder for input text, output and cluster data, default $CARGO_TARGET_DIR/bench; the text is reused
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -1,17 +1,17 @@
 #!/usr/bin/env bash
-# Times what a newcomer waits for, from an empty home directory and target folder, and prints a table for docs/performance.md.
+# Times builds from an empty home directory and target folder, and prints a table for docs/performance.md.
 #
-# usage: scripts/bench_builds.sh [ROW...]    (on a machine that does nothing else)
+# usage: scripts/bench_builds.sh [ROW...]    (on an idle machine)
 #
 #   rocksdb   scripts/setup.sh builds RocksDB
 #   example   README's first command
-#   demo      `make demo` with RocksDB there, until it has passed
+#   demo      a complete `make demo` with RocksDB already built
 #   job       the first build of the crate that `tidemill new` makes
-#   line      that crate with the seven pipelines of client/examples/shop.rs, built again after a line has changed
-#   test      `make test` with RocksDB there
+#   line      a rebuild of that crate with the seven pipelines of client/examples/shop.rs, after a one-line change
+#   test      `make test` with RocksDB already built
 #
-# The toolchain and downloaded crates are taken from where cargo has them, and RocksDB from where it was built, but for its
-# own row: no row waits for a network, or for another one.
+# Rows reuse the toolchain, downloaded crates and, except for the row rocksdb, the cached RocksDB.
+# No timing includes a download or depends on another row.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD
@@ -28,13 +28,13 @@ unset CARGO_INCREMENTAL ROCKSDB_LIB_DIR ROCKSDB_STATIC
 export HOME=$scratch/home
 mkdir "$HOME"
 
-# Calls a command and prints a row with what it took; the log is shown when it fails.
+# Times a command and prints a table row. Shows the log on failure.
 timed() { # WHAT COMMAND...
   local what=$1 wall user sys units
   shift
   TIMEFORMAT='%0R %0U %0S'
   if ! { time "$@" >"$scratch/log" 2>&1; } 2>"$scratch/time"; then
-    # What failed tests said is far from the end of a long log.
+    # The output of failed tests may be far from the end of the log.
     sed -n '/^---- .* stdout ----$/,/^failures:$/p' "$scratch/log" >&2
     tail -n 40 "$scratch/log" >&2
     echo "$what failed, as above says" >&2
@@ -45,7 +45,7 @@ timed() { # WHAT COMMAND...
   printf '| %s | %d | %d min %02d s | %s |\n' "$what" $((user + sys)) $((wall / 60)) $((wall % 60)) "$units"
 }
 
-# The command line, which makes the crate of the rows `job` and `line`.
+# Builds the command line, which creates the crate for the rows `job` and `line`.
 command_line() {
   export CARGO_TARGET_DIR=$scratch/target-tools
   if [ ! -e "$CARGO_TARGET_DIR/debug/tidemill" ]; then
@@ -53,11 +53,11 @@ command_line() {
   fi
 }
 
-# Tidemill comes from git, as for a repository of one's own; crates of a folder would compile with increments.
+# Creates a job with a git dependency, as a user would. Path dependencies would compile incrementally.
 new_job() { # FOLDER
   command_line
   "$CARGO_TARGET_DIR/debug/tidemill" new "$1" --tidemill "file://$root#$(git rev-parse HEAD)" >/dev/null
-  # The versions that this release is tested with, which are there.
+  # Use the tested dependency versions, which are already downloaded.
   cp Cargo.lock "$1/"
   CARGO_NET_OFFLINE=false cargo fetch --quiet --manifest-path "$1/Cargo.toml"
   export CARGO_TARGET_DIR=$1/target

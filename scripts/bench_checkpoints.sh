@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# What checkpoints cost:
+# Measures the cost of checkpoints:
 # - W2 with exactly-once checkpoints each second and without, in turn, and in RocksDB;
 # - the latencies of W6 with and without, for running sums, windows and sessions: the longest bounds a snapshot's pause;
-# - how much of its state W6 in RocksDB writes for a checkpoint;
-# - on a cluster with 100 MB of state, how soon output goes on after a task manager was killed, and savepoints.
+# - the bytes that W6 in RocksDB writes per checkpoint;
+# - recovery time after a task manager kill, and savepoints, on a cluster with 100 MB of state.
 #
 # usage: scripts/bench_checkpoints.sh    (`make bench-checkpoints` builds the release binaries first)
-#   REPETITIONS   how often W2 is run, default 5
-#   BENCH_DIR     where checkpoints go, default $CARGO_TARGET_DIR/bench
+#   REPETITIONS   number of W2 runs, default 5
+#   BENCH_DIR     folder for checkpoints, default $CARGO_TARGET_DIR/bench
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -19,7 +19,7 @@ results=$(mktemp)
 sizes=$(mktemp)
 trap 'rm -f "$results" "$sizes"' EXIT
 checkpoints=(-D execution.checkpointing.interval="1 s" -D execution.checkpointing.dir="$folder")
-# A million keys just fit into the memory of two such slots. Of 1,600,000 keys, half stay there.
+# A million keys just fit into the memory of two such slots. With 1,600,000 keys, half stay in memory.
 rocksdb=("${checkpoints[@]}" -D state.backend.type=rocksdb -D state.backend.rocksdb.memory.fixed-per-slot="64 mb")
 
 run() { # name, arguments...
@@ -29,7 +29,7 @@ run() { # name, arguments...
     "$workloads" "$@" -p 2 | sed "s/^/$name /" | tee -a "$results"
 }
 
-# Writes down, while a process runs, which files there are: when, the checkpoint that wrote it, its path, its size.
+# Polls checkpoint files while a process runs. Records poll number, checkpoint id, path and size.
 watch_sizes() { # process
     local poll=0
     while kill -0 "$1" 2>/dev/null; do
@@ -40,7 +40,7 @@ watch_sizes() { # process
     done
 }
 
-# The medians of what a checkpoint added and of what there was at a time, in megabytes.
+# Prints the median size added per checkpoint and the median total size, in megabytes.
 written() {
     awk '{if ($4 > size[$3]) {added[$2] += $4 - size[$3]; size[$3] = $4} all[$1] += $4; polls = $1; if ($2 > last) last = $2}
         END {for (id in added) if (id + 0 > last / 2 && id + 0 < last) print "added", added[id]
@@ -67,12 +67,12 @@ run w6-rocksdb w6 --seconds 15 "${rocksdb[@]}" &
 watch_sizes $!
 wait $!
 
-# The pause that the default begins with; it grows with each failure.
+# Pin the restart delay to the default's initial value, which would otherwise grow with each failure.
 pause=(-D restart-strategy.type=fixed-delay -D restart-strategy.fixed-delay.attempts=1000 -D restart-strategy.fixed-delay.delay="100 ms")
 recovery=$("$target/release/tidemill-bench-recovery" "${pause[@]}" --repetitions $((2 * repetitions)) | tee >(cat >&2) |
     sed -n 's/^summary: //p')
 
-# The median of a figure of the runs of a name.
+# Prints the median of a figure over all runs with this name.
 median() { # name, figure
     grep "^$1 " "$results" | sed "s/.*\"$2\":\([0-9.]*\).*/\1/" | sort -n |
         awk '{v[NR] = $1} END {print v[int((NR + 1) / 2)]}'

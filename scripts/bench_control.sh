@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Measures the control plane on release binaries: leader kills under a running job, submissions beside puts to a
+# Measures the control plane on release binaries: leader kills under a running job, submissions against puts to a
 # three-member etcd on the same disk, and the takeover of a thousand jobs on simulated task managers.
 #
 # usage: scripts/bench_control.sh [option of tidemill-bench-control...]    (`make bench-control` builds first)
-#   BENCH_DIR   where the clusters' data goes, default $CARGO_TARGET_DIR/bench-control; it decides which disk is measured
-# etcd is taken from the machine (apt-get install etcd-server); without it that comparison is skipped and says so.
+#   BENCH_DIR   folder for cluster data on the disk to measure, default $CARGO_TARGET_DIR/bench-control
+# The etcd comparison is skipped with a notice unless etcd is installed (apt-get install etcd-server).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -1,12 +1,12 @@
-# RocksDB's static library, from the sources that cargo has of the crate librocksdb-sys.
+# Builds RocksDB's static library from the sources in the crate librocksdb-sys.
 #
 # usage: source scripts/build_rocksdb.sh
-#   find_rocksdb                     sets `rocksdb` to the folder of the library, which is built if need be
-#   build_rocksdb FOLDER [PATTERN]   builds it there, of those files only whose path matches the pattern
+#   find_rocksdb                     sets `rocksdb` to the library's folder, building the library if missing
+#   build_rocksdb FOLDER [PATTERN]   builds the library in FOLDER from the files that match PATTERN
 #
-# The crate's build script would do the same, but compiles each file by itself, which takes five times as long. Include
-# folders and definitions are those of that script.
-#   CXX, CXXFLAGS, AR   another compiler, more flags for it, another archiver
+# The crate's build script compiles each file separately, which takes five times as long.
+# Include folders and definitions match that script.
+#   CXX, CXXFLAGS, AR   compiler, extra compiler flags, archiver
 source scripts/compile_units.sh
 
 say() { echo "setup: $*" >&2; }
@@ -14,20 +14,20 @@ die() { say "$*"; exit 1; }
 
 find_rocksdb() {
   local version features key cache=${XDG_CACHE_HOME:-$HOME/.cache}/tidemill/rocksdb
-  # What Cargo.lock pins, such as 0.19.0+11.8.1.
+  # The version in Cargo.lock, such as 0.19.0+11.8.1.
   version=$(awk '/^name = "librocksdb-sys"/ { getline; gsub(/[^0-9.+]/, ""); print; exit }' Cargo.lock)
   [ -n "$version" ] || die "Cargo.lock names no librocksdb-sys"
   features=$(rocksdb_features)
-  # The library of release 0.1, which the crate's build script made with these features.
+  # Reuse the library cached by release 0.1, which the crate's build script built with these features.
   rocksdb=$cache/$version
   if [ -e "$rocksdb/librocksdb.a" ] && [ "$features" = "bindgen-runtime lz4 zstd" ]; then return; fi
-  # Another version, machine or flag has a folder of its own.
+  # The cache is keyed by version, architecture and flags.
   key=$({ uname -m; rocksdb_flags; } | cksum)
   rocksdb=$cache/$version-${key%% *}
   if [ -e "$rocksdb/librocksdb.a" ]; then return; fi
 
   mkdir -p "$rocksdb"
-  # Two builds at once would do the same long work twice.
+  # The lock keeps concurrent builds from duplicating the work.
   exec 9>"$rocksdb/lock"
   if command -v flock >/dev/null && ! flock -n 9; then
     say "waiting for another build of RocksDB"
@@ -56,12 +56,12 @@ build_rocksdb() {
     die "RocksDB could not be built, for the reason above. It needs C++20, which GCC 11 has; CXX names another compiler"
 }
 
-# The features that the workspace asks for.
+# Prints the features of the workspace's rocksdb dependency.
 rocksdb_features() {
   sed -n 's/^rocksdb = .*features = \[\(.*\)\].*/\1/p' Cargo.toml | tr -d '",'
 }
 
-# The compiler's flags but for include folders, one a line.
+# Prints the compiler flags except include folders, one per line.
 rocksdb_flags() {
   local feature flag
   printf '%s\n' -std=c++20 -O2 -fPIC -ffunction-sections -fdata-sections -w -include cstdint \
@@ -80,7 +80,7 @@ rocksdb_flags() {
   for flag in ${CXXFLAGS:-}; do echo "$flag"; done
 }
 
-# The folder of a package's sources, wherever cargo has them: in the registry's cache, vendored, replaced.
+# Prints a package's source folder, whether cached, vendored or patched.
 sources_of() {
   local folder
   folder=$(grep -A 1 -F "\"name\":\"$1\",\"version\"" <<<"$packages" | sed -n 's|^"manifest_path":"\(.*\)/Cargo.toml"$|\1|p')

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Checks that the builds which the pages document have no warning: programs with each feature of `tidemill` alone, from a
-# workspace of their own as users have them, and each crate that `cargo install` takes.
+# Checks that the documented builds have no warnings. Covers a program in a separate workspace with each feature of
+# `tidemill`, and each crate installed with `cargo install`.
 #
 # usage: scripts/check_builds.sh    (after scripts/setup.sh; with the versions of Cargo.lock)
 set -euo pipefail
@@ -27,7 +27,7 @@ cli = ["tidemill/cli"]
 s3 = ["tidemill/s3"]
 rocksdb = ["tidemill/rocksdb"]
 
-# As in this workspace, so that what is compiled there is used here.
+# Match the main workspace's profile to reuse its build outputs.
 [profile.dev]
 debug = "line-tables-only"
 

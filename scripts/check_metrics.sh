@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Has promtool judge the metrics of a leader, a follower, and a task manager that runs a job.
+# Runs promtool on the metrics of a leader, a follower, and a task manager that runs a job.
 #
 # usage: scripts/check_metrics.sh    (after `make test`, which builds the programs)
 #
-# Deprecated metrics are left out: what is wrong with them is their names, which dashboards use.
+# Deprecated metrics are skipped: their names fail the check, but dashboards depend on them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 programs=${CARGO_TARGET_DIR:-target}/debug
@@ -29,14 +29,14 @@ if [ ! -x "$promtool" ] && ! unpack_promtool >"$scratch/apt" 2>&1; then
   exit 0
 fi
 
-# What a server shows, without what is deprecated. An empty machine has no curl.
+# Prints a server's non-deprecated metrics. Avoids curl, which a fresh machine lacks.
 page() {
   exec 3<>"/dev/tcp/${1/://}"
   printf 'GET /metrics HTTP/1.0\r\n\r\n' >&3
   sed '1,/^\r$/d' <&3 | awk '/^# HELP/ { deprecated = ($4 == "Deprecated:") } !deprecated'
 }
 
-# Looks again until the page of one of some servers has a line like this.
+# Polls the servers until a metrics page has a matching line.
 until_shown() {
   local line=$1 address
   shift

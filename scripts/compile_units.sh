@@ -1,13 +1,13 @@
-# Compiles many C++ files into a static library, many at a time: a header is then read once for all of them.
+# Builds a static library from C++ files grouped into units, so that each header is parsed once per unit.
 #
 # usage: source scripts/compile_units.sh; compile_units LIBRARY FILES [flag of the compiler...]
-#   LIBRARY         the archive to be made. LIBRARY.units has what is compiled so far: an interrupted build goes on there
-#   FILES           a list of files, one a line, as `#include` finds them with these flags
+#   LIBRARY         the output archive; an interrupted build resumes from the objects in LIBRARY.units
+#   FILES           a list of `#include` paths, one per line, resolved with the given flags
 #   FILES_PER_UNIT  default 28
 #   CXX, AR         the programs, default c++ and ar
 #
-# Files that a compiler refuses together, such as two with a static function of the same name, are compiled in halves.
-# All of it ends when the shell that called it ends, also by SIGKILL.
+# A unit that fails to compile, for example because static names clash, is split in half.
+# All compilers stop when the calling shell exits, even by SIGKILL.
 
 # GCC 12 takes 0.8 to 1.8 GiB for a unit of RocksDB.
 MEBIBYTES_PER_COMPILER=1500
@@ -15,7 +15,7 @@ MEBIBYTES_PER_COMPILER=1500
 compile_units() {
   local library=$1 files=$2 units=$1.units per_unit=${FILES_PER_UNIT:-28} recipe
   shift 2
-  # What was compiled in another way is of no use here.
+  # Discard objects built with different settings.
   recipe=$(printf '%s\n' "${CXX:-c++}" "$per_unit" "$@" && cat "$files") || return
   if [ "$(cat "$units/recipe" 2>/dev/null)" != "$recipe" ]; then rm -rf "$units"; fi
   mkdir -p "$units" || return
@@ -23,7 +23,7 @@ compile_units() {
   printf '"%s"\n' "$@" >"$units/flags"
   sed 's/.*/#include "&"/' "$files" | split -d -a 3 -l "$per_unit" --additional-suffix .cc - "$units/" || return
 
-  # The compilers are a process group of their own, which reads from a pipe whose only writer is this shell.
+  # The compilers form a process group that kills itself at the end of a pipe. This shell is the pipe's only writer.
   rm -f "$units/alive"
   mkfifo "$units/alive" || return
   exec 8<>"$units/alive" 7<"$units/alive"
@@ -51,7 +51,7 @@ compile_all() {
   printf '%s\n' "${names[@]%.cc}" | xargs -P "$(compilers)" -I '{}' bash -euo pipefail -c 'compile_unit {}'
 }
 
-# As many compilers as there are cores, if memory (of this machine or container) is enough for them.
+# Prints the number of parallel compilers: one per core, limited by the machine's or container's memory.
 compilers() {
   local mebibytes fit cores
   mebibytes=$({
@@ -73,7 +73,7 @@ compile_unit() {
   echo "  unit ${#finished[@]} of $count" >&2
 }
 
-# Makes UNIT.o of UNIT.cc, or UNIT-a.o and UNIT-b.o of its halves.
+# Compiles UNIT.cc to UNIT.o, or its halves to UNIT-a.o and UNIT-b.o.
 compile() {
   local unit=$1 lines
   if [ -e "$unit.o" ]; then return; fi
@@ -85,7 +85,7 @@ compile() {
   lines=$(wc -l <"$unit.cc")
   if [ "$lines" -le 1 ]; then
     { echo "the compiler refuses $(cut -d '"' -f 2 "$unit.cc"):"; cat "$unit.log"; } >&2
-    # The other compilers end, too.
+    # Stop the other compilers too.
     kill 0
   fi
   head -n $((lines / 2)) "$unit.cc" >"$unit-a.cc"

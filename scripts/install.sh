@@ -1,17 +1,17 @@
 #!/usr/bin/env bash
-# Installs the programs that a cluster consists of, or takes them away.
+# Installs or removes the cluster's binaries.
 #
 # usage: scripts/install.sh check|install|uninstall FOLDER [BUILT]    (`make install` and `make uninstall` call it)
-#   FOLDER   where the programs go, such as /usr/local/bin
-#   BUILT    where they are built
-#   check    says what to do instead if FOLDER cannot be written: before the build, which takes minutes
+#   FOLDER   destination, such as /usr/local/bin
+#   BUILT    folder of the built binaries
+#   check    suggests alternatives if FOLDER is not writable; runs before the build, which takes minutes
 set -euo pipefail
 
 programs=(tidemill tidemill-coordinator tidemill-taskmanager)
 what=$1 folder=$(realpath -m "$2") built=${3:-}
 
 refuse_unwritable() {
-  # The nearest folder that is there decides.
+  # Check the nearest existing ancestor.
   local existing=$folder
   while [ ! -e "$existing" ]; do existing=$(dirname "$existing"); done
   if [ -d "$existing" ] && [ -w "$existing" ]; then return; fi
@@ -32,12 +32,12 @@ case $what in
     refuse_unwritable
     mkdir -p "$folder"
     for program in "${programs[@]}"; do
-      # A program that runs is replaced and not written to.
+      # Replace by rename, since the program may be running.
       install -m 755 "$built/$program" "$folder/$program.new"
       mv "$folder/$program.new" "$folder/$program"
       echo "installed $folder/$program"
     done
-    # A package is unpacked elsewhere.
+    # The hints do not apply to a staged install.
     if [ -n "${DESTDIR:-}" ]; then exit; fi
     if [ "$(command -v tidemill || true)" != "$folder/tidemill" ]; then
       echo "next: put the folder into your PATH:  export PATH=\"$folder:\$PATH\""

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Makes sure that this machine can build Tidemill, and writes what the build must know of it to an environment file.
+# Prepares this machine to build Tidemill, and writes the build settings to an environment file.
 #
-# usage: scripts/setup.sh    (the Makefile calls it before every build; when all is there it takes a moment)
+# usage: scripts/setup.sh    (the Makefile calls it before every build; fast when nothing is missing)
 #
 # 1. Tools: cargo, a C++ compiler and libclang (RocksDB's bindings are made from its headers). On Debian and its
-#    relatives missing packages are installed, as root or by a sudo that asks nothing; elsewhere it says what to install.
+#    derivatives, installs missing packages as root or with passwordless sudo. Elsewhere, lists them.
 # 2. RocksDB's static library, built once (scripts/build_rocksdb.sh) and shared by all profiles and target folders.
-#    ROCKSDB_LIB_DIR names another folder to take it from.
+#    ROCKSDB_LIB_DIR selects an existing library instead.
 # 3. $CARGO_TARGET_DIR/tidemill-env.sh: `export` lines to be sourced before calling cargo by hand.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -18,8 +18,8 @@ environment=$target/tidemill-env.sh
 
 have_libclang() {
   if [ -n "${LIBCLANG_PATH:-}" ]; then return 0; fi
-  # /sbin is often not in the PATH of ordinary users; a machine without ldconfig is no error here. libclang-cpp, which
-  # other packages bring along, is another library.
+  # Ordinary users often lack /sbin in PATH, and ldconfig may be missing. Ignore libclang-cpp,
+  # a different library that other packages install.
   local known
   known=$({
     (ldconfig -p || /sbin/ldconfig -p || true) 2>/dev/null

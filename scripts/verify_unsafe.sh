@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# File, and the crate and the tests that run it.
+# Each entry: source file, crate and test filter.
 guarded=(
   "dataflow/src/runtime/process/descriptor.rs tidemill-dataflow runtime::process"
   "dataflow/src/state/huge_pages.rs tidemill-dataflow state::huge_pages"
@@ -16,7 +16,7 @@ guarded=(
 
 command -v valgrind >/dev/null || { echo "valgrind is missing: apt-get install valgrind, then try again" >&2; exit 1; }
 
-# A new place with `unsafe` must be added above.
+# Every file with `unsafe` must be listed above.
 known=$(printf '%s\n' "${guarded[@]}" | cut -d ' ' -f 1 | sort)
 found=$(grep -rlE '^[^/]*unsafe (\{|fn|impl)' --include='*.rs' */src | sort)
 if [ "$known" != "$found" ]; then
