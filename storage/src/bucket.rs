@@ -1,4 +1,4 @@
-//! A folder in a bucket as a store, through the crate `object_store`.
+//! A store backed by a folder in a bucket, using the crate `object_store`.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::parts::{PART_BYTES, Parts};
 use super::s3;
 use super::store::Refusal;
 
-/// How many files are deleted at once.
+/// Maximum number of concurrent delete requests.
 const DELETED_AT_ONCE: usize = 16;
 
 /// A folder in a bucket.
@@ -28,7 +28,8 @@ impl From<Error> for Refusal {
         if matches!(error, Error::NotFound { .. }) {
             return Self::Missing;
         }
-        // A refusal is none for ever: gateways refuse while servers start, and S3 does when a clock is off or a key changes.
+        // Denied requests count as transient. Gateways deny them while servers start; S3 does on clock skew or key
+        // rotation.
         let lasting = matches!(
             error,
             Error::InvalidPath { .. } | Error::NotSupported { .. } | Error::UnknownConfigurationKey { .. }
@@ -62,7 +63,7 @@ impl Bucket {
         BucketUpload { store, place, upload: None, held: Vec::new(), held_bytes: 0 }
     }
 
-    /// Large ranges in pieces, several at once.
+    /// Reads a range. A large range is read in concurrent pieces.
     pub(super) async fn read_range(&self, path: &str, range: Range<u64>) -> Result<Bytes, Refusal> {
         let place = self.place(path);
         if range.end - range.start <= PIECE_BYTES {
@@ -95,7 +96,7 @@ impl Bucket {
         while let Some(object) = listed.try_next().await? {
             if let Some(parts) = object.location.prefix_match(&self.root) {
                 let parts: Vec<String> = parts.map(|part| part.as_ref().to_owned()).collect();
-                // Consoles mark a folder by an object of its name and a slash, which is no file in it.
+                // Skips the `name/` marker object that web consoles create for the folder itself.
                 if !parts.is_empty() {
                     files.push((parts.join("/"), object.size));
                 }
@@ -126,17 +127,17 @@ impl Bucket {
     }
 }
 
-/// An object that is being written: a small one is sent as a whole when it is finished, in one request instead of three.
+/// An upload in progress. A small object is buffered and sent in one request instead of three.
 pub(super) struct BucketUpload {
     store: Arc<dyn ObjectStore>,
     place: Path,
-    /// None: all of it is in `held`.
+    /// Multipart upload; `None`: all bytes are in `held`.
     upload: Option<Parts>,
     held: Vec<Bytes>,
     held_bytes: usize,
 }
 
-/// Why an object could not be written: it is not the object that is missing then, but the bucket, as the store says.
+/// Converts a write error. Here `NotFound` refers to the bucket, so the store's message is kept.
 fn unwritten(error: Error) -> Refusal {
     if matches!(error, Error::NotFound { .. }) {
         return Refusal::Other { reason: Box::new(error), lasting: false };
@@ -165,7 +166,7 @@ impl BucketUpload {
         match &mut self.upload {
             Some(upload) => {
                 upload.finish().await.map_err(unwritten)?;
-                // Nothing of it is left to be given up.
+                // Prevents `drop` from aborting the completed upload.
                 self.upload = None;
             }
             None => {
@@ -178,7 +179,7 @@ impl BucketUpload {
 }
 
 impl Drop for BucketUpload {
-    /// Parts that were sent would be kept, and paid for, for ever.
+    /// Aborts an unfinished multipart upload, whose parts would otherwise be stored and billed indefinitely.
     fn drop(&mut self) {
         if let Some(upload) = self.upload.take() {
             let file = self.place.to_string();

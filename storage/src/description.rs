@@ -1,4 +1,4 @@
-//! Checkpoints that describe themselves: each can be started from without the cluster that took it.
+//! Checkpoint metadata files, which allow a restore without the cluster that took the checkpoint.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,17 @@ use tidemill_model::savepoint::{METADATA, Savepoint, description};
 use super::metadata::{self, Base};
 use super::{Error, JobStorage};
 
-/// What lies in a job's folder.
+/// Result of scanning a job's folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundCheckpoints {
-    /// The newest that are complete, oldest first.
+    /// The newest complete checkpoints, oldest first.
     pub complete: Vec<Savepoint>,
-    /// The highest id for which anything was written.
+    /// Highest checkpoint id that has a file.
     pub highest: CheckpointId,
 }
 
 impl JobStorage {
-    /// Describes a checkpoint of the job in the checkpoint's own folder.
+    /// Writes the metadata file into the checkpoint's folder.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -36,10 +36,10 @@ impl JobStorage {
         Ok(())
     }
 
-    /// The newest checkpoints of the job, `most` of them, that describe themselves and have all their files.
+    /// Finds the job's newest checkpoints that have valid metadata and all their files, up to `most`.
     ///
     /// # Errors
-    /// The store refuses.
+    /// Listing or reading fails.
     pub async fn find_checkpoints(&self, most: usize) -> Result<FoundCheckpoints, Error> {
         let files: BTreeMap<String, u64> = self.list().await?.into_iter().collect();
         let id = |path: &String| path.split_once('/')?.0.parse().ok().map(CheckpointId);
@@ -87,7 +87,7 @@ mod tests {
 
     const JOB: &str = "0190f3a1b2c37d4e8f00112233445566";
 
-    /// A checkpoint with a file of its own and one that it shares with the one before.
+    /// Writes a checkpoint with one file of its own and one shared with the previous checkpoint.
     async fn take(storage: &JobStorage, id: u64) -> Savepoint {
         let text = format!("state {id}");
         let mut writer = storage.create(&format!("{id}/a")).await.unwrap();

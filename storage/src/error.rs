@@ -1,120 +1,65 @@
-//! What goes wrong with checkpoint storage.
+//! Errors of checkpoint storage.
 
 use super::store::Refusal;
 
-/// Why state cannot be kept or had back.
+/// Failure to store or read state.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The folder's URL is none.
+    /// The folder's URL is invalid or unsupported.
     #[error("use checkpoint folder {url:?}: {reason}; give an absolute path or a URL such as file:///data/checkpoints")]
-    Url {
-        /// What was given.
-        url: String,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// A file's path would lead out of the job's folder.
+    Url { url: String, reason: String },
+    /// A path is invalid or escapes the job's folder.
     #[error("use checkpoint file {path:?}: the path is empty, or leads out of the job's folder")]
-    Path {
-        /// The path.
-        path: String,
-    },
-    /// A file is not there.
+    Path { path: String },
     #[error("read {file}: it is missing; without it this checkpoint cannot be restored")]
-    Missing {
-        /// The file.
-        file: String,
-    },
-    /// No checkpoint of the job is where this machine looks for them.
+    Missing { file: String },
+    /// This machine's checkpoint folder has no completed checkpoint of the job, which suggests a missing mount.
     #[error("read {file}: {machine} has another folder at {folder}: is it mounted there?")]
     OtherFolder {
-        /// The file.
         file: String,
-        /// Who looks.
         machine: String,
         /// The job's folder.
         folder: String,
     },
-    /// A file is shorter than what was written.
     #[error("read {file}: it ends before byte {end}; it was truncated, and this checkpoint cannot be restored")]
     Truncated {
-        /// The file.
         file: String,
-        /// The end of the range that was to be read.
+        /// Exclusive end of the requested range.
         end: u64,
     },
-    /// A file's bytes are others than those that were written.
+    /// Checksum mismatch in the byte range `begin..end`.
     #[error(
         "read {file}, bytes {begin} to {end}: checksum {found:08x} instead of {expected:08x}; it is damaged, and this \
          checkpoint cannot be restored"
     )]
-    Corrupt {
-        /// The file.
-        file: String,
-        /// The first byte.
-        begin: u64,
-        /// The byte after the last.
-        end: u64,
-        /// The checksum of what was written.
-        expected: u32,
-        /// The checksum of what is there.
-        found: u32,
-    },
-    /// A folder is none of a savepoint.
+    Corrupt { file: String, begin: u64, end: u64, expected: u32, found: u32 },
     #[error(
         "read savepoint {folder}: there is none in this folder; `tidemill savepoint fall-back` makes one of a checkpoint \
          that a job has left"
     )]
-    NoSavepoint {
-        /// The folder.
-        folder: String,
-    },
-    /// A savepoint's metadata cannot be read or written.
+    NoSavepoint { folder: String },
+    /// Savepoint metadata cannot be encoded or decoded.
     #[error("use savepoint metadata {file}: {reason}")]
-    Metadata {
-        /// The file.
-        file: String,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// Another savepoint would be overwritten, the only one perhaps that some job can start from.
+    Metadata { file: String, reason: String },
+    /// The folder already holds a savepoint, which may be a job's only restore point.
     #[error("write savepoint {folder}: the folder holds one already; name another folder, or delete that one first")]
-    Occupied {
-        /// The folder.
-        folder: String,
-    },
-    /// What was written is not what is read.
+    Occupied { folder: String },
+    /// A probe file was read back with different content.
     #[error("check {file}: it was written, and reads otherwise")]
-    Unfaithful {
-        /// The file.
-        file: String,
-    },
-    /// The store refused.
+    Unfaithful { file: String },
     #[error("{action} {file}: {source}")]
     Store {
-        /// What was attempted.
         action: &'static str,
-        /// On what.
         file: String,
-        /// Why not.
         source: Box<dyn std::error::Error + Send + Sync>,
-        /// Whether it would refuse at any other time, too.
+        /// Whether the error is permanent.
         lasting: bool,
     },
-    /// The file system refused.
     #[error("{action} {file}: {source}")]
-    FileSystem {
-        /// What was attempted.
-        action: &'static str,
-        /// On what.
-        file: String,
-        /// Why not.
-        source: std::io::Error,
-    },
+    FileSystem { action: &'static str, file: String, source: std::io::Error },
 }
 
 impl Error {
-    /// What a store refused to do to a file.
     pub(super) fn store(action: &'static str, file: &str, refusal: Refusal) -> Self {
         let (source, lasting): (Box<dyn std::error::Error + Send + Sync>, bool) = match refusal {
             Refusal::Missing => (refusal.into(), false),
@@ -123,7 +68,7 @@ impl Error {
         Self::Store { action, file: file.to_owned(), source, lasting }
     }
 
-    /// Whether what was written is not there any more, or not as it was.
+    /// Returns whether stored data is missing or damaged.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         match self {
@@ -142,7 +87,7 @@ impl Error {
         }
     }
 
-    /// Whether the same may succeed at another time: the store, not the file or its name, is the trouble.
+    /// Returns whether a retry may succeed, because the fault is in the store rather than the file or path.
     #[must_use]
     pub fn is_transient(&self) -> bool {
         match self {

@@ -1,4 +1,4 @@
-//! A folder of a file system as a store: listing, reading and deleting. [`staged`](super::staged) writes.
+//! A file system store: listing, reading and deleting. [`staged`](super::staged) handles writing.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::staged::{StagedUpload, is_staged};
 use super::store::Refusal;
 
-/// A folder, which need not be there.
+/// A folder that may not exist yet.
 #[derive(Clone)]
 pub(super) struct Folder(PathBuf);
 
@@ -75,7 +75,7 @@ impl Folder {
     }
 }
 
-/// Does something where waiting for a disk holds nobody up; at once where no runtime is.
+/// Runs disk I/O on the blocking pool, or inline outside a Tokio runtime.
 pub(super) async fn blocking<T: Send + 'static>(
     act: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Refusal> {
@@ -92,7 +92,7 @@ impl From<io::Error> for Refusal {
     }
 }
 
-/// A range of a file, or as much of it as there is.
+/// Reads a range, stopping at the end of the file.
 fn read(path: &Path, range: &Range<u64>) -> io::Result<Vec<u8>> {
     let mut file = File::open(path)?;
     let length = range.end.min(file.metadata()?.len()).saturating_sub(range.start);
@@ -102,7 +102,7 @@ fn read(path: &Path, range: &Range<u64>) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// All files below a folder with their sizes, sorted by their paths from it; none of a folder that is not there.
+/// Lists files recursively with their sizes, sorted by relative path. A missing folder counts as empty.
 fn files(folder: &Path) -> io::Result<Vec<(String, u64)>> {
     let mut files = Vec::new();
     let mut folders = vec![(folder.to_owned(), String::new())];
@@ -111,7 +111,7 @@ fn files(folder: &Path) -> io::Result<Vec<(String, u64)>> {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
             let path = if prefix.is_empty() { name } else { format!("{prefix}/{name}") };
-            // It may be renamed or deleted between the listing and the look at it.
+            // The entry may have been renamed or deleted since the listing.
             match present(fs::metadata(entry.path()))? {
                 Some(found) if found.is_dir() => folders.push((entry.path(), path)),
                 Some(found) => files.push((path, found.len())),
@@ -123,12 +123,12 @@ fn files(folder: &Path) -> io::Result<Vec<(String, u64)>> {
     Ok(files)
 }
 
-/// Deletes a file if it is there, and the folders up to `root` that are empty then; `root` among them.
+/// Deletes a file if it exists, then its empty parent folders up to and including `root`.
 pub(super) fn delete(root: &Path, file: &Path) -> io::Result<()> {
     present(fs::remove_file(file))?;
     let mut folder = file.parent();
     while let Some(empty) = folder.filter(|folder| folder.starts_with(root)) {
-        // Others write into it, or it is gone already: both end the climb.
+        // Stops at a folder that is not empty or is already deleted.
         if fs::remove_dir(empty).is_err() {
             break;
         }
@@ -145,7 +145,7 @@ fn present<T>(found: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// A path within a folder.
+/// Joins a slash-separated relative path to a folder.
 pub(super) fn within(folder: &Path, path: &str) -> PathBuf {
     path.split('/').fold(folder.to_owned(), |folder, part| folder.join(part))
 }

@@ -1,21 +1,21 @@
-//! A folder that is still there after a loss of power: what is synced in it is of no use when its own name is not.
+//! Durable folder creation: a synced file survives power loss only if its folder's entry is synced too.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-/// Makes a folder, and those above it that are not there, and has their names on the disk.
+/// Creates a folder and its missing ancestors, and syncs their directory entries.
 ///
 /// # Errors
 ///
-/// When one of them cannot be made, or the folder around it cannot be synced.
+/// A folder cannot be created, or its parent cannot be synced.
 pub fn create_folder(folder: &Path) -> io::Result<()> {
     let around = around_missing(folder);
     fs::create_dir_all(folder)?;
     around.into_iter().try_for_each(|folder| File::open(folder)?.sync_all())
 }
 
-/// The folders that get a new name when this one is made.
+/// Returns the folders that gain an entry when `folder` is created.
 fn around_missing(folder: &Path) -> Vec<&Path> {
     let missing = folder.ancestors().take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists());
     let around = missing.filter_map(Path::parent);

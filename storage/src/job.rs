@@ -12,24 +12,24 @@ use super::local_copy::Found;
 use super::store::{Refusal, Store};
 use super::{Error, LocalCopy, StateWriter};
 
-/// How much of a large range is read at a time, and how many times at once.
+/// Size and concurrency of the reads that fetch a large range.
 pub(super) const PIECE_BYTES: u64 = 8 * 1024 * 1024;
 pub(super) const PIECES_AT_ONCE: usize = 4;
 
-/// How the path of a file begins that lies in the folder around this one.
+/// Path prefix of files in the parent folder.
 pub(super) const ABOVE: &str = "../";
 
-/// The folder of one job; a handle, cheap to clone.
+/// Handle to one job's folder. Cheap to clone.
 #[derive(Clone)]
 pub struct JobStorage {
     store: Store,
-    /// For people.
+    /// Folder URL for messages.
     url: String,
-    /// What this machine keeps of it besides.
+    /// `None`: this machine keeps no local copies.
     copy: Option<LocalCopy>,
-    /// Who reads what others have written, for people; none: it does not matter.
+    /// Machine name for [`Error::OtherFolder`]; `None` disables that diagnosis.
     machine: Option<String>,
-    /// The folder around it, where that may be read, too: of a checkpoint whose files lie beside it.
+    /// Parent folder, which holds the files that a checkpoint shares; `None`: paths may not refer to it.
     above: Option<Store>,
 }
 
@@ -44,30 +44,29 @@ impl JobStorage {
         Self { store, url, copy: None, machine: None, above: None }
     }
 
-    /// The same as it is on this machine, which may have another folder there than the others.
+    /// Names the reading machine, so that a missing mount can be distinguished from a missing file.
     #[must_use]
     pub fn on_machine(self, machine: Option<String>) -> Self {
         Self { machine, ..self }
     }
 
-    /// The same, with the files in the folder around it.
+    /// Allows reads from the parent folder.
     pub(super) fn with_above(self) -> Self {
         Self { above: self.store.above(), ..self }
     }
 
-    /// The same; what is written is kept on this machine as well, and read from there first.
+    /// Mirrors writes to a local copy, which reads then try first.
     #[must_use]
     pub fn with_local_copy(self, copy: Option<LocalCopy>) -> Self {
         Self { copy, ..self }
     }
 
-    /// What this machine keeps of it.
     #[must_use]
     pub fn local_copy(&self) -> Option<&LocalCopy> {
         self.copy.as_ref()
     }
 
-    /// A file's full name, for people.
+    /// Returns a file's full name for messages.
     pub(super) fn name(&self, path: &str) -> String {
         match (path.strip_prefix(ABOVE), self.url.rsplit_once('/')) {
             (Some(path), Some((above, _))) => format!("{above}/{path}"),
@@ -75,7 +74,7 @@ impl JobStorage {
         }
     }
 
-    /// Where a file lies that is to be read.
+    /// Resolves a path to a store and a validated path within that store.
     fn place<'a>(&'a self, path: &'a str) -> Result<(&'a Store, &'a str), Error> {
         let place = match (path.strip_prefix(ABOVE), &self.above) {
             (Some(path), Some(above)) => (above, path),
@@ -85,15 +84,15 @@ impl JobStorage {
         Ok(place)
     }
 
-    /// The folder, for people.
+    /// Returns the folder URL for messages.
     pub(super) fn url(&self) -> &str {
         &self.url
     }
 
-    /// Begins a file, which appears when it is finished.
+    /// Creates a file that becomes visible when the writer finishes.
     ///
     /// # Errors
-    /// The path is none, or the store refuses.
+    /// The path is invalid, or the store fails.
     pub async fn create(&self, path: &str) -> Result<StateWriter, Error> {
         check_path(path)?;
         let file = self.name(path);
@@ -101,10 +100,10 @@ impl JobStorage {
         Ok(StateWriter::new(upload, self.copy.as_ref().and_then(|copy| copy.create(path)), file))
     }
 
-    /// Reads what a handle stands for.
+    /// Reads and verifies the bytes of a handle.
     ///
     /// # Errors
-    /// A file is missing, truncated or damaged, or the store refuses.
+    /// A file is missing, truncated or damaged, or the store fails.
     pub async fn read(&self, handle: &StateHandle) -> Result<Bytes, Error> {
         let (path, begin, length, expected) = match handle {
             StateHandle::Inline(bytes) => return Ok(Bytes::copy_from_slice(bytes)),
@@ -128,11 +127,11 @@ impl JobStorage {
         Ok(bytes)
     }
 
-    /// Appends what a handle stands for to another file, piece by piece: memory may not hold it. What this machine keeps
-    /// besides is not asked, since it is known at the end only whether it is whole.
+    /// Appends the bytes of a handle to `target` in pieces, since they may not fit in memory. Bypasses the local copy,
+    /// because damage is detected only after the last piece.
     ///
     /// # Errors
-    /// As with [`read`](Self::read), or the other file cannot be written. It must not be finished then.
+    /// As for [`read`](Self::read), or `target` cannot be written. The caller must not finish `target` after an error.
     pub(super) async fn copy_to(&self, target: &mut StateWriter, handle: &StateHandle) -> Result<(), Error> {
         let StateHandle::File { path, offset, length, checksum } = handle else {
             return target.write(self.read(handle).await?).await;
@@ -157,7 +156,7 @@ impl JobStorage {
         }
     }
 
-    /// Reads a range; that its bytes are the right ones is still to be verified.
+    /// Reads a range without verifying its checksum.
     async fn read_range(&self, path: &str, range: Range<u64>) -> Result<Bytes, Error> {
         let (store, inside) = self.place(path)?;
         let file = self.name(path);
@@ -175,7 +174,7 @@ impl JobStorage {
         }
     }
 
-    /// Why a file cannot be had of which the store says that it is not there.
+    /// Diagnoses a file that the store reported as not found.
     async fn missing(&self, store: &Store, path: &str, file: String) -> Error {
         let files = match store.list().await {
             Ok(files) => files,
@@ -185,7 +184,8 @@ impl JobStorage {
             let reason = "the store says that there is no such file, and lists it";
             return Error::store("read", &file, Refusal::passing(reason));
         }
-        // Each completed checkpoint describes itself; where none does, others have written elsewhere.
+        // Every completed checkpoint has a metadata file. If none exists here, the other machines use a different
+        // folder.
         let described = |(path, _): &(String, u64)| path.rsplit_once('/').is_some_and(|(_, name)| name == METADATA);
         match &self.machine {
             Some(machine) if !files.iter().any(described) => {
@@ -195,7 +195,6 @@ impl JobStorage {
         }
     }
 
-    /// Reads a whole file.
     pub(super) async fn read_whole(&self, path: &str) -> Result<Bytes, Error> {
         check_path(path)?;
         let file = self.name(path);
@@ -206,15 +205,15 @@ impl JobStorage {
         }
     }
 
-    /// Whether there is such a file.
+    /// Returns whether the file exists.
     ///
     /// # Errors
-    /// The store refuses.
+    /// The store fails.
     pub async fn has(&self, path: &str) -> Result<bool, Error> {
         Ok(self.size(path).await?.is_some())
     }
 
-    /// A file's size in bytes; none: there is no such file.
+    /// Returns a file's size in bytes, or `None` if the file does not exist.
     pub(super) async fn size(&self, path: &str) -> Result<Option<u64>, Error> {
         check_path(path)?;
         match self.store.size(path).await {
@@ -228,48 +227,48 @@ impl JobStorage {
         }
     }
 
-    /// Deletes files, and folders that are empty then; files that are gone already count as deleted.
+    /// Deletes files and any folders left empty. Missing files count as deleted.
     ///
     /// # Errors
-    /// The first that could not be deleted; others may be left, too.
+    /// Names the first file that could not be deleted; other files may remain too.
     pub async fn delete(&self, paths: &[String]) -> Result<(), Error> {
         paths.iter().try_for_each(|path| check_path(path))?;
         let deleted = self.store.delete(paths).await;
         deleted.map_err(|(path, refusal)| Error::store("delete", &self.name(&path), refusal))
     }
 
-    /// Deletes whatever the job has here, the folder included.
+    /// Deletes the job's folder and its contents.
     ///
     /// # Errors
-    /// The first thing that could not be deleted; others may be left, too.
+    /// A deletion fails; other files may remain too.
     pub async fn delete_all(&self) -> Result<(), Error> {
         self.store.delete_all().await.map_err(|refusal| Error::store("delete", &self.url, refusal))
     }
 
-    /// The paths of files that are being written, or never will be finished; none in a store that keeps them to itself.
+    /// Lists files that are being written or were abandoned. Always empty for a bucket.
     ///
     /// # Errors
-    /// The store refuses.
+    /// The store fails.
     pub async fn list_unfinished(&self) -> Result<Vec<String>, Error> {
         self.store.list_unfinished().await.map_err(|refusal| Error::store("list", &self.url, refusal))
     }
 
-    /// The paths of all files that are finished, with their sizes in bytes.
+    /// Lists finished files with their sizes in bytes.
     ///
     /// # Errors
-    /// The store refuses.
+    /// The store fails.
     pub async fn list(&self) -> Result<Vec<(String, u64)>, Error> {
         self.store.list().await.map_err(|refusal| Error::store("list", &self.url, refusal))
     }
 }
 
-/// Refuses a path that would lead out of the folder, or that no store would take.
+/// Rejects paths that escape the folder or contain invalid names.
 fn check_path(path: &str) -> Result<(), Error> {
     let is_name = |part: &str| !matches!(part, "" | "." | "..") && !part.contains(|c: char| c.is_ascii_control());
     if path.split('/').all(is_name) { Ok(()) } else { Err(Error::Path { path: path.to_owned() }) }
 }
 
-/// A large range in pieces.
+/// Splits a range into pieces of at most [`PIECE_BYTES`].
 pub(super) fn pieces(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     let step = usize::try_from(PIECE_BYTES).unwrap_or(usize::MAX);
     (range.start..range.end).step_by(step).map(move |begin| begin..range.end.min(begin.saturating_add(PIECE_BYTES)))

@@ -1,7 +1,7 @@
-//! Where the checkpoints of jobs are kept: a folder that a URL names, on a file system or in a bucket.
+//! Checkpoint storage: a folder on a file system or in a bucket, addressed by URL.
 //!
-//! What is written is durable when [`StateWriter::finish`] returns (on a file system: file and folders are synced, and the
-//! file appears under its name by a rename), and what is read is verified by its length and checksum.
+//! A file is durable when [`StateWriter::finish`] returns. On a file system, the file is synced and renamed into place,
+//! and its folders are synced. Reads verify length and checksum.
 
 #[cfg(feature = "s3")]
 mod bucket;

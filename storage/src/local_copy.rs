@@ -1,5 +1,5 @@
-//! Copies of state on this machine's own disk, beside what the checkpoint storage has: what is started again here reads
-//! them first. They may be missing or damaged at any time, and are then of no use, and of no harm.
+//! Local copies of checkpoint files, which a restore on the same machine reads first. If a copy is missing or damaged,
+//! the restore falls back to the checkpoint storage.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -16,24 +16,24 @@ pub struct LocalCopy {
     folder: PathBuf,
 }
 
-/// What became of a look at a copy.
+/// Result of reading a local copy.
 pub(super) enum Found {
-    /// It is what was written.
+    /// Length and checksum match.
     Whole(Vec<u8>),
-    /// There is none.
+    /// No copy exists.
     None,
-    /// It is something else; what, in words.
+    /// The copy is unusable for the given reason.
     Damaged(String),
 }
 
 impl LocalCopy {
-    /// Copies in this folder, which is made if need be.
+    /// Stores copies in `folder`, which is created on the first write.
     #[must_use]
     pub fn new(folder: PathBuf) -> Self {
         Self { folder }
     }
 
-    /// Begins the copy of a file; none, and a warning, when the disk does not take it.
+    /// Creates the copy of a file. Logs a warning and returns `None` on an I/O error.
     pub(super) fn create(&self, path: &str) -> Option<CopyWriter> {
         let path = files::within(&self.folder, path);
         let create = |path: &Path| {
@@ -49,7 +49,7 @@ impl LocalCopy {
         }
     }
 
-    /// Reads a range, verified.
+    /// Reads and verifies a range.
     pub(super) fn read(&self, path: &str, begin: u64, length: u64, checksum: u32) -> Found {
         let read = || -> io::Result<Vec<u8>> {
             let mut file = File::open(files::within(&self.folder, path))?;
@@ -67,7 +67,7 @@ impl LocalCopy {
         }
     }
 
-    /// Removes the copies of checkpoints before this one, but for these paths.
+    /// Removes the copies of checkpoints older than `before`, except the paths in `keep`.
     pub fn prune(&self, before: CheckpointId, keep: &BTreeSet<String>) {
         let checkpoints = self.checkpoints().into_iter().filter(|(id, _)| *id < before);
         for (id, folder) in checkpoints {
@@ -80,8 +80,7 @@ impl LocalCopy {
         }
     }
 
-    /// Removes the copies that a process has of a checkpoint that came to nothing: the file of its name, and those with
-    /// numbers behind it.
+    /// Removes a process's copies of an aborted checkpoint: the files `PROCESS` and `PROCESS-N`.
     pub fn forget(&self, checkpoint: CheckpointId, process: &str) {
         for file in fs::read_dir(self.folder.join(checkpoint.to_string())).into_iter().flatten().flatten() {
             let name = file.file_name();
@@ -111,15 +110,15 @@ fn warn(path: &Path, error: &io::Error) {
     tracing::warn!(path = %path.display(), %error, "local copy of state; the checkpoint storage has it all the same");
 }
 
-/// A copy that is being written; dropped before it is finished, it is removed.
+/// Writer of a local copy. Dropping an unfinished writer removes the copy.
 pub(super) struct CopyWriter {
-    /// None: it is finished, or given up.
+    /// `None`: the copy is finished or discarded.
     file: Option<BufWriter<File>>,
     path: PathBuf,
 }
 
 impl CopyWriter {
-    /// A disk that does not take it costs the copy and nothing else.
+    /// Appends bytes. An I/O error only discards the copy.
     pub(super) fn write(&mut self, bytes: &[u8]) {
         let Some(file) = &mut self.file else { return };
         if let Err(error) = file.write_all(bytes) {
@@ -138,7 +137,7 @@ impl CopyWriter {
 
     fn give_up(&mut self) {
         self.file = None;
-        // It may be gone already.
+        // The file may already be deleted.
         let _ = fs::remove_file(&self.path);
     }
 }

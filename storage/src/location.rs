@@ -1,4 +1,4 @@
-//! The folder that a URL names.
+//! Parses checkpoint storage URLs and opens the folders they name.
 
 use std::fmt;
 use std::path::Path;
@@ -13,7 +13,7 @@ use super::files::Folder;
 use super::store::Store;
 use super::{Error, JobStorage, create_folder};
 
-/// A folder for the checkpoints of any number of jobs; a handle, cheap to clone.
+/// Handle to a folder with the checkpoints of any number of jobs. Cheap to clone.
 #[derive(Clone)]
 pub struct CheckpointStorage {
     store: Store,
@@ -26,33 +26,33 @@ impl fmt::Debug for CheckpointStorage {
     }
 }
 
-/// How long a store that does not answer, or has too much to do, is asked again.
+/// Retry budget for an unresponsive or overloaded store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Patience {
-    /// As long as a checkpoint can afford.
+    /// For checkpoint reads and writes.
     Long,
-    /// As long as somebody waits for an answer.
+    /// For requests that a client is waiting on.
     Short,
 }
 
 impl CheckpointStorage {
-    /// The folder that `url` names: `file:///...`, an absolute path, or with the feature `s3` `s3://bucket/...`. A folder
-    /// of a file system is made if need be.
+    /// Opens `file:///...`, an absolute path, or `s3://bucket/...` (feature `s3`). Creates a missing file system
+    /// folder.
     ///
     /// # Errors
-    /// It is no URL of a kind that this program knows, or a relative path, or the folder cannot be made.
+    /// The URL is unsupported, the path is relative, or the folder cannot be created.
     pub fn open(url: &str) -> Result<Self, Error> {
         Self::open_with(url, Patience::Long)
     }
 
-    /// The same, with so much patience for a store that is out of order.
+    /// Opens the folder with the given retry budget.
     ///
     /// # Errors
     /// As for [`open`](Self::open).
     pub fn open_with(url: &str, patience: Patience) -> Result<Self, Error> {
         match Place::parse(url)? {
             Place::Folder(path) => {
-                // Made here: what is below it is removed with the last file in it, and it itself is not.
+                // Creates the root up front. Unlike its subfolders, the root is not removed with its last file.
                 create_folder(Path::new(path)).map_err(|source| Error::FileSystem {
                     action: "make the folder",
                     file: url.to_owned(),
@@ -66,10 +66,10 @@ impl CheckpointStorage {
         }
     }
 
-    /// The folder of a savepoint that is to be read: nothing is made where there is none.
+    /// Opens a savepoint folder for reading, without creating it.
     ///
     /// # Errors
-    /// As for [`open`](Self::open), or there is no such folder.
+    /// As for [`open`](Self::open), or the folder does not exist.
     pub fn open_savepoint(url: &str) -> Result<Self, Error> {
         match Place::parse(url)? {
             Place::Folder(path) if !Path::new(path).is_dir() => Err(Error::NoSavepoint { folder: url.to_owned() }),
@@ -78,15 +78,15 @@ impl CheckpointStorage {
         }
     }
 
-    /// Whether this program could use what the URL names, as far as the URL tells.
+    /// Checks that this build supports the URL, without accessing the store.
     ///
     /// # Errors
-    /// As for [`open`](Self::open), but for what the store itself says.
+    /// As for [`open`](Self::open), except errors from the store.
     pub fn check_url(url: &str) -> Result<(), Error> {
         Place::parse(url).map(drop)
     }
 
-    /// What else may keep this process from the folder that the URL names: settings of its environment that it does not use.
+    /// Describes ignored environment variables that may explain a failure to access `url`; `None` if there are none.
     #[must_use]
     pub fn unused_settings(url: &str) -> Option<String> {
         match Place::parse(url) {
@@ -117,10 +117,10 @@ impl CheckpointStorage {
         Err(WITHOUT_S3.to_owned())
     }
 
-    /// Whether files can be written, read and deleted there: to be asked before a job relies on it.
+    /// Writes, reads and deletes a probe file. Call this before a job relies on the folder.
     ///
     /// # Errors
-    /// Not.
+    /// A step fails, or the content read back differs.
     pub async fn check(&self) -> Result<(), Error> {
         let name = format!(".tidemill-check-{}", Uuid::new_v4());
         let file = format!("{}/{name}", self.url);
@@ -137,13 +137,13 @@ impl CheckpointStorage {
         if read == content { Ok(()) } else { Err(Error::Unfaithful { file }) }
     }
 
-    /// This folder itself, such as that of a savepoint.
+    /// Returns a handle to this folder itself, for example to read a savepoint.
     #[must_use]
     pub fn folder(&self) -> JobStorage {
         JobStorage::new(self.store.clone(), self.url.clone()).with_above()
     }
 
-    /// The folder of one job.
+    /// Returns a handle to a job's subfolder.
     #[must_use]
     pub fn job(&self, job: JobId) -> JobStorage {
         let name = job.to_string();
@@ -151,10 +151,10 @@ impl CheckpointStorage {
     }
 }
 
-/// What a program without the feature says of a bucket.
+/// Error text for a bucket URL in a build without the feature `s3`.
 const WITHOUT_S3: &str = "this program was built without S3; build it with the feature `s3` of the crate tidemill";
 
-/// What a URL names.
+/// A parsed storage URL.
 enum Place<'a> {
     Folder(&'a str),
     Bucket { bucket: &'a str, folder: &'a str },

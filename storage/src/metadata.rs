@@ -1,4 +1,4 @@
-//! The file in which savepoints and checkpoints describe themselves: `tidemill | version | CRC-32 | description`.
+//! The metadata file format of savepoints and checkpoints: `tidemill | version | CRC-32 | description`.
 
 use tidemill_model::savepoint::Savepoint;
 
@@ -6,17 +6,16 @@ use super::Error;
 
 const MAGIC: &[u8; 8] = b"tidemill";
 
-/// To what the paths in a description are relative. The numbers are those of the file's versions.
+/// Base folder of the relative paths in the metadata. The discriminant is the format version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Base {
-    /// To the folder of the file: it can be moved.
+    /// The metadata file's folder, which makes that folder relocatable.
     OwnFolder = 1,
-    /// To the folder around that one: a checkpoint shares files with others of its job.
+    /// The parent folder, because the checkpoints of a job share files.
     FolderAbove = 2,
 }
 
-/// The file's content.
 pub(super) fn encode(file: &str, savepoint: &Savepoint, base: Base) -> Result<Vec<u8>, Error> {
     let body = postcard::to_allocvec(savepoint)
         .map_err(|error| Error::Metadata { file: file.to_owned(), reason: error.to_string() })?;
@@ -24,7 +23,6 @@ pub(super) fn encode(file: &str, savepoint: &Savepoint, base: Base) -> Result<Ve
     Ok([MAGIC.as_slice(), &[base as u8], &checksum, &body].concat())
 }
 
-/// What the content of the file says.
 pub(super) fn decode(file: &str, bytes: &[u8]) -> Result<(Savepoint, Base), Error> {
     let damaged = |reason: &str| Error::Metadata { file: file.to_owned(), reason: reason.to_owned() };
     let rest = bytes.strip_prefix(MAGIC.as_slice()).ok_or_else(|| damaged("it is no savepoint's"))?;

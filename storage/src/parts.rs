@@ -1,28 +1,26 @@
-//! A large object that is sent in parts, several at once, and in larger ones the larger it gets.
+//! Concurrent multipart uploads whose part size grows with the object.
 
 use bytes::Bytes;
 use object_store::{MultipartUpload, PutPayload, Result};
 use tokio::task::JoinSet;
 
-/// How large parts are at first: buckets want at least 5 MiB, and some want all but the last to be equal.
+/// Initial part size. Buckets require at least 5 MiB, and some require equal sizes for all parts but the last.
 pub(super) const PART_BYTES: usize = 8 * 1024 * 1024;
 
-/// How much may be under way beside the part that is being collected: a bound on what is held in memory. One part may be
-/// larger.
+/// Memory limit for parts in flight, excluding the part being collected. A single part may exceed the limit.
 const UNDER_WAY_BYTES: usize = 4 * PART_BYTES;
 
-/// From this part on they grow: an object has 10,000 parts at most, and 42 GB are sent by then.
+/// Number of parts (42 GB) before the part size grows. An object has at most 10,000 parts.
 const EQUAL_PARTS: usize = 5000;
 
-/// How many parts it takes until they are larger by as much as the first ones are long: 5 TB, the largest object, fit.
+/// The part size grows by [`PART_BYTES`] over this many parts, so the largest object (5 TB) fits.
 const GROWTH: usize = 20;
 
-/// How large a part is, by its number.
 fn part_bytes(number: usize) -> usize {
     PART_BYTES + PART_BYTES * number.saturating_sub(EQUAL_PARTS) / GROWTH
 }
 
-/// The parts of one object.
+/// The multipart upload of one object.
 pub(super) struct Parts {
     upload: Box<dyn MultipartUpload>,
     size: fn(usize) -> usize,
@@ -41,7 +39,7 @@ impl Parts {
         Self { upload, size, number: 0, held: Vec::new(), held_bytes: 0, under_way: JoinSet::new() }
     }
 
-    /// Appends bytes; waits while too much is under way.
+    /// Appends bytes, waiting while too many parts are in flight.
     pub(super) async fn write(&mut self, mut bytes: Bytes) -> Result<()> {
         while self.held_bytes + bytes.len() >= (self.size)(self.number) {
             let rest = bytes.split_off((self.size)(self.number) - self.held_bytes);
@@ -78,7 +76,7 @@ impl Parts {
         Ok(())
     }
 
-    /// Has the object appear.
+    /// Completes the upload, which makes the object visible.
     pub(super) async fn finish(&mut self) -> Result<()> {
         if self.held_bytes > 0 {
             self.send().await?;
@@ -87,7 +85,7 @@ impl Parts {
         self.upload.complete().await.map(drop)
     }
 
-    /// Has the store forget what was sent.
+    /// Aborts the upload, which discards the uploaded parts.
     pub(super) async fn abort(mut self) -> Result<()> {
         self.under_way.shutdown().await;
         self.upload.abort().await

@@ -1,7 +1,7 @@
-//! Buckets of S3, and of whatever speaks its protocol.
+//! Client setup for S3 and S3-compatible stores.
 //!
-//! Where the server is and who asks comes from the environment, by the variables of the AWS tools
-//! (`AWS_ENDPOINT_URL`, `AWS_REGION`, `AWS_ACCESS_KEY_ID`, ...): a job's settings are replicated, and secrets must not be.
+//! Endpoint and credentials come from the AWS environment variables (`AWS_ENDPOINT_URL`, `AWS_REGION`,
+//! `AWS_ACCESS_KEY_ID`, ...). Job settings are replicated, so they must not contain secrets.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -14,20 +14,18 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::location::Patience;
 
-/// How long the server may take to accept a connection.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
-/// How long one request may take, with all of its body.
+/// Timeout of one request, including its body.
 const REQUEST_LIMIT: Duration = Duration::from_secs(60);
 
-/// The first and the longest pause before a request that was refused for the moment is repeated. What a server that has
-/// too much to do answers (503 `SlowDown`, 429) is one of these.
+/// Initial and maximum retry delay after a transient error, including throttling (503 `SlowDown`, 429).
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
-/// Variables by which the AWS tools find credentials and certificates, and that mean nothing here.
+/// Credential and certificate variables that the AWS tools read but this client ignores.
 const UNUSED: [&str; 4] = ["AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE", "AWS_CA_BUNDLE"];
 
-/// What to tell somebody whose bucket cannot be used and who has set such a variable.
+/// Returns a hint that names the ignored variables that are set, or `None` if none is set.
 pub(super) fn unused_settings(is_set: impl Fn(&str) -> bool) -> Option<String> {
     let set: Vec<&str> = UNUSED.into_iter().filter(|name| is_set(name)).collect();
     let names = set.join(", ");
@@ -36,14 +34,14 @@ pub(super) fn unused_settings(is_set: impl Fn(&str) -> bool) -> Option<String> {
     })
 }
 
-/// The threads that move bytes to and from all buckets: connections live as long as they do, whoever waits.
+/// Runtime for all bucket I/O, so that connections outlive the callers' runtimes.
 static TRANSFERS: OnceLock<Runtime> = OnceLock::new();
 
 fn transfers() -> io::Result<&'static Runtime> {
     if let Some(runtime) = TRANSFERS.get() {
         return Ok(runtime);
     }
-    // The only refusal is that somebody was faster.
+    // Fails only if a provider is already installed.
     #[allow(
         deprecated,
         reason = "newer releases of rustls warn that ring exchanges no post-quantum keys; its rival needs cmake"
@@ -53,15 +51,15 @@ fn transfers() -> io::Result<&'static Runtime> {
     Ok(TRANSFERS.get_or_init(|| runtime))
 }
 
-/// The store of a bucket.
+/// Creates the client for a bucket.
 ///
 /// # Errors
-/// The environment does not say all that is needed, or contradicts itself.
+/// The environment's settings are incomplete or contradictory.
 pub(super) fn open(bucket: &str, patience: Patience) -> Result<Arc<dyn ObjectStore>, String> {
     open_as(std::env::vars(), bucket, patience)
 }
 
-/// The same, with this environment.
+/// Creates the client from the given environment variables.
 fn open_as(
     environment: impl Iterator<Item = (String, String)>,
     bucket: &str,
@@ -74,10 +72,10 @@ fn open_as(
     };
     let options =
         ClientOptions::new().with_connect_timeout(CONNECT_LIMIT).with_timeout(REQUEST_LIMIT).with_allow_http(true);
-    // Before what the environment says, which may have other limits, or a proxy.
+    // Applies the defaults first, so the environment can override the limits or add a proxy.
     let mut builder = AmazonS3Builder::new().with_client_options(options);
     for (name, value) in environment.filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty()) {
-        // The tools have variables that mean nothing here.
+        // Skips variables that only the AWS tools understand.
         if let Ok(key) = name.to_ascii_lowercase().parse() {
             builder = builder.with_config(key, value);
         }
@@ -94,7 +92,7 @@ fn open_as(
     builder.build().map(|store| Arc::new(store) as Arc<dyn ObjectStore>).map_err(|error| error.to_string())
 }
 
-/// Does something when nobody waits for it any more.
+/// Spawns a detached task on the transfer runtime.
 pub(super) fn in_background(future: impl Future<Output = ()> + Send + 'static) {
     if let Ok(runtime) = transfers() {
         drop(runtime.spawn(future));

@@ -11,31 +11,31 @@ use super::metadata::{self, Base};
 use super::{Error, JobStorage};
 
 impl JobStorage {
-    /// Copies the state of `savepoint`, whose handles are those of `checkpoints`, into this folder, and makes it a
-    /// savepoint that needs nothing else. Each byte is verified on the way. If it fails, nothing of it is left.
+    /// Writes a self-contained savepoint into this folder, copying and verifying its state from `checkpoints`. Deletes
+    /// the copied files on failure.
     ///
     /// # Errors
-    /// A file cannot be read, or not be written. A checkpoint that is no longer retained is [`Error::Missing`]; a folder
-    /// that is a savepoint is [`Error::Occupied`].
+    /// A file cannot be read or written. Returns [`Error::Missing`] if the checkpoint is no longer retained, and
+    /// [`Error::Occupied`] if the folder already holds a savepoint.
     pub async fn write_savepoint(&self, savepoint: &Savepoint, checkpoints: &Self) -> Result<(), Error> {
         self.refuse_savepoint().await?;
         let mut written = Vec::new();
         let copied = self.copy_savepoint(savepoint, checkpoints, &mut written).await;
         if copied.is_err() {
-            // What made it fail may keep them from being deleted, too, and is the better reason.
+            // The cleanup may fail for the same reason; the original error is more useful.
             let _ = self.delete(&written).await;
         }
         copied
     }
 
-    /// Copies it, and says which files it writes.
+    /// Copies the savepoint and records the target paths in `written`.
     async fn copy_savepoint(
         &self,
         savepoint: &Savepoint,
         checkpoints: &Self,
         written: &mut Vec<String>,
     ) -> Result<(), Error> {
-        // Another copy into the same folder has files of its own.
+        // A random prefix separates concurrent copies into the same folder.
         let name = Uuid::new_v4().simple().to_string();
         let mut copy = savepoint.clone();
         for (number, vertex) in copy.vertices.iter_mut().enumerate() {
@@ -49,10 +49,10 @@ impl JobStorage {
         self.describe_savepoint(&copy).await
     }
 
-    /// Refuses a folder that is a savepoint already.
+    /// Checks that the folder holds no savepoint.
     ///
     /// # Errors
-    /// It is one, or the store refuses.
+    /// A savepoint exists, or the store fails.
     pub async fn refuse_savepoint(&self) -> Result<(), Error> {
         match self.size(METADATA).await? {
             Some(_) => Err(Error::Occupied { folder: self.url().to_owned() }),
@@ -60,10 +60,10 @@ impl JobStorage {
         }
     }
 
-    /// Makes this folder, in which the state of `savepoint` lies, a savepoint.
+    /// Writes the metadata of `savepoint`, whose state must already be in this folder.
     ///
     /// # Errors
-    /// The file that says so cannot be written.
+    /// The metadata file cannot be written.
     pub async fn describe_savepoint(&self, savepoint: &Savepoint) -> Result<(), Error> {
         self.write_description(METADATA, savepoint, Base::OwnFolder).await
     }
@@ -90,10 +90,10 @@ impl JobStorage {
         Ok(SubtaskState(handles))
     }
 
-    /// The savepoint that this folder is, or the checkpoint whose folder it is.
+    /// Reads the metadata of the savepoint or checkpoint in this folder.
     ///
     /// # Errors
-    /// It is none, it is damaged, or it is of another release.
+    /// Missing, damaged or unsupported savepoint.
     pub async fn read_savepoint(&self) -> Result<Savepoint, Error> {
         let bytes = match self.read_whole(METADATA).await {
             Err(Error::Missing { .. }) => return Err(Error::NoSavepoint { folder: self.url().to_owned() }),
@@ -111,10 +111,10 @@ impl JobStorage {
         Ok(savepoint)
     }
 
-    /// The sizes of a savepoint's files, by path.
+    /// Returns the sizes of a savepoint's files in bytes, by path.
     ///
     /// # Errors
-    /// The store refuses.
+    /// The store fails.
     pub async fn sizes(&self) -> Result<BTreeMap<String, u64>, Error> {
         Ok(self.list().await?.into_iter().collect())
     }

@@ -1,4 +1,4 @@
-//! A file that is written beside its place, synced, and renamed into it: `file#1` until it is whole.
+//! Atomic file writes: a file is written as `file#1`, synced, and renamed to `file`.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -12,19 +12,19 @@ use super::create_folder;
 use super::files::{self, blocking};
 use super::store::Refusal;
 
-/// How much is collected before it is written.
+/// Number of buffered bytes that triggers a write.
 const PIECE_BYTES: usize = 8 * 1024 * 1024;
 
-/// How many folders may be taken away as soon as they are made: others delete those that are empty.
+/// Limit on attempts to create the parent folder, which a concurrent deletion may remove while it is empty.
 const FOLDERS_LOST_MAX: u32 = 100;
 
-/// Whether a path is that of a file that is being written, or never will be finished.
+/// Returns whether the path names a staging file, in progress or abandoned.
 pub(super) fn is_staged(path: &str) -> bool {
     let number = path.rsplit_once('#').map(|(_, number)| number);
     number.is_some_and(|number| !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// Writes in the background, one piece at a time, while the next one is collected.
+/// An upload that writes one piece in the background while buffering the next.
 pub(super) struct StagedUpload {
     held: Vec<Bytes>,
     held_bytes: usize,
@@ -34,12 +34,12 @@ pub(super) struct StagedUpload {
 enum Writing {
     Idle(Staged),
     Busy(JoinHandle<io::Result<Staged>>),
-    /// An error was told, or the file is finished.
+    /// A write failed, or the file is finished.
     Over,
 }
 
 impl StagedUpload {
-    /// Begins a file at `place`, below `root`.
+    /// Creates the staging file for `place`, which is below `root`.
     pub(super) async fn begin(root: PathBuf, place: PathBuf) -> Result<Self, Refusal> {
         let staged = blocking(move || Staged::create(root, place)).await?;
         Ok(Self { held: Vec::new(), held_bytes: 0, writing: Writing::Idle(staged) })
@@ -72,7 +72,7 @@ impl StagedUpload {
         .await
     }
 
-    /// The file, once what was to be written into it is.
+    /// Waits for the background write and takes the file.
     async fn idle(&mut self) -> Result<Staged, Refusal> {
         match mem::replace(&mut self.writing, Writing::Over) {
             Writing::Idle(staged) => Ok(staged),
@@ -82,7 +82,7 @@ impl StagedUpload {
     }
 }
 
-/// The file while it is not whole; dropped, it is deleted.
+/// A staging file, deleted on drop unless published.
 struct Staged {
     file: File,
     path: PathBuf,
@@ -113,7 +113,7 @@ impl Staged {
         pieces.iter().try_for_each(|piece| self.file.write_all(piece))
     }
 
-    /// The content is on the disk before the name is, and both are when this returns.
+    /// Syncs the content, renames the file, then syncs the folder.
     fn publish(mut self) -> io::Result<()> {
         self.file.sync_all()?;
         fs::rename(&self.path, &self.place)?;
@@ -125,7 +125,7 @@ impl Staged {
 impl Drop for Staged {
     fn drop(&mut self) {
         if !self.published {
-            // A file that stays is found by its name when the checkpoint's files are deleted.
+            // On failure, the deletion of the checkpoint's files finds the leftover by its name.
             let _ = files::delete(&self.root, &self.path);
         }
     }

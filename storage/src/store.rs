@@ -1,4 +1,4 @@
-//! What keeps the files of checkpoints: a folder of a file system, or with the feature `s3` a bucket.
+//! Storage back-ends: a file system folder, or a bucket with the feature `s3`.
 
 use std::error;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use super::bucket::{Bucket, BucketUpload};
 use super::files::Folder;
 use super::staged::StagedUpload;
 
-/// A folder with all that is below it; a handle, cheap to clone. Paths are relative and have been checked.
+/// Handle to a folder tree. Cheap to clone. Callers pass validated relative paths.
 #[derive(Clone)]
 pub(super) enum Store {
     Folder(Folder),
@@ -18,7 +18,7 @@ pub(super) enum Store {
     Bucket(Bucket),
 }
 
-/// Why a store did not do what was asked.
+/// Failure of a store operation.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("there is no such file")]
@@ -26,20 +26,20 @@ pub(super) enum Refusal {
     #[error("{reason}")]
     Other {
         reason: Box<dyn error::Error + Send + Sync>,
-        /// It would be refused at any other time, too.
+        /// Whether the error is permanent.
         lasting: bool,
     },
 }
 
 impl Refusal {
-    /// An error that another time may not bring.
+    /// Creates a transient error.
     pub(super) fn passing(reason: impl Into<Box<dyn error::Error + Send + Sync>>) -> Self {
         Self::Other { reason: reason.into(), lasting: false }
     }
 }
 
 impl Store {
-    /// The folder of this name in it.
+    /// Returns the named subfolder.
     pub(super) fn folder(&self, name: &str) -> Self {
         match self {
             Self::Folder(folder) => Self::Folder(folder.folder(name)),
@@ -48,7 +48,7 @@ impl Store {
         }
     }
 
-    /// The folder around it; none: it is the outermost.
+    /// Returns the parent folder, or `None` at the root.
     pub(super) fn above(&self) -> Option<Self> {
         match self {
             Self::Folder(folder) => folder.above().map(Self::Folder),
@@ -57,7 +57,7 @@ impl Store {
         }
     }
 
-    /// Begins a file, which appears when it is finished.
+    /// Creates a file that becomes visible when the upload finishes.
     pub(super) async fn create(&self, path: &str) -> Result<Upload, Refusal> {
         match self {
             Self::Folder(folder) => folder.create(path).await.map(Upload::Staged),
@@ -66,7 +66,7 @@ impl Store {
         }
     }
 
-    /// Reads a range, or as much of it as there is.
+    /// Reads a range, stopping at the end of the file.
     pub(super) async fn read_range(&self, path: &str, range: Range<u64>) -> Result<Bytes, Refusal> {
         match self {
             Self::Folder(folder) => folder.read(path, range).await,
@@ -84,7 +84,7 @@ impl Store {
         }
     }
 
-    /// A file's size in bytes.
+    /// Returns a file's size in bytes.
     pub(super) async fn size(&self, path: &str) -> Result<u64, Refusal> {
         match self {
             Self::Folder(folder) => folder.size(path).await,
@@ -93,7 +93,7 @@ impl Store {
         }
     }
 
-    /// The paths of all files that are finished, with their sizes in bytes.
+    /// Lists finished files with their sizes in bytes.
     pub(super) async fn list(&self) -> Result<Vec<(String, u64)>, Refusal> {
         match self {
             Self::Folder(folder) => folder.finished().await,
@@ -102,7 +102,7 @@ impl Store {
         }
     }
 
-    /// The paths of files that are being written, or never will be finished; none in a store that keeps them to itself.
+    /// Lists files that are being written or were abandoned. Always empty for a bucket.
     pub(super) async fn list_unfinished(&self) -> Result<Vec<String>, Refusal> {
         match self {
             Self::Folder(folder) => folder.unfinished().await,
@@ -111,7 +111,7 @@ impl Store {
         }
     }
 
-    /// Deletes files, and folders that are empty then; says which one could not be deleted.
+    /// Deletes files and any folders left empty. An error carries the path that failed.
     pub(super) async fn delete(&self, paths: &[String]) -> Result<(), (String, Refusal)> {
         match self {
             Self::Folder(folder) => folder.delete(paths).await,
@@ -120,7 +120,7 @@ impl Store {
         }
     }
 
-    /// Deletes a file and no folder.
+    /// Deletes a file but keeps its folder.
     pub(super) async fn delete_file(&self, path: &str) -> Result<(), Refusal> {
         match self {
             Self::Folder(folder) => folder.delete_file(path).await,
@@ -129,7 +129,7 @@ impl Store {
         }
     }
 
-    /// Deletes everything, the folder included.
+    /// Deletes the folder and its contents.
     pub(super) async fn delete_all(&self) -> Result<(), Refusal> {
         match self {
             Self::Folder(folder) => folder.delete_all().await,
@@ -139,7 +139,7 @@ impl Store {
     }
 }
 
-/// A file that is being written; dropped before it is finished, it does not appear.
+/// A file being written. Dropping an unfinished upload discards the file.
 pub(super) enum Upload {
     Staged(StagedUpload),
     #[cfg(feature = "s3")]
@@ -147,7 +147,7 @@ pub(super) enum Upload {
 }
 
 impl Upload {
-    /// Appends bytes; waits while too much is under way.
+    /// Appends bytes, waiting while too much data is in flight.
     pub(super) async fn write(&mut self, bytes: Bytes) -> Result<(), Refusal> {
         match self {
             Self::Staged(upload) => upload.write(bytes).await,
@@ -156,7 +156,7 @@ impl Upload {
         }
     }
 
-    /// Has the file appear, durably.
+    /// Makes the file durable and visible.
     pub(super) async fn finish(self) -> Result<(), Refusal> {
         match self {
             Self::Staged(upload) => upload.finish().await,

@@ -1,4 +1,4 @@
-//! A file that is being written.
+//! The writer of checkpoint files.
 
 use bytes::Bytes;
 
@@ -6,13 +6,13 @@ use super::Error;
 use super::local_copy::CopyWriter;
 use super::store::{Refusal, Upload};
 
-/// A file that appears when it is finished; dropped before, it does not.
+/// Writer of a file that becomes visible when finished. Dropping an unfinished writer discards the file.
 pub struct StateWriter {
     upload: Upload,
-    /// What this machine keeps besides.
+    /// `None`: no local copy is written.
     copy: Option<CopyWriter>,
     position: u64,
-    /// For people.
+    /// File name for messages.
     file: String,
 }
 
@@ -21,16 +21,16 @@ impl StateWriter {
         Self { upload, copy, position: 0, file }
     }
 
-    /// How many bytes were written.
+    /// Returns the number of bytes written.
     #[must_use]
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// Appends bytes; waits while too much is under way.
+    /// Appends bytes, waiting while too much data is in flight.
     ///
     /// # Errors
-    /// The store refuses: the file will not appear.
+    /// The store fails; the file will not become visible.
     pub async fn write(&mut self, bytes: Bytes) -> Result<(), Error> {
         self.position += u64::try_from(bytes.len()).unwrap_or(u64::MAX);
         if let Some(copy) = &mut self.copy {
@@ -39,10 +39,10 @@ impl StateWriter {
         self.upload.write(bytes).await.map_err(|refusal| refused(&self.file, refusal))
     }
 
-    /// Has the file appear, durably; answers its length in bytes.
+    /// Makes the file durable and visible, and returns its length in bytes.
     ///
     /// # Errors
-    /// The store refuses: the file does not appear.
+    /// The store fails; the caller must treat the file as not written.
     pub async fn finish(self) -> Result<u64, Error> {
         self.upload.finish().await.map_err(|refusal| refused(&self.file, refusal))?;
         self.copy.into_iter().for_each(CopyWriter::finish);

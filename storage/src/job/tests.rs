@@ -1,4 +1,4 @@
-//! Real files, whole and damaged.
+//! Tests of job storage on real files, intact and damaged.
 
 use std::fs;
 use std::path::PathBuf;
@@ -76,7 +76,7 @@ async fn state_of_many_pieces_is_copied_whole_or_not_at_all() {
     assert_eq!(target.finish().await.unwrap(), length);
     assert!(fs::read(path.join("copy")).unwrap() == part, "the copy differs");
 
-    // In the last piece, when the others have been written already.
+    // Damages the last piece, so the error occurs after the earlier pieces are written.
     let mut damaged = all.clone();
     damaged[3 + part.len() - 1] ^= 1;
     for (bytes, damage) in [(damaged.as_slice(), "it is damaged"), (&all[..part.len()], "it was truncated")] {
@@ -163,7 +163,7 @@ async fn a_file_is_missing_only_where_other_checkpoints_are() {
     let handle = write(&storage, "7/process", &[b"content"]).await;
     let worker = storage.clone().on_machine(Some("w1".to_owned()));
     fs::remove_file(path.join("7/process")).unwrap();
-    // What the worker wrote itself, without a description of the leader's.
+    // The folder has a file written by the worker, but no metadata from the leader.
     write(&storage, "8/process", &[b"content"]).await;
     let error = worker.read(&handle).await.unwrap_err();
     let told = error.to_string();

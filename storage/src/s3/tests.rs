@@ -1,4 +1,4 @@
-//! A server that speaks S3, on this machine: moto's, where it is installed.
+//! Tests against a local moto S3 server, skipped if moto is not installed.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -20,14 +20,14 @@ struct Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // It may have ended.
+        // The server may already have exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
 impl Server {
-    /// None where there is no such server.
+    /// Starts the server, or returns `None` if it is not installed.
     fn start() -> Option<Self> {
         let mut command = Command::new("moto_server");
         command.args(["-H", "127.0.0.1", "-p", "0"]).stdout(Stdio::null()).stderr(Stdio::piped());
@@ -39,7 +39,7 @@ impl Server {
         };
         let mut lines = BufReader::new(process.stderr.take().unwrap()).lines();
         let address = lines.find_map(|line| Some(line.ok()?.split_once("Running on http://")?.1.to_owned())).unwrap();
-        // What it goes on saying must go somewhere.
+        // Drains stderr so that the server does not block.
         std::thread::spawn(move || lines.for_each(drop));
         Some(Self { process, address })
     }
@@ -166,7 +166,7 @@ async fn of_a_large_file_that_is_given_up_no_part_is_left() {
     drop(writer);
     let mut asked = 0;
     while uploads() > 0 {
-        // What was under way belongs to this thread.
+        // The tasks of the parts in flight run on this thread.
         tokio::task::yield_now().await;
         asked += 1;
         assert!(asked < 3000, "parts are left");
