@@ -1,10 +1,10 @@
-//! The only place of this crate that reads clocks.
+//! The only module of this crate that reads clocks.
 
 use std::time::SystemTime;
 
 use nix::time::ClockId;
 
-/// The machine's monotonic clock, the same for all of its processes.
+/// Reads the monotonic clock, which all processes of a machine share.
 pub(crate) fn monotonic_ns() -> u64 {
     let now = ClockId::CLOCK_MONOTONIC.now().expect("Linux has this clock");
     let seconds = u64::try_from(now.tv_sec());
@@ -12,7 +12,6 @@ pub(crate) fn monotonic_ns() -> u64 {
     seconds.unwrap_or_default() * 1_000_000_000 + nanos.unwrap_or_default()
 }
 
-/// The wall clock.
 #[expect(clippy::disallowed_methods, reason = "this is the clock module")]
 pub(crate) fn wall_ns() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();

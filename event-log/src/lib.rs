@@ -1,7 +1,7 @@
-//! Writes the events of a server process to a file, one JSON object a line.
+//! Writes the events of a server process to a file, one JSON object per line.
 //!
-//! The form of the lines is [`tidemill_model::event`]'s. Writing never holds up whoever has something to tell: a
-//! record goes into a bounded queue, and one that finds it full is counted and left out.
+//! [`tidemill_model::event`] defines the format. Writing never blocks the caller: records go into a bounded queue. If
+//! the queue is full, records are counted and dropped.
 
 mod clock;
 mod manifest;
@@ -18,13 +18,13 @@ use std::time::Duration;
 pub use manifest::{manifest_files, manifest_sha, state_sha};
 use tidemill_model::event::{Event, EventProcess, EventRecord, EventRole};
 
-/// Records that wait for the disk: a burst of applied commands and deployments fits in.
+/// Queue capacity in records, sized for a burst of applied commands and deployments.
 const QUEUE: usize = 16_384;
 
-/// How long the end of a process waits for what has been queued.
+/// Maximum wait for the queue to drain at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why events cannot be written.
+/// Failure to open the event log.
 #[derive(Debug, thiserror::Error)]
 #[error("write events in {}: {source}; make it a writable folder, or leave events.dir out", dir.display())]
 pub struct Error {
@@ -32,7 +32,7 @@ pub struct Error {
     source: io::Error,
 }
 
-/// Where a process writes what happens in it. Cheap to clone; the end of the last clone waits for the file.
+/// Event log of a process. Cheap to clone; dropping the last clone waits for queued records to be written.
 #[derive(Debug, Clone, Default)]
 pub struct EventLog {
     writer: Option<Arc<Writer>>,
@@ -41,25 +41,25 @@ pub struct EventLog {
 #[derive(Debug)]
 struct Writer {
     process: EventProcess,
-    /// Present until dropped.
+    /// `None` only during drop.
     queue: Option<SyncSender<EventRecord>>,
-    /// Closes when the thread has ended.
+    /// Disconnects when the writer thread exits.
     ended: Mutex<Receiver<()>>,
     lost: AtomicU64,
 }
 
 impl EventLog {
-    /// One that writes nothing.
+    /// Returns a disabled log.
     #[must_use]
     pub fn off() -> Self {
         Self::default()
     }
 
-    /// Opens a file for this process in `dir`, which is made if need be; none: writes nothing.
+    /// Opens this process's log file in `dir`, creating the folder if needed. `None` disables the log.
     ///
     /// # Errors
     ///
-    /// When no file can be made there.
+    /// The file cannot be created.
     pub fn open(dir: Option<&Path>, role: EventRole, name: &str) -> Result<Self, Error> {
         let Some(dir) = dir else { return Ok(Self::off()) };
         let process = EventProcess {
@@ -88,14 +88,13 @@ impl EventLog {
         Ok(Self { writer: Some(Arc::new(Writer { process, queue: Some(queue), ended, lost: AtomicU64::new(0) })) })
     }
 
-    /// Writes down what happened just now; `event` is not called when nobody wants to know.
+    /// Logs an event with the current time. A disabled log does not call `event`.
     pub fn write(&self, event: impl FnOnce() -> Event) {
         if let Some(writer) = &self.writer {
             writer.write(event());
         }
     }
 
-    /// Whether anything is written.
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.writer.is_some()
@@ -123,7 +122,7 @@ impl Writer {
         let Some(queue) = &self.queue else { return true };
         match queue.try_send(record) {
             Err(TrySendError::Full(_)) => false,
-            // The file is broken, which has been said.
+            // The writer thread has already logged its I/O error.
             Ok(()) | Err(TrySendError::Disconnected(_)) => true,
         }
     }
@@ -133,20 +132,20 @@ impl Drop for Writer {
     fn drop(&mut self) {
         self.queue = None;
         if let Ok(ended) = self.ended.get_mut() {
-            // Nothing is ever sent: this waits for the thread's end.
+            // The channel carries no messages; this call waits for the thread to exit.
             let _ = ended.recv_timeout(DRAIN_TIMEOUT);
         }
     }
 }
 
-/// A file for each start: a role, a name and a process id that no other process of the machine has now.
+/// Returns a file name that is unique among the machine's running processes.
 fn file_name(process: &EventProcess) -> String {
     let fits = |character: char| character.is_ascii_alphanumeric() || character == '-' || character == '_';
     let name: String = process.name.chars().map(|character| if fits(character) { character } else { '_' }).collect();
     format!("{}-{name}-{}.jsonl", process.role.name(), process.pid)
 }
 
-/// Writes line by line until nobody can send any more, or the file breaks, which is said once.
+/// Writes records until all senders are dropped. Logs the first write error and stops.
 fn write_all(mut file: File, path: &Path, records: &Receiver<EventRecord>) {
     for record in records {
         let mut line = record.to_line();
@@ -189,7 +188,7 @@ mod tests {
     fn a_switched_off_log_asks_for_no_event() {
         let log = EventLog::open(None, EventRole::Coordinator, "c1").expect("off");
         assert!(!log.is_on());
-        log.write(|| unreachable!("nobody wants to know"));
+        log.write(|| unreachable!("the log is disabled"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Hashes by which a checker tells whether a restore used what was acknowledged and completed.
+//! Hashes that let a checker compare restored state with acknowledged and completed state.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -8,7 +8,7 @@ use tidemill_model::checkpoint::{StateHandle, SubtaskState};
 use tidemill_model::event::EventFile;
 use tidemill_model::id::ExecutionVertexId;
 
-/// The hash of one sub-task's part of a checkpoint.
+/// Hashes one sub-task's part of a checkpoint.
 #[must_use]
 pub fn state_sha(state: &SubtaskState) -> String {
     let mut hash = Sha256::new();
@@ -26,7 +26,7 @@ pub fn state_sha(state: &SubtaskState) -> String {
     hex(hash)
 }
 
-/// The hash of a whole checkpoint: of a line `vertex hash` for each sub-task, in order.
+/// Hashes a whole checkpoint as one `vertex hash` line per sub-task, in order.
 #[must_use]
 pub fn manifest_sha(states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> String {
     let mut hash = Sha256::new();
@@ -36,7 +36,7 @@ pub fn manifest_sha(states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> Strin
     hex(hash)
 }
 
-/// The files that a whole checkpoint needs, each as far as it needs it.
+/// Lists the files that a checkpoint references, each with its minimum length.
 #[must_use]
 pub fn manifest_files(states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> Vec<EventFile> {
     let mut files: BTreeMap<&str, u64> = BTreeMap::new();
