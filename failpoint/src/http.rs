@@ -1,4 +1,4 @@
-//! Fail points over HTTP, in builds that have them: `GET /failpoints`, `PUT /failpoints/NAME` with an action.
+//! HTTP routes for fail points: `GET /failpoints`, and `PUT /failpoints/NAME` with an action as the body.
 
 use axum::Router;
 use axum::extract::Path;
@@ -7,7 +7,7 @@ use axum::routing::{get, put};
 
 use super::{ENABLED, Error, FailPoint, settings};
 
-/// No route at all in a build without fail points.
+/// Returns the routes, or an empty router in a build without fail points.
 pub fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
     if !ENABLED {
         return Router::new();

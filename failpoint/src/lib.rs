@@ -1,9 +1,9 @@
-//! Named places at which a build for fault injection can be made to stop, sleep or fail.
+//! Named fail points at which a fault-injection build can abort, sleep or return an error.
 //!
-//! Without the cargo feature `failpoints` a [`FailPoint`] is no code at all. With it, each can be given an action by the
-//! variable `FAILPOINTS` (`name=action;name=action`) or, while a server runs, by `PUT /failpoints/NAME` on its HTTP port.
-//! An action is `[chance%][count*]what`: `abort` (the process ends at once, like a crash), `panic`, `sleep(ms)`, `error`
-//! (where the place can fail), `print`, `off`, or several joined by `->`.
+//! Without the cargo feature `failpoints`, a [`FailPoint`] compiles to nothing. With the feature, the variable
+//! `FAILPOINTS` (`name=action;name=action`) sets the initial actions. `PUT /failpoints/NAME` on the HTTP port sets an
+//! action in a running server. An action is `[chance%][count*]what`, or several of these joined by `->`. `what` is
+//! `abort` (simulates a crash), `panic`, `sleep(ms)`, `error` (fallible points only), `print` or `off`.
 
 #[cfg(feature = "http")]
 pub mod http;
@@ -13,52 +13,35 @@ use std::io;
 /// Whether this build has fail points.
 pub const ENABLED: bool = cfg!(feature = "failpoints");
 
-/// The variable that gives points their first actions.
+/// Environment variable with the initial actions.
 pub const VARIABLE: &str = "FAILPOINTS";
 
-/// Why a point has not got its action.
+/// Failure to configure a fail point.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// No such point.
     #[error("set fail point {name:?}: there is none of that name; there are {}", names().join(", "))]
-    Unknown {
-        /// The name.
-        name: String,
-    },
-    /// No such action.
+    Unknown { name: String },
     #[error(
         "set fail point {name}: action {action:?} is not understood: {reason}; write [chance%][count*]what, such as \
          1*abort, sleep(100), 10%error or off"
     )]
-    Action {
-        /// The point.
-        name: &'static str,
-        /// What was wanted.
-        action: String,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// A piece of the variable is no assignment.
+    Action { name: &'static str, action: String, reason: String },
     #[error("read {VARIABLE}: {piece:?} is not name=action")]
-    Assignment {
-        /// The piece.
-        piece: String,
-    },
+    Assignment { piece: String },
 }
 
 macro_rules! points {
     ($(#[doc = $doc:literal] $point:ident = $name:literal;)*) => {
-        /// A place in the code.
+        /// A code location at which a fault can be injected.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum FailPoint {
             $(#[doc = $doc] $point,)*
         }
 
         impl FailPoint {
-            /// Every point of every process.
+            /// All fail points, across all kinds of process.
             pub const ALL: &[Self] = &[$(Self::$point),*];
 
-            /// Its name.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
@@ -70,15 +53,15 @@ macro_rules! points {
 }
 
 points! {
-    /// Entries are written, and not yet on the disk.
+    /// Raft entries are written but not synced.
     RaftAppendPreSync = "raft.append.pre_sync";
-    /// Entries are on the disk, and nobody knows it yet.
+    /// Raft entries are synced but not acknowledged.
     RaftAppendPostSync = "raft.append.post_sync";
-    /// The disk is about to be told to keep what was written of the Raft log.
+    /// The Raft log is about to be synced.
     RaftSync = "raft.sync";
-    /// A vote is not yet on the disk.
+    /// A vote is not yet synced.
     RaftVotePreSync = "raft.vote.pre_sync";
-    /// A vote is on the disk, and the candidate does not know it yet.
+    /// A vote is synced but not sent to the candidate.
     RaftVotePostSync = "raft.vote.post_sync";
     /// A committed entry is about to be applied.
     RaftApplyPre = "raft.apply.pre";
@@ -86,85 +69,85 @@ points! {
     SnapshotBuildPre = "snapshot.build.pre";
     /// A snapshot has been written.
     SnapshotBuildPost = "snapshot.build.post";
-    /// The leader's snapshot has come, and nothing of it is on the disk.
+    /// The leader's snapshot is received but not written to disk.
     SnapshotInstallPre = "snapshot.install.pre";
-    /// The leader's snapshot is on the disk, and the state is still the old one.
+    /// The leader's snapshot is on disk but has not replaced the state.
     SnapshotInstallPost = "snapshot.install.post";
-    /// A leadership's entry is applied, and its actors are not yet there.
+    /// `LeaderStarted` is applied, but the leader's actors have not started.
     LeaderStartPreRecover = "leader.start.pre_recover";
-    /// A submission is applied, and neither the job's master nor the client knows it.
+    /// A submission is applied, but the job master and the client are not yet notified.
     JobSubmitPostPropose = "job.submit.post_propose";
-    /// A job's master is about to look at the time.
+    /// A job master is about to handle a tick.
     JobMasterTick = "job.master.tick";
-    /// A task manager is about to say hello.
+    /// A task manager is about to register.
     TaskManagerRegisterPre = "tm.register.pre";
-    /// A leader is about to ask for a checkpoint.
+    /// The leader is about to trigger a checkpoint.
     CheckpointTrigger = "ckpt.trigger";
-    /// An executor has made its part of a checkpoint durable, and nobody knows it.
+    /// An executor's part of a checkpoint is durable but not acknowledged.
     CheckpointAck = "ckpt.ack";
-    /// Everybody has acknowledged a checkpoint, and its completion is not decided.
+    /// All attempts have acknowledged a checkpoint, but its completion is not committed.
     CheckpointPreCommit = "ckpt.pre_commit";
-    /// A checkpoint is completed, and nobody has heard of it.
+    /// A checkpoint is completed, but the attempts are not yet notified.
     CheckpointPostCommit = "ckpt.post_commit";
-    /// An executor has heard that a checkpoint is completed, and its sinks have not.
+    /// An executor has received a completion notification but has not passed it to its sinks.
     CheckpointNotify = "ckpt.notify";
-    /// A sub-task is about to read what it starts from.
+    /// A sub-task is about to restore its state.
     RestorePre = "restore.pre";
-    /// Files of checkpoints that nothing needs are about to be deleted.
+    /// Unreferenced checkpoint files are about to be deleted.
     GarbagePreDelete = "gc.pre_delete";
-    /// A sink has a transaction's output, and has not made it durable.
+    /// A sink has a transaction's output but has not made it durable.
     SinkPrecommitPre = "sink.precommit.pre";
-    /// A sink's transaction can be committed by whoever knows of it, and no checkpoint does.
+    /// A sink's transaction is pre-committed but not yet part of a checkpoint.
     SinkPrecommitPost = "sink.precommit.post";
-    /// Staged output or a transaction is complete, and not yet visible.
+    /// Staged output or a transaction is complete but not yet visible.
     SinkCommitPre = "sink.commit.pre";
-    /// Output is visible, and nobody knows it yet.
+    /// Output is visible, but the commit is not yet reported.
     SinkCommitPost = "sink.commit.post";
 }
 
 impl FailPoint {
-    /// The point of this name.
+    /// Looks up a fail point by name.
     ///
     /// # Errors
     ///
-    /// When there is none.
+    /// The name is unknown.
     pub fn named(name: &str) -> Result<Self, Error> {
         let found = Self::ALL.iter().find(|point| point.name() == name).copied();
         found.ok_or_else(|| Error::Unknown { name: name.to_owned() })
     }
 
-    /// Does what the point was told to do; an `error` is left out where nothing can fail.
+    /// Runs the configured action at an infallible location, ignoring `error`.
     #[inline]
     pub fn hit(self) {
         let _nothing_can_fail = active::evaluate(self);
     }
 
-    /// Does what the point was told to do.
+    /// Runs the configured action.
     ///
     /// # Errors
     ///
-    /// When it was told to fail.
+    /// The action is `error`.
     #[inline]
     pub fn check(self) -> io::Result<()> {
         active::evaluate(self)
     }
 
-    /// Tells the point what to do from now on.
+    /// Replaces the action of this fail point.
     ///
     /// # Errors
     ///
-    /// When the action is not understood.
+    /// The action is invalid, or the build has no fail points.
     pub fn set(self, action: &str) -> Result<(), Error> {
         let refused = |reason| Error::Action { name: self.name(), action: action.to_owned(), reason };
         active::set(self, action).map_err(refused)
     }
 }
 
-/// Gives points the actions that the variable `FAILPOINTS` names; without effect in a build that has no points.
+/// Sets the actions listed in `FAILPOINTS`. Does nothing in a build without fail points.
 ///
 /// # Errors
 ///
-/// When it is not understood.
+/// The variable contains an invalid assignment, name or action.
 pub fn set_from_environment() -> Result<(), Error> {
     if !ENABLED {
         return Ok(());
@@ -178,7 +161,7 @@ pub fn set_from_environment() -> Result<(), Error> {
     Ok(())
 }
 
-/// Every point that has an action, as `name=action;name=action`: what [`set_from_environment`] reads.
+/// Returns the configured actions as `name=action;name=action`, the format of [`set_from_environment`].
 #[must_use]
 pub fn settings() -> String {
     let set: Vec<String> = active::list().into_iter().map(|(name, action)| format!("{name}={action}")).collect();
@@ -195,13 +178,13 @@ mod active {
 
     use super::FailPoint;
 
-    /// What `abort` and `error` are to the crate `fail`, which leaves both to us.
+    /// The crate `fail` has no `abort` or `error` action, so both are encoded as return values.
     const ABORT: &str = "return(abort)";
     const ERROR: &str = "return(error)";
 
     pub(super) fn evaluate(point: FailPoint) -> io::Result<()> {
         fail::fail_point!(point.name(), |what| match what.as_deref() {
-            // As a crash: no destructor, no flush.
+            // Simulates a crash: no destructors, no flush.
             Some("abort") => std::process::abort(),
             Some(_) | None => Err(io::Error::other(format!("fail point {}", point.name()))),
         });
@@ -213,7 +196,7 @@ mod active {
         fail::cfg(point.name(), &steps.join("->"))
     }
 
-    /// `3*abort` in the words of `fail`.
+    /// Translates a step such as `3*abort` into the syntax of `fail`.
     fn step(text: &str) -> String {
         let text = text.trim();
         let ours = [("abort", ABORT), ("error", ERROR)];
