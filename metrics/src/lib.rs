@@ -1,4 +1,4 @@
-//! The page of `/metrics`, in Prometheus' text format, and figures that all servers have.
+//! The `/metrics` page in the Prometheus text format, and measurements common to all servers.
 
 use std::fmt;
 use std::path::Path;
@@ -12,21 +12,21 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::{MetricType, TypedMetric};
 use prometheus_client::registry::{Metric, Registry};
 
-/// What a [`Page`] is sent as.
+/// Content type of a [`Page`].
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Names and values, which may be any text.
+/// Label names and values. A value may contain any text.
 pub type Labels = Vec<(&'static str, String)>;
 
-/// A number that only grows, until the process ends.
+/// A counter that is monotonic for the life of the process.
 ///
-/// `prometheus_client`'s own counter is of the OpenMetrics format, whose descriptions leave out the `_total` of a name:
-/// Prometheus' text format takes them for those of another metric.
+/// The counter of `prometheus_client` follows OpenMetrics, which omits `_total` from the `HELP` and `TYPE` lines. The
+/// Prometheus text format would attribute those lines to a different metric.
 #[derive(Debug, Clone, Default)]
 pub struct Total(Arc<AtomicU64>);
 
 impl Total {
-    /// One more.
+    /// Adds one.
     pub fn increase(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
@@ -52,37 +52,37 @@ impl EncodeMetric for Total {
     }
 }
 
-/// What a server shows, gathered when it is asked for.
+/// The metrics of a server, collected for each request.
 #[derive(Debug)]
 pub struct Page(Registry);
 
 impl Page {
-    /// An empty page, whose names will begin with `prefix`.
+    /// Creates an empty page whose metric names start with `prefix`.
     #[must_use]
     pub fn new(prefix: &'static str) -> Self {
         Self(Registry::with_prefix(prefix))
     }
 
-    /// A metric that is kept elsewhere. The name of one that only grows ends with `_total`.
+    /// Registers an existing metric. Counter names end with `_total`.
     pub fn metric(&mut self, name: &str, help: &str, metric: impl Metric) {
         self.0.register(name, help, metric);
     }
 
-    /// A number that may grow and fall.
+    /// Adds an integer gauge.
     pub fn gauge(&mut self, name: &str, help: &str, value: u64) {
         let gauge = Gauge::<u64, AtomicU64>::default();
         gauge.set(value);
         self.metric(name, help, gauge);
     }
 
-    /// The same with a fraction, such as seconds.
+    /// Adds a floating-point gauge.
     pub fn fraction(&mut self, name: &str, help: &str, value: f64) {
         let gauge = Gauge::<f64, AtomicU64>::default();
         gauge.set(value);
         self.metric(name, help, gauge);
     }
 
-    /// Numbers that may grow and fall, by labels. Without any the name does not appear.
+    /// Adds labelled integer gauges. The page omits a metric without values.
     pub fn gauges(&mut self, name: &str, help: &str, values: impl IntoIterator<Item = (Labels, u64)>) {
         let family = Family::<Labels, Gauge<u64, AtomicU64>>::default();
         for (labels, value) in values {
@@ -91,7 +91,7 @@ impl Page {
         self.metric(name, help, family);
     }
 
-    /// The same with fractions.
+    /// Adds labelled floating-point gauges.
     pub fn fractions(&mut self, name: &str, help: &str, values: impl IntoIterator<Item = (Labels, f64)>) {
         let family = Family::<Labels, Gauge<f64, AtomicU64>>::default();
         for (labels, value) in values {
@@ -100,7 +100,7 @@ impl Page {
         self.metric(name, help, family);
     }
 
-    /// Numbers that only grow, by labels.
+    /// Adds labelled counters.
     pub fn totals(&mut self, name: &str, help: &str, values: impl IntoIterator<Item = (Labels, u64)>) {
         let family = Family::<Labels, Total>::default();
         for (labels, value) in values {
@@ -109,7 +109,7 @@ impl Page {
         self.metric(name, help, family);
     }
 
-    /// The page's text.
+    /// Renders the page.
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
@@ -118,7 +118,7 @@ impl Page {
     }
 }
 
-/// How much a process may still write to the disk of `path`; none: the disk does not answer.
+/// Returns the available space on the file system of `path`, or `None` if `statvfs` fails.
 #[must_use]
 pub fn free_bytes(path: &Path) -> Option<u64> {
     let disk = rustix::fs::statvfs(path).ok()?;
