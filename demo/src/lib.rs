@@ -1,4 +1,4 @@
-//! The demo: a three-master cluster counts words while its leader is killed, and every claim is checked.
+//! The demo: kills the leader of three coordinators during a word count, and verifies the takeover and the output.
 
 pub mod observe;
 mod text;
@@ -16,14 +16,14 @@ use tidemill_model::id::{JobId, LeaderEpoch};
 use observe::{first_write, is_alive, now, until};
 use verdict::check_counts;
 
-/// The time for which records shall flow after the kill.
+/// Minimum time for which the job must keep running after the kill.
 const AFTER_KILL: Duration = Duration::from_secs(30);
-/// The most copies of the generated text, however fast the machine is.
+/// Maximum number of copies of the generated text.
 const MOST_COPIES: u32 = 400;
 /// The leader is killed once this many lines have been read.
 const LINES_BEFORE_KILL: u64 = 200_000;
 
-/// Where things are.
+/// The folders that the demo uses.
 #[derive(Debug, Clone)]
 pub struct Demo {
     /// The folder for text, output and the cluster's data.
@@ -32,7 +32,7 @@ pub struct Demo {
     pub bin_dir: PathBuf,
 }
 
-/// What was seen of the running job before and after the kill.
+/// An observation of the running job, before or after the kill.
 struct Seen {
     details: JobDetails,
     epoch: LeaderEpoch,
@@ -40,11 +40,11 @@ struct Seen {
 }
 
 impl Demo {
-    /// Runs everything; an error is the reason why the demo failed.
+    /// Runs the demo.
     ///
     /// # Errors
     ///
-    /// Whatever did not hold.
+    /// A step or a check fails.
     pub async fn run(&self) -> Result<()> {
         let input = self.dir.join("text");
         let text = text::write(&input, &self.example("generate_text"))?;
@@ -67,8 +67,8 @@ impl Demo {
         self.bin_dir.join("examples").join(name)
     }
 
-    /// How often the generated text has to be there so that the job outlives the kill by [`AFTER_KILL`]:
-    /// an embedded run over one copy tells this machine's speed.
+    /// Returns the number of text copies needed for the job to outlive the kill by [`AFTER_KILL`]. An embedded run over
+    /// one copy measures the machine's speed.
     fn calibrate(&self, text: &text::Text) -> Result<u32> {
         let begun = now();
         let output = self.dir.join("calibration");
@@ -104,7 +104,7 @@ impl Demo {
         Ok(cluster)
     }
 
-    /// Returns every process id that must be gone at the end.
+    /// Returns the ids of the processes that must have exited after the cluster stops.
     async fn kill_the_leader(&self, cluster: &mut LocalCluster, input: &Path) -> Result<Vec<u32>> {
         let output = self.dir.join("counts");
         let mut job = Command::new(self.example("word_count"))

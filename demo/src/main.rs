@@ -1,4 +1,4 @@
-//! `make demo`: a replicated cluster runs a real job, and does not notice when its master dies.
+//! `make demo`: a job keeps running on a replicated cluster while the leader is killed.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -7,11 +7,11 @@ use anyhow::{Context, Result};
 use clap::Parser;
 use tidemill_demo::Demo;
 
-/// Starts three coordinators and two task managers, counts the words of real and generated text, kills the leader with
-/// SIGKILL on the way, and checks everything that should hold then.
+/// Starts three coordinators and two task managers and counts the words of real and generated text. Kills the leader
+/// with SIGKILL during the job, then verifies the takeover and the output.
 #[derive(Parser)]
 struct Arguments {
-    /// The folder for text, output and the cluster's data; a temporary one if not given.
+    /// Folder for text, output and cluster data. Defaults to a temporary folder.
     #[arg(long)]
     dir: Option<PathBuf>,
 }

@@ -1,4 +1,4 @@
-//! A cluster seen from outside: conditions to wait for, processes, and files of an output.
+//! Helpers that observe a cluster from outside: polling, process liveness and output files.
 
 use std::future::Future;
 use std::path::Path;
@@ -7,16 +7,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use tidemill::job_client::JobClient;
 
-/// The longest that any condition may take on the slowest machine.
+/// Timeout for any condition, sized for the slowest machine.
 const LIMIT: Duration = Duration::from_secs(120);
-/// How often a condition is looked at.
 const POLL: Duration = Duration::from_millis(25);
 
-/// Waits until `poll` gives a value.
+/// Waits until `poll` returns a value.
 ///
 /// # Errors
 ///
-/// When it does not within the limit.
+/// The wait times out.
 pub async fn until<T, F: Future<Output = Option<T>>>(what: &str, poll: impl Fn() -> F) -> Result<T> {
     let wait = async {
         loop {
@@ -29,18 +28,18 @@ pub async fn until<T, F: Future<Output = Option<T>>>(what: &str, poll: impl Fn()
     tokio::time::timeout(LIMIT, wait).await.with_context(|| format!("waited {LIMIT:?} until {what}"))
 }
 
-/// Whether a process exists and is no zombie.
+/// Returns whether a process exists and is not a zombie.
 #[must_use]
 pub fn is_alive(process_id: u32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{process_id}/stat")).unwrap_or_default();
     stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
 }
 
-/// The lines of every file of an output, sorted.
+/// Returns the sorted lines of all files of an output.
 ///
 /// # Errors
 ///
-/// When the output is missing or not text.
+/// The output is missing or is not text.
 pub fn sorted_lines(output: &Path) -> Result<Vec<String>> {
     let mut files = vec![output.to_owned()];
     if output.is_dir() {
@@ -55,12 +54,12 @@ pub fn sorted_lines(output: &Path) -> Result<Vec<String>> {
     Ok(lines)
 }
 
-/// The time from `since` to the first write that any of the coordinators acknowledges. Fresh attempts all the time, at
-/// each of them, so that a client's back-off is not measured.
+/// Measures the time from `since` until any coordinator acknowledges a write. Probes each coordinator continuously with
+/// new clients to exclude client back-off.
 ///
 /// # Errors
 ///
-/// When no write is acknowledged for two minutes.
+/// No write is acknowledged within two minutes.
 pub async fn first_write(coordinators: &[String], since: Instant) -> Result<Duration> {
     let mut probes = tokio::task::JoinSet::new();
     for address in coordinators {
@@ -81,7 +80,7 @@ pub async fn first_write(coordinators: &[String], since: Instant) -> Result<Dura
     Ok(first.context("a probe")??.duration_since(since))
 }
 
-/// The monotonic clock, for figures that are printed.
+/// Reads the monotonic clock for printed measurements.
 #[must_use]
 #[expect(clippy::disallowed_methods, reason = "the demo and the benchmarks measure wall time")]
 pub fn now() -> Instant {

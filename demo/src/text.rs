@@ -1,4 +1,4 @@
-//! The demo's input: the machine's own documentation, and generated words in as many copies as the machine needs.
+//! The demo's input: the machine's documentation, plus copies of generated text scaled to the machine's speed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,9 +8,9 @@ use anyhow::{Context, Result, ensure};
 
 /// The size of the generated text; a copy is a hard link.
 const GENERATED_BYTES: u64 = 128 << 20;
-/// The most real text that is taken.
+/// Maximum total size of the real text.
 const REAL_BYTES: u64 = 32 << 20;
-/// Where a Debian machine keeps text.
+/// Documentation folders on Debian.
 const REAL_FOLDERS: [&str; 2] = ["/usr/share/common-licenses", "/usr/share/doc"];
 
 /// The input folder.
@@ -42,7 +42,7 @@ fn copy_real(folder: &Path) -> Result<usize> {
     let mut count = 0;
     for file in files {
         let Ok(mut text) = fs::read(&file) else { continue };
-        // Or `cat` would join the last word of one file with the first of the next.
+        // Without a final newline, `cat` would join this file's last word with the next file's first.
         if text.last().is_some_and(|last| *last != b'\n') {
             text.push(b'\n');
         }
@@ -58,7 +58,7 @@ fn copy_real(folder: &Path) -> Result<usize> {
     Ok(count)
 }
 
-/// Plain files that are not compressed.
+/// Collects regular files recursively, except `.gz` files.
 fn list(folder: &Path, files: &mut Vec<PathBuf>) {
     let Ok(entries) = fs::read_dir(folder) else { return };
     for path in entries.filter_map(|entry| Some(entry.ok()?.path())) {
@@ -72,12 +72,11 @@ fn list(folder: &Path, files: &mut Vec<PathBuf>) {
 }
 
 impl Text {
-    /// One copy of the generated text.
+    /// Returns the path of the first copy of the generated text.
     pub(super) fn generated(&self) -> PathBuf {
         self.copy(1)
     }
 
-    /// The folder of all of it.
     pub(super) fn folder(&self) -> &Path {
         &self.folder
     }
@@ -95,7 +94,7 @@ impl Text {
         Ok(self)
     }
 
-    /// The size of all of it.
+    /// Returns the total input size.
     pub(super) fn bytes(&self) -> Result<u64> {
         fs::read_dir(&self.folder)?.map(|entry| Ok(entry?.metadata()?.len())).sum()
     }

@@ -1,4 +1,4 @@
-//! The independent count: coreutils over the same text, compared line by line.
+//! Verifies the job's output against an independent word count by coreutils.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,11 +9,11 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::observe::sorted_lines;
 use crate::text::Text;
 
-/// Lower-case, split at whatever is no ASCII letter, digit or underscore, count.
+/// Pipeline that lower-cases the text and counts words of ASCII letters, digits and underscores.
 const COUNT: &str =
     r"cat -- %FILES% | LC_ALL=C tr A-Z a-z | LC_ALL=C tr -cs 'a-z0-9_' '\n' | LC_ALL=C sort -S 2G | uniq -c";
 
-/// Compares the job's output with what coreutils count, and prints the top words.
+/// Compares the job's output with the count by coreutils, and prints the top words.
 pub(super) fn check_counts(text: &Text, output: &Path) -> Result<()> {
     let generated = text.generated();
     let mut expected = count(&format!("'{}'/real-*.txt", text.folder().display()))?;
