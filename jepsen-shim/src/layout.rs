@@ -1,44 +1,44 @@
-//! What stands where in a control file, for those who read and write it: the preloaded library and the harness.
+//! Layout of the control file shared by the preloaded library and the harness.
 
-/// The variable that names the control file of a process.
+/// Environment variable with the path of a process's control file.
 pub const VARIABLE: &str = "TIDEMILL_CHAOS_CONTROL";
-/// How long the file is.
+/// Size of the control file.
 pub const BYTES: usize = 4096;
-/// Where the path begins whose files are concerned: all below it. It ends with a zero byte.
+/// Offset of a NUL-terminated path prefix. Faults affect only files under the prefix.
 pub const PREFIX: usize = 1024;
-/// Where the text begins that the names of concerned files contain, any if it is empty. It ends with a zero byte.
+/// Offset of a NUL-terminated substring that affected paths must contain. An empty string matches every path.
 pub const PART: usize = 3072;
 
-/// A number of eight bytes in the order of the machine; its place is `8 *` its value.
+/// A native-endian `u64` in the control file, at offset `8 * discriminant`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(usize)]
 pub enum Slot {
-    /// Counts the processes that have loaded the library.
+    /// Number of processes that have loaded the library.
     Loaded,
-    /// Not 0: `fsync` and `fdatasync` of concerned files say that they succeeded, and do nothing.
+    /// If nonzero, `fsync` and `fdatasync` of affected files succeed without syncing.
     SkipSync,
-    /// So many microseconds each of them takes longer.
+    /// Delay of each affected sync, in microseconds.
     DelaySync,
-    /// So many of them still fail, with `EIO`.
+    /// Number of affected syncs that will still fail with `EIO`.
     FailSync,
-    /// Not 0: writes to concerned files fail, with `ENOSPC`.
+    /// If nonzero, writes to affected files fail with `ENOSPC`.
     Full,
-    /// Counts calls of `fsync` and `fdatasync`.
+    /// Number of `fsync` and `fdatasync` calls.
     Syncs,
-    /// Counts those that were skipped.
+    /// Number of skipped syncs.
     Skipped,
-    /// Counts those that were delayed.
+    /// Number of delayed syncs.
     Delayed,
-    /// Counts calls that failed because they were told to.
+    /// Number of injected errors.
     Failed,
-    /// Counts writes.
+    /// Number of writes.
     Writes,
-    /// Counts renames.
+    /// Number of renames.
     Renames,
 }
 
 impl Slot {
-    /// Where it begins.
+    /// Returns the byte offset in the control file.
     #[must_use]
     pub const fn offset(self) -> usize {
         8 * self as usize

@@ -1,7 +1,8 @@
-//! Preloaded into a server, it stands between the program and the C library's calls that bring data to the disk. A control
-//! file that is mapped into the process says, at any moment, what becomes of them, and counts them.
+//! A preloaded library that intercepts a server's write, sync and rename calls to libc. A memory-mapped control file
+//! selects faults at run time and holds call counters.
 //!
-//! Without a control file it does nothing. It allocates nothing: `write` is called between a fork and an exec as well.
+//! Without a control file, calls pass through. The library never allocates, because `write` is also called between fork
+//! and exec.
 
 #![expect(
     unsafe_code,
@@ -18,29 +19,29 @@ pub mod layout;
 
 use layout::{BYTES, PART, PREFIX, Slot};
 
-/// The control file, once it is mapped.
+/// Address of the mapped control file; null until mapped.
 static CONTROL: AtomicPtr<c_void> = AtomicPtr::new(ptr::null_mut());
 
-/// The name of [`layout::VARIABLE`], as C wants it.
+/// [`layout::VARIABLE`] as a C string.
 const VARIABLE: &CStr = c"TIDEMILL_CHAOS_CONTROL";
 
-/// Called by the loader, before the program begins.
+/// Constructor that the loader runs before `main`.
 #[used]
 #[unsafe(link_section = ".init_array")]
 static LOAD: extern "C" fn() = load;
 
 extern "C" fn load() {
-    // SAFETY: nothing else runs yet, so that nobody changes the environment, which the loader has set up.
+    // SAFETY: the loader has set up the environment, and no other thread is running that could modify it.
     let path = unsafe { libc::getenv(VARIABLE.as_ptr()) };
     if !path.is_null() {
-        // SAFETY: a text of the environment, which ends with a zero.
+        // SAFETY: a non-null result of `getenv` is a NUL-terminated string.
         map(unsafe { CStr::from_ptr(path) });
     }
 }
 
-/// Maps a control file. One that cannot be has no effect, which the harness sees by what it does not count.
+/// Maps a control file. Errors are ignored; the harness detects them because the counters do not advance.
 fn map(path: &CStr) {
-    // SAFETY: plain calls; the mapping is never taken away.
+    // SAFETY: `path` is NUL-terminated, the kernel chooses the address, and the mapping is never unmapped.
     unsafe {
         let file = libc::open(path.as_ptr(), libc::O_RDWR | libc::O_CLOEXEC);
         if file < 0 {
@@ -56,13 +57,14 @@ fn map(path: &CStr) {
     }
 }
 
-/// A number of the control file, if there is one.
+/// Returns a slot, or `None` if no control file is mapped.
 fn slot(slot: Slot) -> Option<&'static AtomicU64> {
     let control = CONTROL.load(Ordering::Acquire);
     if control.is_null() {
         return None;
     }
-    // SAFETY: the mapping is of `BYTES`, begins at a page, and stays; everybody in this process uses it by atomics.
+    // SAFETY: the mapping is `BYTES` long, page-aligned and never unmapped. This process accesses slots only
+    // atomically.
     Some(unsafe { &*control.cast::<u8>().add(slot.offset()).cast::<AtomicU64>() })
 }
 
@@ -76,12 +78,13 @@ fn count(what: Slot) {
     }
 }
 
-/// The text that begins at an offset of the control file.
+/// Reads the NUL-terminated string at an offset of the control file.
 fn text(from: usize, buffer: &mut [u8; BYTES]) -> &[u8] {
     let control = CONTROL.load(Ordering::Acquire).cast::<u8>();
     let mut length = 0;
     while !control.is_null() && from + length < BYTES {
-        // SAFETY: within the mapping. The harness may write it at the same time: then a mixture is read, of bytes.
+        // SAFETY: the offset is within the mapping. A concurrent write by the harness only yields a mix of old and new
+        // bytes.
         let byte = unsafe { control.add(from + length).read_volatile() };
         if byte == 0 {
             break;
@@ -92,16 +95,16 @@ fn text(from: usize, buffer: &mut [u8; BYTES]) -> &[u8] {
     &buffer[..length]
 }
 
-/// Whether the control file is about this open file.
+/// Returns whether the descriptor's path matches the control file's filters.
 fn concerns(file: c_int) -> bool {
     let mut link = [0_u8; 40];
     let mut path = [0_u8; BYTES];
     let mut wanted = [0_u8; BYTES];
-    // The array is longer than any number makes this, and ends with a zero.
+    // The array fits any descriptor number, and its last byte stays NUL.
     if write!(&mut link[..39], "/proc/self/fd/{file}").is_err() {
         return false;
     }
-    // SAFETY: both point to arrays of this function, and the lengths are theirs.
+    // SAFETY: both pointers refer to local arrays. `link` is NUL-terminated, and the length is that of `path`.
     let length =
         unsafe { libc::readlink(link.as_ptr().cast::<c_char>(), path.as_mut_ptr().cast::<c_char>(), path.len()) };
     let Some(path) = usize::try_from(length).ok().and_then(|length| path.get(..length)) else { return false };
@@ -113,15 +116,15 @@ fn concerns(file: c_int) -> bool {
     part.is_empty() || path.windows(part.len()).any(|window| window == part)
 }
 
-/// Ends a call the way the C library does.
+/// Sets `errno` and returns -1, as libc does.
 fn fails_with(error: c_int) -> isize {
     count(Slot::Failed);
-    // SAFETY: the C library's own, of this thread.
+    // SAFETY: libc returns a valid pointer to this thread's `errno`.
     unsafe { *libc::__errno_location() = error };
     -1
 }
 
-/// What becomes of a sync; none: the kernel shall do it.
+/// Applies sync faults. Returns the injected result, or `None` if the real sync should run.
 fn sync(file: c_int) -> Option<c_int> {
     count(Slot::Syncs);
     let delay = value(Slot::DelaySync);
@@ -145,63 +148,63 @@ fn sync(file: c_int) -> Option<c_int> {
     None
 }
 
-/// Whether a write finds the disk full.
+/// Counts a write and returns whether it must fail with `ENOSPC`.
 fn is_full(file: c_int) -> bool {
     count(Slot::Writes);
     value(Slot::Full) != 0 && concerns(file)
 }
 
-/// The kernel's `fsync`, or what the control file says.
+/// Replaces `fsync`, injecting the configured faults.
 #[unsafe(no_mangle)]
 pub extern "C" fn fsync(file: c_int) -> c_int {
-    // SAFETY: the kernel's call with the caller's own argument.
+    // SAFETY: forwards the caller's argument to the system call.
     sync(file).unwrap_or_else(|| unsafe { libc::syscall(libc::SYS_fsync, file) as c_int })
 }
 
-/// The kernel's `fdatasync`, or what the control file says.
+/// Replaces `fdatasync`, injecting the configured faults.
 #[unsafe(no_mangle)]
 pub extern "C" fn fdatasync(file: c_int) -> c_int {
-    // SAFETY: the kernel's call with the caller's own argument.
+    // SAFETY: forwards the caller's argument to the system call.
     sync(file).unwrap_or_else(|| unsafe { libc::syscall(libc::SYS_fdatasync, file) as c_int })
 }
 
-/// The kernel's `write`, or what the control file says.
+/// Replaces `write`, injecting the configured faults.
 ///
 /// # Safety
 ///
-/// As the C library's: `bytes` is the beginning of `length` bytes.
+/// As in libc, `bytes` must point to `length` readable bytes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn write(file: c_int, bytes: *const c_void, length: usize) -> isize {
     if is_full(file) {
         return fails_with(libc::ENOSPC);
     }
-    // SAFETY: the kernel's call with the caller's own arguments.
+    // SAFETY: forwards the caller's arguments to the system call.
     unsafe { libc::syscall(libc::SYS_write, file, bytes, length) as isize }
 }
 
-/// The kernel's `pwrite64`, or what the control file says.
+/// Replaces `pwrite64`, injecting the configured faults.
 ///
 /// # Safety
 ///
-/// As the C library's: `bytes` is the beginning of `length` bytes.
+/// As in libc, `bytes` must point to `length` readable bytes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn pwrite64(file: c_int, bytes: *const c_void, length: usize, offset: i64) -> isize {
     if is_full(file) {
         return fails_with(libc::ENOSPC);
     }
-    // SAFETY: the kernel's call with the caller's own arguments.
+    // SAFETY: forwards the caller's arguments to the system call.
     unsafe { libc::syscall(libc::SYS_pwrite64, file, bytes, length, offset) as isize }
 }
 
-/// The kernel's `rename`, counted.
+/// Replaces `rename` and counts the calls.
 ///
 /// # Safety
 ///
-/// As the C library's: both are texts that end with a zero.
+/// As in libc, both arguments must be NUL-terminated strings.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn rename(from: *const c_char, to: *const c_char) -> c_int {
     count(Slot::Renames);
-    // SAFETY: the kernel's call with the caller's own arguments.
+    // SAFETY: forwards the caller's arguments to the system call.
     unsafe { libc::syscall(libc::SYS_renameat2, libc::AT_FDCWD, from, libc::AT_FDCWD, to, 0) as c_int }
 }
 
@@ -215,12 +218,12 @@ mod tests {
 
     use super::*;
 
-    /// What the harness does.
+    /// Writes a slot as the harness does.
     fn set(control: &File, slot: Slot, value: u64) {
         control.write_all_at(&value.to_ne_bytes(), slot.offset() as u64).expect("writable");
     }
 
-    // One test, for there is one control file in a process. Its own calls are intercepted as well.
+    // A single test, because a process has one control file. The test's own calls are intercepted too.
     #[test]
     fn calls_skip_wait_and_fail_as_the_control_file_says() {
         let folder = tempfile::tempdir().expect("a folder");
