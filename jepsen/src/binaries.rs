@@ -7,27 +7,24 @@ use tidemill_model::mutant::Mutant;
 
 use crate::shim::LIBRARY;
 
-/// Where the binaries are.
 #[derive(Debug, Clone)]
 pub struct Binaries {
-    /// `tidemill-coordinator`.
     pub coordinator: PathBuf,
-    /// `tidemill-taskmanager`.
     pub task_manager: PathBuf,
     /// `tidemill-jepsen-job`.
     pub job: PathBuf,
-    /// The library that is preloaded into servers, if it is there and they load it.
+    /// Path of the preloaded library, which may not exist.
     pub library: PathBuf,
-    /// The known bug that servers are told to put back; only binaries with the feature `mutants` do.
+    /// Bug to inject into binaries built with the feature `mutants`; `None`: no bug.
     pub mutant: Option<Mutant>,
 }
 
 impl Binaries {
-    /// Finds them in `$TIDEMILL_BIN_DIR`, else beside this executable.
+    /// Finds the binaries in `$TIDEMILL_BIN_DIR`, or by default next to this executable.
     ///
     /// # Errors
     ///
-    /// When one is missing.
+    /// A binary is missing.
     pub fn find() -> anyhow::Result<Self> {
         let folder = match std::env::var_os("TIDEMILL_BIN_DIR") {
             Some(folder) => PathBuf::from(folder),

@@ -1,4 +1,4 @@
-//! Known bugs that can be put back: those that servers are built with, and those that the preloaded library makes of any.
+//! Known bugs that the harness can inject, through a `mutants` build or the preloaded library.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,21 +10,20 @@ use crate::cluster::Cluster;
 use crate::host::Role;
 use crate::shim::{Control, Slot};
 
-/// One bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
-    /// In servers that are built with the feature `mutants`.
+    /// Requires servers built with the feature `mutants`.
     Server(Mutant),
-    /// In what servers leave to the disk.
+    /// Injected by the preloaded library.
     Disk(DiskBug),
 }
 
-/// A bug of coordinators that any disk with power hides.
+/// A coordinator bug that only power loss exposes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskBug {
     /// Appends to the Raft log are acknowledged without having been synced.
     UnsyncedLog,
-    /// A file is renamed to its final name before what is in it has been synced.
+    /// The identity file is renamed into place before its content is synced.
     UnsyncedIdentity,
 }
 
@@ -38,7 +37,7 @@ impl DiskBug {
         }
     }
 
-    /// What the names of the files contain whose syncs are skipped.
+    /// Returns the path substring that selects the files whose syncs are skipped.
     fn files(self) -> &'static str {
         match self {
             Self::UnsyncedLog => ".log",
@@ -46,8 +45,8 @@ impl DiskBug {
         }
     }
 
-    /// Whether servers have it from the beginning, or only in phases that cut their power: a log that was never synced
-    /// would leave nothing to start from.
+    /// Returns whether the bug is active from boot rather than only in power-loss phases. A log that was never synced
+    /// would leave nothing to recover from.
     fn is_there_from_the_start(self) -> bool {
         match self {
             Self::UnsyncedLog => false,
@@ -55,11 +54,11 @@ impl DiskBug {
         }
     }
 
-    /// Before the servers are started.
+    /// Configures the bug before the servers start.
     ///
     /// # Errors
     ///
-    /// When servers cannot be told.
+    /// A control file is missing or cannot be written.
     pub fn before_boot(self, cluster: &Cluster) -> anyhow::Result<()> {
         self.on_each(cluster, |control| {
             control.only(self.files())?;
@@ -67,20 +66,20 @@ impl DiskBug {
         })
     }
 
-    /// When a phase begins that cuts the power of servers.
+    /// Enables the bug at the start of a power-loss phase.
     ///
     /// # Errors
     ///
-    /// When servers cannot be told.
+    /// A control file is missing or cannot be written.
     pub fn before_power_loss(self, cluster: &Cluster) -> anyhow::Result<()> {
         self.on_each(cluster, |control| control.set(Slot::SkipSync, 1))
     }
 
-    /// When such a phase ends; how many syncs were skipped until then.
+    /// Disables the bug after a power-loss phase. Returns the number of syncs skipped so far.
     ///
     /// # Errors
     ///
-    /// When servers cannot be told.
+    /// A control file is missing or inaccessible.
     pub fn after_power_loss(self, cluster: &Cluster) -> anyhow::Result<u64> {
         let mut skipped = 0;
         self.on_each(cluster, |control| {
@@ -96,7 +95,7 @@ impl DiskBug {
 }
 
 impl Bug {
-    /// Why it cannot be put back here; none: it can.
+    /// Returns the missing capability, or `None` if this machine can inject the bug.
     #[must_use]
     pub fn missing(self) -> Option<String> {
         match self {

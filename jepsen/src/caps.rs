@@ -1,4 +1,4 @@
-//! What this machine lets the harness do: each capability with the reason where it is missing.
+//! Probes the machine for the capabilities that the harness uses.
 
 use std::fs::File;
 use std::sync::OnceLock;
@@ -11,18 +11,16 @@ use crate::process::cgroup::Cgroup;
 use crate::topo::command::run;
 use crate::{disk, shim};
 
-/// One capability.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Capability {
-    /// Its name.
     pub name: &'static str,
-    /// What needs it.
+    /// Features that need the capability.
     pub for_what: &'static str,
-    /// None: it is there.
+    /// Reason why the capability is missing; `None`: available.
     pub missing: Option<String>,
 }
 
-/// Everything the harness may want of a machine. Tried once: it does not change while the harness runs.
+/// Returns all capabilities. The probes run once per process.
 pub fn all() -> &'static [Capability] {
     static TRIED: OnceLock<Vec<Capability>> = OnceLock::new();
     TRIED.get_or_init(try_all)
@@ -47,21 +45,20 @@ fn try_all() -> Vec<Capability> {
     ]
 }
 
-/// Why a network of the kernel cannot be built here; none: it can.
+/// Returns why a veth network cannot be built, or `None` if it can.
 #[must_use]
 pub fn lacks_veth() -> Option<String> {
     let needed = ["root", "ip", "nft", "namespaces"];
     needed.into_iter().find_map(lacks)
 }
 
-/// Why this capability is missing; none: it is there.
+/// Returns why the capability is missing, or `None` if it is available.
 #[must_use]
 pub fn lacks(name: &str) -> Option<String> {
     let capability = all().iter().find(|capability| capability.name == name)?;
     capability.missing.as_ref().map(|why| format!("{name}: {why}"))
 }
 
-/// Whether this capability is there.
 #[must_use]
 pub fn has(name: &str) -> bool {
     lacks(name).is_none()
@@ -72,7 +69,7 @@ fn root() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Names of trial objects have no run's form, so that `clean` and other runs leave them alone.
+/// Returns a name for probe objects. The prefix differs from a run's, so `clean` and other runs ignore them.
 fn trial() -> String {
     format!("tmjt-{}", std::process::id())
 }
@@ -104,7 +101,7 @@ fn procfs() -> anyhow::Result<()> {
 }
 
 fn netem() -> anyhow::Result<()> {
-    // The kernel's own list of what it was built with, where it has one.
+    // Not every kernel exposes its build configuration.
     File::open("/proc/config.gz").context("read the kernel's configuration")?;
     let text = run("zcat", &["/proc/config.gz"], "")?;
     anyhow::ensure!(

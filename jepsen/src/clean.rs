@@ -1,4 +1,4 @@
-//! What dead runs left: told from what living ones use by the locks that die with their harness.
+//! Cleanup after dead runs. A run is dead when no harness holds its lock.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,11 +12,11 @@ use crate::lock::{self, Lock};
 use crate::process::{cgroup, procfs};
 use crate::topo::veth;
 
-/// Removes what every dead run left; what was done, in words.
+/// Removes the leftovers of all dead runs and returns a summary line for each.
 ///
 /// # Errors
 ///
-/// When something stays.
+/// A resource cannot be removed.
 pub fn all() -> anyhow::Result<Vec<String>> {
     let mut done = Vec::new();
     let mut runs: BTreeSet<String> = lock::runs().into_iter().collect();
@@ -25,7 +25,7 @@ pub fn all() -> anyhow::Result<Vec<String>> {
     runs.extend(cgroup::mount_point().into_iter().flat_map(|mount| named(&mount.to_string_lossy())));
     runs.extend(processes().into_iter().map(|(run, _)| run));
     for run in runs {
-        // A lock that cannot be taken is of a run that lives.
+        // A held lock belongs to a live run.
         if let Some(lock) = Lock::take(&run)? {
             let killed = kill_processes(&run)?;
             let cgroups = cgroup::remove_all(&run)?;
@@ -40,7 +40,7 @@ pub fn all() -> anyhow::Result<Vec<String>> {
     Ok(done)
 }
 
-/// What is left of a run, in words.
+/// Describes the remaining resources of a run.
 #[must_use]
 pub fn left_of(run: &str) -> Vec<String> {
     let processes = processes().into_iter().filter(|(of, _)| of == run).map(|(_, id)| format!("process {id}"));
@@ -56,13 +56,13 @@ fn names(folder: &str) -> Vec<String> {
     entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
 }
 
-/// The runs that objects `tmj-<run>` or `tmj-<run>-...` of a folder belong to.
+/// Extracts run names from a folder's `tmj-<run>` and `tmj-<run>-...` entries.
 fn named(folder: &str) -> Vec<String> {
     let run = |name: String| name.strip_prefix("tmj-").and_then(|rest| rest.split('-').next()).map(str::to_owned);
     names(folder).into_iter().filter_map(run).collect()
 }
 
-/// This user's processes that carry a run's name in their environment; another user's runs have locks elsewhere.
+/// Lists this user's processes with a run name in their environment. Other users keep their locks in other folders.
 fn processes() -> Vec<(String, u32)> {
     let own = std::process::id();
     let user = rustix::process::geteuid().as_raw();
@@ -83,7 +83,7 @@ fn kill_processes(run: &str) -> anyhow::Result<usize> {
     let ids: Vec<u32> = processes().into_iter().filter(|(of, _)| of == run).map(|(_, id)| id).collect();
     for id in &ids {
         let id = i32::try_from(*id).ok().and_then(Pid::from_raw).context("a process id")?;
-        // It may have ended meanwhile.
+        // The process may already have exited.
         let _ = kill_process(id, Signal::KILL);
     }
     Ok(ids.len())

@@ -1,4 +1,4 @@
-//! One worker's hands: calls each coordinator once, never again, and writes down what came of it.
+//! A worker's client, which sends each call without retries and records the outcome.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,10 +13,10 @@ use crate::clock;
 use crate::history::{Answer, CallKind, Op, Outcome};
 use crate::host::Host;
 
-/// How long one call may take: longer than an election, so that few outcomes are unknown.
+/// Longer than an election, so that few outcomes are unknown.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The history while it is made.
+/// Shared collector of the history.
 #[derive(Debug, Clone, Default)]
 pub struct Recorder {
     ops: Arc<Mutex<Vec<Op>>>,
@@ -24,18 +24,17 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Takes note of a call.
     pub fn push(&self, op: Op) {
         self.ops.lock().unwrap_or_else(PoisonError::into_inner).push(op);
     }
 
-    /// The number of a fresh logical process.
+    /// Allocates a logical process id.
     #[must_use]
     pub fn fresh_client(&self) -> u64 {
         self.clients.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// What has been recorded, in the order of calls.
+    /// Returns the recorded operations, sorted by call time.
     #[must_use]
     pub fn history(&self) -> Vec<Op> {
         let mut ops = self.ops.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -44,31 +43,26 @@ impl Recorder {
     }
 }
 
-/// Which coordinator a worker asks.
+/// A worker's choice of coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Preference {
-    /// Whoever answered last; after a failure the next one.
+    /// Uses one coordinator until a call fails, then moves to the next.
     Roaming,
-    /// Always this one, also when it is cut off.
+    /// Always uses this coordinator, even while it is isolated.
     Pinned(Host),
 }
 
-/// What is asked.
 #[derive(Debug, Clone)]
 pub enum Request {
-    /// Of the chaos API.
+    /// A register or list operation of the chaos API.
     Chaos(CallKind),
-    /// Submits a job.
     Submit(Box<JobSpec>),
-    /// Cancels one.
     Cancel(JobId),
-    /// Asks for one.
     Get(JobId),
-    /// Lists all.
     List,
 }
 
-/// One worker's client. Never has two calls under way.
+/// A worker's client, with at most one call in flight.
 pub struct Client {
     number: u64,
     recorder: Recorder,
@@ -78,7 +72,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of the coordinators with these client addresses.
+    /// Creates a client from the coordinators' client addresses.
     #[must_use]
     pub fn new(recorder: Recorder, coordinators: &BTreeMap<Host, String>, preference: Preference) -> Self {
         let coordinators: Vec<(Host, OnceClient)> = coordinators
@@ -90,7 +84,7 @@ impl Client {
         Self { number: recorder.fresh_client(), recorder, coordinators, preference, current }
     }
 
-    /// Asks once and writes down what came of it; whether it was answered.
+    /// Sends the request once and records the outcome. Returns whether the outcome is `ok`.
     pub async fn call(&mut self, phase: &str, key: &str, request: Request) -> bool {
         let Some((host, once)) = self.coordinators.get(self.current) else { return false };
         let node = host.to_string();
@@ -109,7 +103,7 @@ impl Client {
         let client = self.number;
         self.recorder.push(Op { client, phase, call_kind, key, call, returned, outcome, raft_index, node });
         if unknown {
-            // The old call may still take effect: its process never ends.
+            // The call may still take effect, so its logical process cannot be reused.
             self.number = self.recorder.fresh_client();
         }
         if !answered && self.preference == Preference::Roaming {

@@ -1,4 +1,4 @@
-//! The clients' host: a runtime whose threads are all in its network.
+//! The client host: a Tokio runtime whose threads run in that host's network.
 
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,9 +12,7 @@ use tokio::task::JoinHandle;
 
 use crate::topo::Entrance;
 
-/// How many threads serve the clients.
 const THREADS: usize = 2;
-/// How long one look over HTTP may take.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The runtime on the clients' host.
@@ -28,9 +26,9 @@ impl Clients {
     ///
     /// # Errors
     ///
-    /// When the host cannot be entered.
+    /// The host's network cannot be entered.
     pub fn start(entrance: &Entrance) -> anyhow::Result<Self> {
-        // Threads are born where their parent is: the runtime is built by one that has moved.
+        // Threads inherit their parent's network namespace, so a thread inside the namespace builds the runtime.
         let built = std::thread::scope(|scope| {
             let build = || -> anyhow::Result<Runtime> {
                 entrance.enter()?;
@@ -44,16 +42,16 @@ impl Clients {
         Ok(Self { runtime })
     }
 
-    /// Has something done beside everything else.
+    /// Spawns a task on the client host.
     pub fn spawn<T: Send + 'static>(&self, what: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         self.runtime.spawn(what)
     }
 
-    /// Has something done there and waits for it.
+    /// Runs a future on the client host and blocks until it completes.
     ///
     /// # Errors
     ///
-    /// When it panics.
+    /// The future panics.
     pub fn run<T: Send + 'static>(&self, what: impl Future<Output = T> + Send + 'static) -> anyhow::Result<T> {
         let (tell, told) = tokio::sync::oneshot::channel();
         // The receiver waits just below.
@@ -61,17 +59,17 @@ impl Clients {
         told.blocking_recv().context("a client's task ended without an answer")
     }
 
-    /// Stops everything that still runs there.
+    /// Shuts down the runtime and its remaining tasks.
     pub fn stop(self) {
         self.runtime.shutdown_timeout(Duration::from_secs(2));
     }
 }
 
-/// What an HTTP server answers to a GET: the status and the body.
+/// Sends a GET request and returns the status and body.
 ///
 /// # Errors
 ///
-/// When there is no answer in time.
+/// The request fails or times out.
 pub async fn http_get(address: Ipv4Addr, port: u16, path: &str) -> anyhow::Result<(u16, String)> {
     let ask = async {
         let mut stream = TcpStream::connect(SocketAddr::from((address, port))).await.context("connect")?;

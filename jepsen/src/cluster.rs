@@ -1,4 +1,4 @@
-//! The cluster under test: real binaries on the hosts of a network, as somebody would start them by hand.
+//! The cluster under test: real binaries on network hosts, started as an operator would start them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,11 +22,10 @@ pub use disks::{Controls, Disks};
 const CLIENT_PORT: u16 = 6123;
 /// The Raft port of every coordinator.
 const RAFT_PORT: u16 = 6124;
-/// The HTTP ports.
+/// HTTP ports of coordinators and task managers, in that order.
 const HTTP_PORTS: [u16; 2] = [8081, 8082];
-/// How long anything may take to become ready on the slowest machine.
+/// Timeout for any readiness condition, sized for the slowest machine.
 const READY_LIMIT: Duration = Duration::from_secs(60);
-/// How often a condition is looked at.
 const POLL: Duration = Duration::from_millis(50);
 /// Task slots of each task manager.
 const SLOTS: u8 = 2;
@@ -36,30 +35,27 @@ mod health;
 mod jobs;
 pub(crate) mod workers;
 
-/// Where a run's files are.
 #[derive(Debug, Clone)]
 pub struct Folders {
-    /// Data directories, one for each host; dropped when the run succeeds.
+    /// Data directories, one per host; deleted after a successful run.
     pub data: PathBuf,
-    /// What processes print.
+    /// Standard output and error of the processes.
     pub logs: PathBuf,
-    /// What the streaming job puts out.
+    /// Output of the streaming job.
     pub output: PathBuf,
-    /// What servers write down about themselves.
+    /// Event logs of the servers.
     pub events: PathBuf,
 }
 
 /// The processes of a run.
 pub struct Cluster {
-    /// The network.
     pub net: Box<dyn Net>,
-    /// The clients' host.
     pub clients: Clients,
-    /// The disks that can lose their power; or why there are none.
+    /// Per-host disks for power-loss faults.
     pub disks: Disks,
-    /// The disk of what all hosts share: checkpoints, and the output of jobs over a sequence; or why it has none.
+    /// Shared disk for checkpoints and sequence output, or the reason why it is unavailable.
     pub store: Result<Disk, String>,
-    /// What the syncs of servers are told; or why they cannot be.
+    /// Control files of the preloaded library.
     pub controls: Controls,
     run: String,
     binaries: Binaries,
@@ -70,7 +66,7 @@ pub struct Cluster {
     incarnations: BTreeMap<Host, u32>,
 }
 
-/// How a cluster contains its processes.
+/// Mechanism that tracks a host's processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Containment {
     /// A cgroup for each host.
@@ -80,11 +76,11 @@ pub enum Containment {
 }
 
 impl Cluster {
-    /// An empty cluster on a network.
+    /// Prepares the hosts without starting any server.
     ///
     /// # Errors
     ///
-    /// When the clients' host, the cgroups or the disks cannot be set up.
+    /// The client host, the cgroups or the disks cannot be set up.
     pub fn new(
         run: &str,
         net: Box<dyn Net>,
@@ -122,54 +118,53 @@ impl Cluster {
         })
     }
 
-    /// The hosts of a role.
     #[must_use]
     pub fn hosts(&self, role: Role) -> Vec<Host> {
         self.hosts.iter().copied().filter(|host| host.role == role).collect()
     }
 
-    /// The client addresses of all coordinators.
+    /// Returns the client addresses of all coordinators.
     #[must_use]
     pub fn addresses(&self) -> BTreeMap<Host, String> {
         let address = |host: Host| format!("{}:{CLIENT_PORT}", self.net.address(host));
         self.hosts(Role::Coordinator).into_iter().map(|host| (host, address(host))).collect()
     }
 
-    /// Where jobs keep their checkpoints.
+    /// Returns the checkpoint folder.
     #[must_use]
     pub fn checkpoints(&self) -> PathBuf {
         self.stored("checkpoints")
     }
 
-    /// A place in what all hosts share.
+    /// Returns a path in the shared store.
     #[must_use]
     pub fn stored(&self, name: &str) -> PathBuf {
         self.folders.data.join(disks::STORE).join(name)
     }
 
-    /// The data directory of a host.
+    /// Returns the data directory of a host.
     #[must_use]
     pub fn data(&self, host: Host) -> PathBuf {
         self.folders.data.join(host.to_string())
     }
 
-    /// Where other coordinators find one.
     #[must_use]
     pub fn raft_address(&self, host: Host) -> String {
         format!("{}:{RAFT_PORT}", self.net.address(host))
     }
 
-    /// A client of all coordinators.
+    /// Creates a client of all coordinators.
     #[must_use]
     pub fn client(&self, timeout: Duration) -> JobClient {
         JobClient::new(self.addresses().into_values().collect()).with_timeout(timeout)
     }
 
-    /// Starts coordinators, makes them a cluster, starts task managers, waits until all are there.
+    /// Starts the coordinators, initialises the cluster, then starts the task managers and waits for their
+    /// registration.
     ///
     /// # Errors
     ///
-    /// When something does not come up in time.
+    /// A process is not ready in time.
     pub fn boot(&mut self) -> anyhow::Result<()> {
         let coordinators = self.hosts(Role::Coordinator);
         for host in &coordinators {
@@ -193,7 +188,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// When one runs already, or it does not start.
+    /// The host already has a process, or the start fails.
     pub fn start(&mut self, host: Host) -> anyhow::Result<()> {
         let mut program = match host.role {
             Role::Coordinator => self.coordinator(host),
@@ -213,7 +208,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a program on a host, whatever runs there.
+    /// Starts a program on a host, even if the host already has a process.
     fn begin(&mut self, host: Host, program: &Program) -> anyhow::Result<Process> {
         let incarnation = self.incarnations.entry(host).or_insert(0);
         *incarnation += 1;
@@ -224,11 +219,11 @@ impl Cluster {
         Ok(process)
     }
 
-    /// What a process says on its standard error.
+    /// Reads a process's standard error log.
     ///
     /// # Errors
     ///
-    /// When it cannot be read.
+    /// The log cannot be read.
     pub fn log(&self, process: &Process) -> anyhow::Result<String> {
         let path = self.folders.logs.join(format!("{}-{}.err", process.host, process.incarnation));
         std::fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))
@@ -251,7 +246,7 @@ impl Cluster {
             format!("coordinator.join={}", join.join(",")),
             format!("events.dir={}", self.folders.events.display()),
             "coordinator.chaos-api=true".to_owned(),
-            // Clients look at jobs long after they have ended.
+            // Clients query jobs long after the jobs have ended.
             "coordinator.history.size=100000".to_owned(),
         ];
         self.program(&self.binaries.coordinator, &options)
@@ -263,42 +258,42 @@ impl Cluster {
         Program { path: path.to_owned(), arguments, environment: self.environment() }
     }
 
-    /// How a host's process ended, if it has.
+    /// Describes how a host's process exited, or returns `None` while it runs.
     ///
     /// # Errors
     ///
-    /// When the system does not tell.
+    /// The exit status cannot be queried.
     pub fn exited(&mut self, host: Host) -> anyhow::Result<Option<String>> {
         let Some(process) = self.processes.get_mut(&host) else { return Ok(Some("it was stopped".to_owned())) };
         Ok(process.exited()?.map(crate::process::ended))
     }
 
-    /// A host's process, while it runs.
+    /// Returns a host's process, or `None` if it was not started or was taken.
     #[must_use]
     pub fn process(&self, host: Host) -> Option<&Process> {
         self.processes.get(&host)
     }
 
-    /// Takes a host's process out, so that somebody else may end it.
+    /// Transfers ownership of a host's process to the caller.
     pub fn take(&mut self, host: Host) -> Option<Process> {
         self.processes.remove(&host)
     }
 
-    /// What the leader says of the cluster.
+    /// Fetches the cluster status from the leader.
     ///
     /// # Errors
     ///
-    /// When there is none within some seconds.
+    /// No leader answers in time.
     pub fn leader_status(&self) -> anyhow::Result<ClusterStatus> {
         let client = self.client(Duration::from_secs(8));
         self.clients.run(async move { client.leader_status().await })?.context("ask the leader")
     }
 
-    /// Which coordinator leads.
+    /// Returns the leader's host.
     ///
     /// # Errors
     ///
-    /// When there is none within some seconds.
+    /// No leader answers in time.
     pub fn leader(&self) -> anyhow::Result<Host> {
         let status = self.leader_status()?;
         let name = &status.leader().context("the leader names itself")?.name;
@@ -317,11 +312,11 @@ impl Cluster {
         })
     }
 
-    /// Waits until `look` finds something.
+    /// Polls until `look` returns a value.
     ///
     /// # Errors
     ///
-    /// When it does not in time, or cannot.
+    /// The wait times out, or `look` fails.
     pub fn until<T>(
         &mut self,
         what: &str,
@@ -339,11 +334,11 @@ impl Cluster {
         }
     }
 
-    /// Stops every process, first by SIGTERM; what was left of them after that.
+    /// Stops every process, trying SIGTERM first. Returns descriptions of the processes that remain.
     ///
     /// # Errors
     ///
-    /// When a process cannot be signalled.
+    /// A process cannot be signalled.
     pub fn stop(&mut self) -> anyhow::Result<Vec<String>> {
         let order = [Role::Client, Role::TaskManager, Role::Coordinator];
         for role in order {

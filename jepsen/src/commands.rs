@@ -1,4 +1,4 @@
-//! What the command line can do.
+//! The subcommands of the harness.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::topo::proxy::ProxyNet;
 use crate::topo::veth::VethNet;
 use crate::{caps, check, clock};
 
-/// Breaks a Tidemill cluster of real processes by a seeded schedule, and judges what clients and tasks saw.
+/// Injects faults into a real Tidemill cluster on a seeded schedule, and checks what clients and tasks observed.
 #[derive(Debug, Parser)]
 #[command(version)]
 pub struct Arguments {
@@ -34,7 +34,7 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Says what this machine lets the harness do.
+    /// Lists the capabilities available on this machine.
     Doctor,
     /// Runs a suite.
     Run(RunArguments),
@@ -45,69 +45,68 @@ enum Command {
         #[command(flatten)]
         placement: Placement,
     },
-    /// Judges a stored run again.
+    /// Checks a stored run again.
     Check {
         /// The run's folder.
         run: PathBuf,
     },
-    /// Draws a stored run's report again.
+    /// Regenerates the report of a stored run.
     Report {
         /// The run's folder.
         run: PathBuf,
     },
-    /// Writes a stored history in the forms of other checkers: `history.edn` and `history.jsonl`.
+    /// Exports a stored history for other checkers: `history.edn` and `history.jsonl`.
     Export {
         /// The run's folder.
         run: PathBuf,
     },
-    /// Puts known bugs back, one by one, and sees whether the checker named for each finds it; most need servers that are
+    /// Injects known bugs one at a time and verifies that the expected checker finds each. Most bugs require servers
     /// built with the feature `mutants`.
     Mutants {
-        /// Only these.
+        /// Comma-separated bugs to inject. Defaults to all.
         #[arg(long, value_delimiter = ',')]
         only: Vec<String>,
-        /// What chance is made from.
+        /// Random seed.
         #[arg(long, default_value_t = 1)]
         seed: u64,
         #[command(flatten)]
         placement: Placement,
     },
-    /// Removes what runs that died have left: processes, namespaces, cgroups, disks, lock files.
+    /// Removes the leftovers of dead runs: processes, namespaces, cgroups, disks and lock files.
     Clean,
 }
 
 #[derive(Debug, clap::Args)]
 struct RunArguments {
-    /// Which suite.
+    /// Suite to run.
     #[arg(long, value_enum, default_value_t = Suite::Smoke)]
     suite: Suite,
-    /// What chance is made from; the time, if it is not given.
+    /// Random seed. Defaults to the current time.
     #[arg(long)]
     seed: Option<u64>,
-    /// How long the random suite breaks things, in seconds.
+    /// Length of the random suite's fault phase, in seconds.
     #[arg(long, default_value_t = 60)]
     time: u64,
-    /// A known bug to put back: `unsynced-log`, `unsynced-identity`, or one of servers that are built with the feature
-    /// `mutants`.
+    /// Known bug to inject: `unsynced-log`, `unsynced-identity`, or a bug of servers built with the feature `mutants`.
     #[arg(long)]
     mutant: Option<Bug>,
     #[command(flatten)]
     placement: Placement,
 }
 
-/// Where a run takes place and what it leaves.
+/// Network and output folder of a run.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Placement {
     /// The network between hosts.
     #[arg(long, value_enum, default_value_t = NetKind::Auto)]
     net: NetKind,
-    /// The run's folder; below the temporary folder, if it is not given.
+    /// The run's folder. Defaults to a new folder in the temporary directory.
     #[arg(long)]
     out: Option<PathBuf>,
 }
 
 impl Placement {
-    /// The same, with a folder of its own below.
+    /// Returns a copy that writes to the named subfolder.
     pub(crate) fn below(&self, name: &str) -> Self {
         Self { net: self.net, out: self.out.as_ref().map(|out| out.join(name)) }
     }
@@ -115,27 +114,27 @@ impl Placement {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Suite {
-    /// Each fault of the leader once: what the continuous build runs.
+    /// Each leader fault once; used in continuous integration.
     Smoke,
-    /// Faults that the seed chooses.
+    /// Random faults derived from the seed.
     Random,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum NetKind {
-    /// The best that this machine allows.
+    /// `veth` if available, otherwise `proxy`.
     Auto,
     /// Network namespaces of the kernel; needs root.
     Veth,
-    /// Addresses of the loopback interface, and proxies between them; needs nothing.
+    /// Loopback addresses connected by proxies; needs no privileges.
     Proxy,
 }
 
-/// Does what the command line says; the exit code.
+/// Runs the subcommand and returns the exit code.
 ///
 /// # Errors
 ///
-/// When the harness itself fails.
+/// The harness itself fails.
 pub fn execute(arguments: &Arguments) -> anyhow::Result<u8> {
     match &arguments.command {
         Command::Doctor => Ok(doctor()),
@@ -196,7 +195,7 @@ fn doctor() -> u8 {
     0
 }
 
-/// Carries a schedule out, stores what was recorded, and judges it: also what there is of a run that broke off.
+/// Runs a schedule, then stores and checks the recorded data, even if the run aborted.
 pub(crate) fn run_schedule(schedule: &Schedule, placement: &Placement, bug: Option<Bug>) -> anyhow::Result<Verdicts> {
     let (mutant, bug) = match bug {
         None => (None, None),
@@ -226,14 +225,13 @@ pub(crate) fn run_schedule(schedule: &Schedule, placement: &Placement, bug: Opti
     let verdicts = judge(&folder)?;
     carried?;
     if verdicts.totals.exit_code == 0 || mutant.is_some() || bug.is_some() {
-        // What a success left on disk tells nothing, nor what a bug left that is known; of any other failure everything
-        // is kept.
+        // Data directories are kept only for unexpected failures.
         drop(std::fs::remove_dir_all(folder.file("data")));
     }
     Ok(verdicts)
 }
 
-/// The network that is asked for; by itself it takes the kernel's, and proxies where that cannot be built.
+/// Builds the requested network. `Auto` prefers veth and falls back to proxies.
 fn network(kind: NetKind, lock: &Lock, schedule: &Schedule) -> anyhow::Result<Box<dyn Net>> {
     let hosts = run::hosts(schedule);
     match (kind, caps::lacks_veth()) {
@@ -263,7 +261,7 @@ fn environment(schedule: &Schedule, path: &Path, net: &str, containment: Contain
     }
 }
 
-/// Judges a stored run, writes the result and the report, prints both.
+/// Checks a stored run, writes the result and the report, and prints the findings.
 fn judge(folder: &RunDir) -> anyhow::Result<Verdicts> {
     let run = folder.load()?;
     let findings = check::all(&run);

@@ -1,4 +1,4 @@
-//! What clients did and what came of it: the history that checkers judge.
+//! The history of client calls and their outcomes.
 
 use std::collections::BTreeMap;
 
@@ -7,67 +7,57 @@ use serde::{Deserialize, Serialize};
 /// One call of one client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Op {
-    /// The logical process: a worker takes another one after each unknown outcome, since the old call may still run.
+    /// Logical process id. A worker takes a new id after each unknown outcome, since that call may still run.
     pub client: u64,
-    /// The phase of the run in which it was called.
+    /// Phase in which the call was made.
     pub phase: String,
-    /// What was called.
     #[serde(flatten)]
     pub call_kind: CallKind,
-    /// On what: a register, a list, a job; empty for a call that is about all jobs.
+    /// Target register, list or job; empty for a job listing.
     pub key: String,
-    /// `CLOCK_MONOTONIC` before it was sent.
+    /// `CLOCK_MONOTONIC` before sending.
     pub call: u64,
-    /// `CLOCK_MONOTONIC` after its answer; none when there was none.
+    /// `CLOCK_MONOTONIC` after the call returned; `None`: the call never returned.
     #[serde(rename = "return")]
     pub returned: Option<u64>,
-    /// What came of it.
     #[serde(flatten)]
     pub outcome: Outcome,
-    /// Where in the log it was decided, or up to where the log was applied when it was read.
+    /// Log index of a write, or applied index of a read; `None`: not reported.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub raft_index: Option<u64>,
     /// The coordinator that was asked.
     pub node: String,
 }
 
-/// What was called, with its arguments.
+/// An operation with its arguments.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "op", content = "input")]
 pub enum CallKind {
     /// Reads a register.
     Read,
     /// Sets a register.
-    Write {
-        /// To what.
-        value: i64,
-    },
+    Write { value: i64 },
     /// Sets a register if it has an expected value.
     Cas {
-        /// What it must be; none: never written.
+        /// Expected value; `None`: unset.
         expect: Option<i64>,
-        /// To what.
         value: i64,
     },
     /// Adds to a list.
-    Append {
-        /// What.
-        value: i64,
-    },
+    Append { value: i64 },
     /// Reads a list.
     ReadList,
-    /// Submits the job that is the key.
+    /// Submits the job named by the key.
     Submit,
-    /// Cancels the job that is the key.
+    /// Cancels the job named by the key.
     Cancel,
-    /// Asks for the job that is the key.
+    /// Reads the status of the job named by the key.
     Get,
     /// Lists all jobs.
     List,
 }
 
 impl CallKind {
-    /// Its name.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -83,7 +73,7 @@ impl CallKind {
         }
     }
 
-    /// Whether it changes nothing, so that a call without an answer says nothing.
+    /// Returns whether the call is read-only. An unanswered read carries no information.
     #[must_use]
     pub fn is_read(&self) -> bool {
         match self {
@@ -93,29 +83,18 @@ impl CallKind {
     }
 }
 
-/// What came of a call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "type")]
 pub enum Outcome {
     /// Answered.
-    Ok {
-        /// What.
-        output: Answer,
-    },
-    /// Surely without effect.
-    Fail {
-        /// Why.
-        error: String,
-    },
-    /// It may have taken effect, or still will.
-    Info {
-        /// Why nobody knows.
-        error: String,
-    },
+    Ok { output: Answer },
+    /// The call definitely had no effect.
+    Fail { error: String },
+    /// The call may have taken effect, or may do so later.
+    Info { error: String },
 }
 
 impl Outcome {
-    /// Its name.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -125,7 +104,7 @@ impl Outcome {
         }
     }
 
-    /// The answer, if there is one.
+    /// Returns the answer, or `None` unless the outcome is `Ok`.
     #[must_use]
     pub fn answer(&self) -> Option<&Answer> {
         match self {
@@ -135,21 +114,19 @@ impl Outcome {
     }
 }
 
-/// An answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Answer {
-    /// Done.
     Done,
-    /// Whether a swap found what it expected, where nothing more is told.
+    /// Whether a swap succeeded, without the value it found.
     Swapped(bool),
-    /// A swap found another value, and changed nothing.
+    /// A swap found this unexpected value and changed nothing.
     Mismatch(Option<i64>),
-    /// A register's value; none: never written.
+    /// A register's value; `None`: unset.
     Value(Option<i64>),
     /// A list's elements.
     Elements(Vec<i64>),
-    /// Whether this submission made the job, or an earlier one.
+    /// `true` if this submission created the job, `false` if the job already existed.
     Created(bool),
     /// A job's status.
     Status(String),
@@ -160,13 +137,12 @@ pub enum Answer {
 }
 
 impl Op {
-    /// Whether it was answered.
     #[must_use]
     pub fn is_ok(&self) -> bool {
         matches!(self.outcome, Outcome::Ok { .. })
     }
 
-    /// Whether it may have had an effect or has told something: everything but a sure failure and a lost read.
+    /// Returns whether checkers must consider the call. Excludes definite failures and unanswered reads.
     #[must_use]
     pub fn counts(&self) -> bool {
         match self.outcome {
@@ -176,7 +152,7 @@ impl Op {
         }
     }
 
-    /// When it took effect at the latest: never known without an answer.
+    /// Returns the latest time at which the call can take effect; `u64::MAX` without an answer.
     #[must_use]
     pub fn latest(&self) -> u64 {
         match (&self.outcome, self.returned) {

@@ -1,49 +1,42 @@
-//! The hosts of a run: coordinators `c1..`, task managers `t1..`, and `k1`, where clients live.
+//! The hosts of a run: coordinators `c1..`, task managers `t1..`, and the client host `k1`.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What a host is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Role {
-    /// A coordinator.
     Coordinator,
-    /// A task manager.
     TaskManager,
-    /// Clients.
     Client,
 }
 
-/// One host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Host {
-    /// What it is for.
     pub role: Role,
-    /// Which of them, from 1.
+    /// Number within the role, starting at 1.
     pub number: u8,
 }
 
 impl Host {
-    /// The `number`-th coordinator, from 1.
+    /// Returns a coordinator host; numbers start at 1.
     #[must_use]
     pub fn coordinator(number: u8) -> Self {
         Self { role: Role::Coordinator, number }
     }
 
-    /// The `number`-th task manager, from 1.
+    /// Returns a task manager host; numbers start at 1.
     #[must_use]
     pub fn task_manager(number: u8) -> Self {
         Self { role: Role::TaskManager, number }
     }
 
-    /// Where the clients are.
     #[must_use]
     pub fn client() -> Self {
         Self { role: Role::Client, number: 1 }
     }
 
-    /// Its place in the run's subnet: no two hosts share one.
+    /// Returns the last octet of the host's address, unique within the run.
     #[must_use]
     pub fn octet(self) -> u8 {
         let base = match self.role {
@@ -79,7 +72,7 @@ impl<'de> Deserialize<'de> for Host {
     }
 }
 
-/// No name of a host.
+/// An invalid host name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("read host {0:?}: hosts are c1.., t1.. and k1")]
 pub struct NoHost(String);

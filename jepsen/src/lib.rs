@@ -1,5 +1,5 @@
-//! The chaos harness: boots a cluster of real processes on network hosts of its own, breaks it by a seeded schedule,
-//! records what clients and tasks saw, and judges that offline.
+//! The chaos harness: boots real processes on separate network hosts and injects faults on a seeded schedule. It
+//! records what clients and tasks observe, and checks the record offline.
 //!
 //! `topo`, `process` and `nemesis` act on the machine; `check`, `export` and `report` are pure functions of a run's folder.
 

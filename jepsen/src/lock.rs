@@ -1,4 +1,4 @@
-//! Who runs: a lock file for each run, so that what a dead run left is told from what a living one uses.
+//! Per-run lock files, which distinguish the leftovers of dead runs from the resources of live runs.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use rustix::fs::{FlockOperation, flock};
 
-/// The variable by which processes of a run are known.
+/// Environment variable that marks a process with its run's name.
 pub const VARIABLE: &str = "TIDEMILL_JEPSEN_RUN";
 
-/// Where this user's lock files, and runs that are not told otherwise, are.
+/// Returns this user's folder for lock files and default run output.
 #[must_use]
 pub fn folder() -> PathBuf {
     std::env::temp_dir().join(format!("tidemill-jepsen-{}", rustix::process::geteuid().as_raw()))
@@ -25,11 +25,11 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Takes the lock of a fresh run, with a name that no living or dead one has.
+    /// Locks a new run name that has no lock file yet.
     ///
     /// # Errors
     ///
-    /// When the folder cannot be written, or every name is taken.
+    /// The folder cannot be written, or every name is taken.
     pub fn fresh() -> anyhow::Result<Self> {
         let folder = folder();
         fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
@@ -45,11 +45,11 @@ impl Lock {
         anyhow::bail!("name the run: every name is taken in {}; run `tidemill-jepsen clean`", folder.display())
     }
 
-    /// Takes the lock of a run that is named; none when it lives.
+    /// Takes the named run's lock, or returns `None` if the run is alive.
     ///
     /// # Errors
     ///
-    /// When the file cannot be opened.
+    /// The lock file cannot be opened or written.
     pub fn take(run: &str) -> anyhow::Result<Option<Self>> {
         let path = path(run);
         let mut file = File::options().create(true).append(true).open(&path).context("open a run's lock")?;
@@ -60,13 +60,12 @@ impl Lock {
         Ok(Some(Self { run: run.to_owned(), path, _file: file }))
     }
 
-    /// The run's name.
     #[must_use]
     pub fn run(&self) -> &str {
         &self.run
     }
 
-    /// A number from 0 to 255 of its own, as far as that goes.
+    /// Hashes the run's name to a subnet number. Collisions are possible.
     #[must_use]
     pub fn subnet(&self) -> u8 {
         self.run.bytes().fold(7, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte))
@@ -75,12 +74,12 @@ impl Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // A file that stays is found by `clean`.
+        // If this fails, `clean` removes the file.
         drop(fs::remove_file(&self.path));
     }
 }
 
-/// The names of all runs that have a lock file.
+/// Lists the runs that have a lock file.
 #[must_use]
 pub fn runs() -> Vec<String> {
     let Ok(entries) = fs::read_dir(folder()) else { return Vec::new() };
@@ -100,7 +99,7 @@ mod tests {
     fn a_living_run_keeps_its_lock() {
         let lock = Lock::fresh().expect("a name is free");
         assert!(runs().contains(&lock.run().to_owned()));
-        assert!(Lock::take(lock.run()).expect("readable").is_none(), "somebody else has it");
+        assert!(Lock::take(lock.run()).expect("readable").is_none(), "the lock is already held");
         let run = lock.run().to_owned();
         drop(lock);
         assert!(!runs().contains(&run));

@@ -1,12 +1,12 @@
-//! The chaos harness's command line: the exit code is 0 for valid, 1 for invalid, 2 when nothing is proven, 3 when the
-//! harness itself failed; the last line on standard output counts the findings.
+//! The chaos harness's command line. Exit codes: 0 valid, 1 invalid, 2 inconclusive, 3 harness failure. The last line
+//! on standard output counts the findings.
 
 use std::process::ExitCode;
 
 use clap::Parser;
 use tidemill_jepsen::commands::{Arguments, execute};
 
-/// The harness failed: nothing is said about the cluster.
+/// Exit code for a harness failure, which implies no verdict on the cluster.
 const HARNESS_ERROR: u8 = 3;
 
 fn main() -> ExitCode {

@@ -1,4 +1,4 @@
-//! Negative controls: known bugs, each with the schedule that shows it and the checker that has to find it.
+//! Negative controls: known bugs, each with a schedule that exposes it and the checker that must detect it.
 
 use anyhow::bail;
 use tidemill_model::mutant::Mutant;
@@ -8,20 +8,19 @@ use crate::check::verdict::{Finding, Totals, Verdict};
 use crate::commands::{Placement, run_schedule};
 use crate::schedule::{self, Schedule, sequence};
 
-/// How often a bug may get away before it counts as not found: whether it shows is a matter of moments.
+/// Runs per bug before it counts as undetected, since detection depends on timing.
 const TRIES: u64 = 3;
 
-/// The exit code of a harness that finds nothing where there is something.
+/// Exit code when the negative control goes undetected.
 const NOTHING_PROVEN: u8 = 2;
 
-/// One row of the matrix.
 struct Row {
     bug: Bug,
     schedule: fn(u64) -> Schedule,
     checker: &'static str,
 }
 
-/// The bug that the smoke suite puts back in each run.
+/// The negative control of every smoke run.
 const UNSYNCED_LOG: Row =
     Row { bug: Bug::Disk(DiskBug::UnsyncedLog), schedule: schedule::lose_power_of_all, checker: "K3" };
 
@@ -41,11 +40,11 @@ const MATRIX: [Row; 9] = [
     },
 ];
 
-/// Puts the bugs back, one by one; the exit code is 0 when each is found and the same schedules pass without them.
+/// Injects the bugs one at a time. Returns exit code 0 if each is detected and its schedule passes without it.
 ///
 /// # Errors
 ///
-/// When a run cannot be carried out.
+/// A bug name is unknown, or the harness fails.
 pub(crate) fn hunt(only: &[String], seed: u64, placement: &Placement) -> anyhow::Result<u8> {
     let known = |name: &&String| MATRIX.iter().any(|row| row.bug.to_string() == **name);
     if let Some(unknown) = only.iter().find(|name| !known(name)) {
@@ -77,11 +76,11 @@ pub(crate) fn hunt(only: &[String], seed: u64, placement: &Placement) -> anyhow:
     Ok(u8::from(failed > 0))
 }
 
-/// Puts one bug back and counts whether it is found along with what a suite found without it; the exit code of both.
+/// Runs the negative control, adds its result to a suite's totals, and returns the combined exit code.
 ///
 /// # Errors
 ///
-/// When the run cannot be carried out.
+/// The harness fails.
 pub(crate) fn with_negative_control(mut totals: Totals, seed: u64, placement: &Placement) -> anyhow::Result<u8> {
     let row = &UNSYNCED_LOG;
     println!("negative control: {} is put back, {} has to find it", row.bug, row.checker);
@@ -112,7 +111,7 @@ pub(crate) fn with_negative_control(mut totals: Totals, seed: u64, placement: &P
     Ok(totals.exit_code)
 }
 
-/// The same schedule without the bug: none when nothing is found.
+/// Runs the schedule without the bug. Returns the first violation, or `None` if there is none.
 fn control(row: &Row, seed: u64, placement: &Placement) -> anyhow::Result<Option<String>> {
     let name = format!("{}-control", row.bug);
     let verdicts = run_schedule(&(row.schedule)(seed), &placement.below(&name), None)?;
@@ -120,7 +119,7 @@ fn control(row: &Row, seed: u64, placement: &Placement) -> anyhow::Result<Option
     Ok(invalid.map(|finding| format!("fails: {} {}", finding.checker, finding.verdict.reason())))
 }
 
-/// What the named checker says of the bug, once it has found it.
+/// Runs the schedule with the bug. Returns the expected checker's finding, or `None` if the bug goes undetected.
 fn kill(row: &Row, seed: u64, placement: &Placement) -> anyhow::Result<Option<String>> {
     for attempt in 0..TRIES {
         let seed = seed.wrapping_add(attempt);

@@ -1,4 +1,4 @@
-//! Looks at the cluster while it runs: what each coordinator says, what the job says, which processes live.
+//! Samples the running cluster: coordinator status, job status and live processes.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,14 +15,14 @@ use crate::process::procfs;
 use crate::record::{ExecutorsLook, JobLook, LoadLook, Run, StatusLook};
 use crate::workload::Stage;
 
-/// How often each coordinator is asked.
+/// Sampling interval for each coordinator.
 const STATUS_PACE: Duration = Duration::from_millis(150);
-/// How often the job is asked for.
+/// Sampling interval for the job.
 const JOB_PACE: Duration = Duration::from_millis(300);
-/// How often processes are looked at.
+/// Sampling interval for processes.
 const PROCESS_PACE: Duration = Duration::from_millis(50);
 
-/// What has been seen.
+/// Shared collector of samples.
 #[derive(Debug, Clone, Default)]
 pub struct Seen {
     looks: Arc<Mutex<Looks>>,
@@ -41,7 +41,7 @@ impl Seen {
         change(&mut self.looks.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Moves everything into a run's record, in the order of time.
+    /// Moves all samples into a run's record, in time order.
     pub fn move_into(&self, run: &mut Run) {
         self.with(|looks| {
             looks.statuses.sort_by_key(|look| look.at);
@@ -53,7 +53,7 @@ impl Seen {
     }
 }
 
-/// Begins to look at coordinators and the job, until the stage is over.
+/// Spawns tasks that sample the coordinators and the job until the stage is over.
 pub fn watch_cluster(cluster: &Cluster, job: JobId, stage: &Stage, seen: &Seen) {
     for (host, address) in cluster.addresses() {
         let stage = stage.clone();
@@ -112,7 +112,7 @@ fn job_look(details: &JobDetails) -> JobLook {
     }
 }
 
-/// Looks at the task managers' processes and their children on a thread of its own, until it is told to end.
+/// A thread that samples the task managers and their child processes until dropped.
 #[derive(Debug)]
 pub struct ProcessWatch {
     over: Arc<AtomicBool>,
@@ -120,7 +120,7 @@ pub struct ProcessWatch {
 }
 
 impl ProcessWatch {
-    /// Begins. Task managers keep their processes while it looks.
+    /// Starts sampling. Tracks only the task manager processes that exist now.
     #[must_use]
     pub fn start(cluster: &Cluster, seen: &Seen) -> Self {
         let process = |host: Host| cluster.process(host).map(|process| (host, process.id));
@@ -158,7 +158,7 @@ impl Drop for ProcessWatch {
     fn drop(&mut self) {
         self.over.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // It only looks; a panic there has been printed.
+            // The thread only observes, and any panic has already been printed.
             drop(thread.join());
         }
     }

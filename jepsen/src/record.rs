@@ -1,4 +1,5 @@
-//! What a run records beside the history: faults, looks at the cluster, processes, output.
+//! The data that a run records besides the history: faults, cluster samples, processes and output. Times are
+//! nanoseconds of `CLOCK_MONOTONIC`.
 
 use std::collections::BTreeMap;
 
@@ -9,35 +10,26 @@ use crate::process::procfs::ProcessKey;
 use crate::schedule::{Fault, Minimum, Work};
 use crate::sequence::record::SequenceRecord;
 
-/// A phase as it went.
+/// An executed phase.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PhaseTimes {
-    /// Its name.
     pub name: String,
-    /// When it began.
     pub from: u64,
-    /// When it ended.
     pub to: u64,
-    /// What it has to see.
     pub minimum: Minimum,
-    /// What ran meanwhile.
     pub work: Work,
 }
 
-/// A fault as it went.
+/// An executed fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultRecord {
-    /// In which phase.
     pub phase: String,
-    /// What.
     pub fault: Fault,
-    /// Whom it hit.
     pub targets: Vec<Host>,
-    /// When it began.
+    /// Time at which the fault was fully injected.
     pub from: u64,
-    /// When it was undone.
+    /// Time just before the fault was undone.
     pub to: u64,
-    /// The proof that it fired.
     pub proof: Proof,
 }
 
@@ -45,82 +37,74 @@ pub struct FaultRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Proof {
-    /// It did, as this shows.
+    /// The fault fired, with this evidence.
     Fired(Vec<String>),
-    /// Nothing shows that it did.
+    /// There is no evidence that the fault fired.
     NotFired(String),
-    /// It could not be tried here.
+    /// This machine does not support the fault.
     Skipped(String),
 }
 
-/// One look at a coordinator.
+/// A sample of a coordinator's status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusLook {
-    /// When the answer came.
+    /// Time of the response.
     pub at: u64,
-    /// Who answered.
     pub node: Host,
-    /// The leader that it named.
+    /// `None`: the coordinator knew no leader.
     pub leader: Option<Host>,
-    /// The epoch that it named.
+    /// `None`: the coordinator reported no epoch.
     pub epoch: Option<u64>,
-    /// Up to where it had applied the log.
+    /// Applied log index.
     pub applied: u64,
-    /// The checksum of its state there.
+    /// State checksum at that index.
     pub checksum: u64,
-    /// What the last leaderships found of the streaming job: epoch, adopted, restarted.
+    /// Recent takeovers of the streaming job: epoch, adopted tasks, restarted tasks.
     pub takeovers: Vec<(u64, u32, u32)>,
 }
 
-/// One look at the streaming job.
+/// A sample of the streaming job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobLook {
-    /// When the answer came.
+    /// Time of the response.
     pub at: u64,
-    /// Its status.
     pub status: String,
-    /// Its attempts: name, state, process id.
+    /// Name, state and process id of each attempt.
     pub attempts: Vec<(String, String, Option<u32>)>,
-    /// How often it was started again.
     pub restarts: u32,
 }
 
-/// The executors that lived on a host from some moment on.
+/// A host's live executors, from `at` until the next sample.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecutorsLook {
-    /// Since when.
     pub at: u64,
-    /// On which host.
     pub host: Host,
-    /// Its task manager's process, if it lived.
+    /// `None`: the task manager was dead.
     pub task_manager: Option<ProcessKey>,
-    /// The executors.
     pub executors: Vec<ProcessKey>,
 }
 
-/// How busy the machine was at a moment.
+/// A sample of the machine's load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadLook {
-    /// When.
     pub at: u64,
-    /// How many threads of the whole machine ran or wanted to.
+    /// Number of runnable threads on the machine.
     pub runnable: u32,
-    /// How many can run at once.
     pub processors: u32,
 }
 
-/// What one sub-task's sink put out: for each bucket of 100 ms in which there was anything, how many records.
+/// Record counts of the streaming job's sinks, for each non-empty 100 ms bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Output {
-    /// By writer: sub-task and process.
+    /// Counts by writer (sub-task and process), then by bucket.
     pub buckets: BTreeMap<String, BTreeMap<u64, u64>>,
 }
 
-/// How long a bucket is, in nanoseconds.
+/// Bucket length in nanoseconds.
 pub const BUCKET: u64 = 100_000_000;
 
 impl Output {
-    /// Reads one writer's file: a bucket and a count a line. A line that was cut off is ignored.
+    /// Parses one writer's `BUCKET COUNT` lines. Ignores a truncated last line.
     pub fn read(&mut self, writer: &str, text: &str) {
         let buckets = self.buckets.entry(writer.to_owned()).or_default();
         let complete = text.rfind('\n').map_or("", |end| &text[..end]);
@@ -135,49 +119,43 @@ impl Output {
     }
 }
 
-/// Everything that checkers look at.
+/// The input of all checkers.
 #[derive(Debug, Clone, Default)]
 pub struct Run {
     /// The phases, in order.
     pub phases: Vec<PhaseTimes>,
     /// The faults, in order.
     pub faults: Vec<FaultRecord>,
-    /// What clients did.
     pub history: Vec<crate::history::Op>,
-    /// Looks at coordinators.
     pub statuses: Vec<StatusLook>,
-    /// Looks at the streaming job.
     pub jobs: Vec<JobLook>,
     /// Changes of the executors.
     pub executors: Vec<ExecutorsLook>,
-    /// How busy the machine was.
     pub loads: Vec<LoadLook>,
-    /// What coordinators and task managers wrote down themselves.
+    /// Event logs of coordinators and task managers.
     pub events: Vec<tidemill_model::event::EventRecord>,
-    /// What came out of the streaming job.
+    /// Output of the streaming job.
     pub output: Output,
     /// Jobs whose output is checked record by record.
     pub sequences: Vec<SequenceRecord>,
-    /// What processes wrote: by host and incarnation, the ends of their logs that look like a defect.
+    /// Log lines that indicate a defect, unexpected exits, and coordinators that did not catch up.
     pub complaints: Vec<String>,
-    /// What was left when everything had been stopped.
+    /// Resources that remained after the cluster stopped.
     pub leftovers: Vec<String>,
 }
 
 impl Run {
-    /// The phase of this name.
     #[must_use]
     pub fn phase(&self, name: &str) -> Option<&PhaseTimes> {
         self.phases.iter().find(|phase| phase.name == name)
     }
 
-    /// The jobs over a sequence of a phase.
+    /// Returns the record of a phase's sequence jobs, or `None` if the phase has none.
     #[must_use]
     pub fn sequence(&self, phase: &str) -> Option<&SequenceRecord> {
         self.sequences.iter().find(|sequence| sequence.phase == phase)
     }
 
-    /// The faults of a phase.
     pub fn faults_of<'a>(&'a self, phase: &'a str) -> impl Iterator<Item = &'a FaultRecord> + 'a {
         self.faults.iter().filter(move |fault| fault.phase == phase)
     }

@@ -1,4 +1,4 @@
-//! One run from beginning to end: boot, phases, final reads, stop, and everything written down.
+//! Executes and records one run: boot, phases, final reads and shutdown.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,38 +24,33 @@ use crate::sequence::conduct::Conduct;
 use crate::topo::Net;
 use crate::workload::{Stage, metadata, registers};
 
-/// Records a second that flow through the streaming job.
+/// Rate of the streaming job in records per second.
 const STREAM_RATE: u64 = 50_000;
-/// How many workers use registers and lists, wherever there is a leader.
+/// Number of roaming workers that use registers and lists.
 const REGISTER_WORKERS: u64 = 4;
-/// How many workers use jobs.
+/// Number of workers that submit, query and cancel jobs.
 const JOB_WORKERS: u64 = 2;
 /// The pause of a worker between two operations.
 const PACE: Duration = Duration::from_millis(70);
 /// The pause of a worker that stays with one coordinator.
 const PINNED_PACE: Duration = Duration::from_millis(150);
-/// How long the cluster is left alone before the last reads.
+/// Fault-free time before the final reads.
 const QUIET: Duration = Duration::from_secs(2);
-/// How long executors may live after their job has been cancelled.
+/// Time allowed for executors to exit after their job is cancelled.
 const END_LIMIT: Duration = Duration::from_secs(20);
 
-/// How a run is carried out.
 pub struct Setup {
     /// The run's name.
     pub run: String,
-    /// The network, built.
     pub net: Box<dyn Net>,
-    /// How processes are contained.
     pub containment: Containment,
-    /// The binaries.
     pub binaries: Binaries,
-    /// A bug that the preloaded library makes.
+    /// Bug that the preloaded library injects; `None`: no bug.
     pub bug: Option<DiskBug>,
     /// The run's folder.
     pub folder: PathBuf,
 }
 
-/// The hosts of a schedule.
 #[must_use]
 pub fn hosts(schedule: &Schedule) -> Vec<Host> {
     let coordinators = (1..=schedule.coordinators).map(Host::coordinator);
@@ -63,11 +58,11 @@ pub fn hosts(schedule: &Schedule) -> Vec<Host> {
     coordinators.chain(task_managers).chain([Host::client()]).collect()
 }
 
-/// Carries a schedule out, and records what happens, as far as it gets.
+/// Executes a schedule and records it in `run`, which keeps partial data after an error.
 ///
 /// # Errors
 ///
-/// When the harness cannot go on; what the cluster does wrong is no error but part of the record.
+/// The harness cannot continue. Misbehaviour of the cluster is recorded instead of returned.
 pub fn carry_out(setup: Setup, schedule: &Schedule, run: &mut Run) -> anyhow::Result<()> {
     process::adopt_orphans()?;
     let folder = setup.folder.clone();
@@ -92,17 +87,17 @@ pub fn carry_out(setup: Setup, schedule: &Schedule, run: &mut Run) -> anyhow::Re
     run.leftovers.extend(cluster.stop()?);
     run.output = read_output(&folders.output)?;
     run.complaints.extend(crate::check::logs::complaints(&folders.logs)?);
-    // The network and the cgroups go with the cluster.
+    // Dropping the cluster removes the network and the cgroups.
     cluster.clients.stop();
     stepped
 }
 
-/// What a run's phases share.
+/// State shared by the phases of a run.
 struct Stepper {
     bug: Option<DiskBug>,
     /// The run's folder.
     folder: PathBuf,
-    /// The streaming job, until it is cancelled.
+    /// The streaming job; `None` after its cancellation.
     stream: Option<JobId>,
     stage: Stage,
     recorder: Recorder,
@@ -135,7 +130,7 @@ impl Stepper {
             let chance = chance("jobs", number);
             workers.push(cluster.clients.spawn(metadata::run(client, stage.clone(), jobs.clone(), chance, PACE)));
         }
-        // Somebody is beside each coordinator, also beside one that is cut off.
+        // One worker is pinned to each coordinator, so isolated coordinators still receive calls.
         for host in cluster.hosts(Role::Coordinator) {
             let client = client(Preference::Pinned(host));
             let chance = chance("pinned", u64::from(host.number));
@@ -146,7 +141,7 @@ impl Stepper {
         Self { bug, folder, stream, stage, recorder, seen, workers, watch, chance: Stream::new(seed, "targets") }
     }
 
-    /// Whatever goes wrong, what has been recorded until then is kept.
+    /// Runs all phases. Keeps the recorded data even after an error.
     fn carry_out(mut self, cluster: &mut Cluster, schedule: &Schedule, run: &mut Run) -> anyhow::Result<()> {
         let stepped = self.step_through(cluster, schedule, run);
         let ended = self.end_stream(cluster, run);
@@ -169,7 +164,7 @@ impl Stepper {
         let workers = std::mem::take(&mut self.workers);
         cluster.clients.run(async move {
             for worker in workers {
-                // A worker that panicked has said so, and its history ends there.
+                // A worker's panic has already been printed, and only ends its history.
                 drop(worker.await);
             }
         })?;
@@ -208,7 +203,7 @@ impl Stepper {
         Ok(())
     }
 
-    /// The jobs over a sequence need the streaming job's slots.
+    /// Runs a sequence phase, first cancelling the streaming job to free its slots.
     fn sequence(&mut self, cluster: &mut Cluster, phase: &Phase, form: Form, run: &mut Run) -> anyhow::Result<()> {
         self.end_stream(cluster, run)?;
         let mut conduct = Conduct::new(cluster, &self.folder, phase, form)?;
@@ -226,7 +221,7 @@ impl Stepper {
         self.stream.take().map_or(Ok(()), |job| end_stream(cluster, job, run))
     }
 
-    /// Reads every key once more, so that nothing that was lost stays unseen.
+    /// Reads every key once more to expose lost writes.
     fn last_reads(&self, cluster: &Cluster) -> anyhow::Result<()> {
         let mut keys: Vec<(String, String, CallKind)> = Vec::new();
         for op in self.recorder.history() {
@@ -258,7 +253,7 @@ impl Stepper {
                     | CallKind::Submit
                     | CallKind::Cancel => Request::Chaos(kind),
                 };
-                // Three coordinators, one of which leads; once more for an election.
+                // Two rounds over three coordinators, to allow for an election.
                 for _ in 0..6 {
                     if client.call(&phase, &key, request.clone()).await {
                         break;
@@ -276,7 +271,7 @@ fn wait_until(time: u64) {
     }
 }
 
-/// Cancels the streaming job and waits until its executors are gone; what is left of it is a leftover.
+/// Cancels the streaming job and waits for its executors to exit. Records survivors as leftovers.
 fn end_stream(cluster: &mut Cluster, job: JobId, run: &mut Run) -> anyhow::Result<()> {
     let client = cluster.client(Duration::from_secs(20));
     if let Err(error) = cluster.clients.run(async move { client.cancel_job(job).await })? {

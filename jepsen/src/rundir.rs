@@ -1,4 +1,4 @@
-//! A run's folder: everything that was recorded, so that it can be judged and drawn again.
+//! A run's folder, which stores all data needed to repeat the checks and the report.
 
 use std::fs::{self, File};
 use std::io::{BufReader, BufWriter};
@@ -15,73 +15,65 @@ use crate::record::Run;
 use crate::schedule::Schedule;
 use crate::sequence::record::SequenceRecord;
 
-/// What the run ran on.
+/// `env.json`: the machine and settings of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Environment {
-    /// The seed.
     pub seed: u64,
-    /// The network.
     pub net: String,
-    /// How processes were contained.
     pub containment: String,
-    /// The kernel.
     pub kernel: String,
-    /// The repository's commit, when the harness runs in it.
+    /// Git commit; empty if the harness runs outside a repository.
     pub commit: String,
-    /// How busy the machine was when the run began, as `/proc/loadavg` says.
+    /// Content of `/proc/loadavg` at the start of the run.
     pub load: String,
-    /// What the machine lacks.
+    /// Missing capabilities.
     pub missing: Vec<String>,
-    /// The command that makes the same run again.
+    /// Command that replays the run.
     pub command: String,
 }
 
 /// `result.json`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verdicts {
-    /// The counts.
     pub totals: Totals,
-    /// The cells of the table.
     pub findings: Vec<Finding>,
-    /// What was measured.
+    /// Named measurements.
     pub figures: Vec<(String, f64)>,
 }
 
-/// The folder.
 #[derive(Debug, Clone)]
 pub struct RunDir {
     path: PathBuf,
 }
 
 impl RunDir {
-    /// A folder that need not be there.
+    /// Wraps a path, which need not exist.
     #[must_use]
     pub fn new(path: &Path) -> Self {
         Self { path: path.to_owned() }
     }
 
-    /// A file in it.
     #[must_use]
     pub fn file(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 
-    /// Stores what is known before the run.
+    /// Creates the folder and stores the schedule and environment.
     ///
     /// # Errors
     ///
-    /// When the folder cannot be written.
+    /// The folder cannot be written.
     pub fn begin(&self, schedule: &Schedule, environment: &Environment) -> anyhow::Result<()> {
         fs::create_dir_all(&self.path).with_context(|| format!("make {}", self.path.display()))?;
         self.write("schedule.json", schedule)?;
         self.write("env.json", environment)
     }
 
-    /// Stores what the run recorded.
+    /// Stores the recorded run.
     ///
     /// # Errors
     ///
-    /// When the folder cannot be written.
+    /// The folder cannot be written.
     pub fn store(&self, run: &Run) -> anyhow::Result<()> {
         self.lines("history.jsonl", &run.history)?;
         self.lines("statuses.jsonl", &run.statuses)?;
@@ -97,21 +89,21 @@ impl RunDir {
         self.export_edn(run)
     }
 
-    /// Stores the history in Jepsen's form.
+    /// Stores the history in Jepsen's format.
     ///
     /// # Errors
     ///
-    /// When the folder cannot be written.
+    /// The folder cannot be written.
     pub fn export_edn(&self, run: &Run) -> anyhow::Result<()> {
         let path = self.file("history.edn");
         fs::write(&path, edn::write(&run.history)).with_context(|| format!("write {}", path.display()))
     }
 
-    /// Reads what a run recorded.
+    /// Loads the recorded run.
     ///
     /// # Errors
     ///
-    /// When something is missing or does not fit.
+    /// A file is missing or malformed.
     pub fn load(&self) -> anyhow::Result<Run> {
         Ok(Run {
             history: self.read_lines("history.jsonl")?,
@@ -135,11 +127,11 @@ impl RunDir {
         Ok(sequences)
     }
 
-    /// What servers wrote down about themselves. Processes that were killed leave a last line without an end.
+    /// Reads the servers' event logs in time order. Ignores the unterminated last line of a killed process.
     ///
     /// # Errors
     ///
-    /// When a line does not fit.
+    /// A log is unreadable or malformed.
     pub fn events(&self) -> anyhow::Result<Vec<EventRecord>> {
         let folder = self.file("events");
         let mut events: Vec<EventRecord> = Vec::new();
@@ -158,18 +150,18 @@ impl RunDir {
     ///
     /// # Errors
     ///
-    /// When the folder cannot be written.
+    /// The folder cannot be written.
     pub fn write<T: Serialize>(&self, name: &str, value: &T) -> anyhow::Result<()> {
         let path = self.file(name);
         let text = serde_json::to_string_pretty(value).with_context(|| format!("write {name} as JSON"))?;
         fs::write(&path, text).with_context(|| format!("write {}", path.display()))
     }
 
-    /// Reads a value.
+    /// Reads a JSON file.
     ///
     /// # Errors
     ///
-    /// When it is missing or does not fit.
+    /// The file is missing or malformed.
     pub fn read<T: DeserializeOwned>(&self, name: &str) -> anyhow::Result<T> {
         let path = self.file(name);
         let text = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;

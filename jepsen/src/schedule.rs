@@ -1,4 +1,4 @@
-//! What will be broken when: made from a seed before the run, stored, and the same when it is replayed.
+//! Fault schedules, generated from a seed before the run and stored for replay.
 
 use std::time::Duration;
 
@@ -9,47 +9,44 @@ use crate::seed::Stream;
 
 pub mod sequence;
 
-/// What is done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fault {
     /// SIGKILL; the process is started again when the fault ends.
     Kill,
-    /// SIGKILL to one executor of a task manager, which stays.
+    /// SIGKILL to one executor; its task manager survives.
     KillExecutor,
-    /// What was not synced is lost on the host's disk, and everything on the host ends with it; both are back when the
-    /// fault ends.
+    /// The host's disk loses unsynced data, and all its processes die. The host restarts when the fault ends.
     PowerLoss,
-    /// What was not synced is lost of checkpoints and output, which all hosts share, and everything on these hosts ends
-    /// with it.
+    /// The shared store loses unsynced checkpoints and output, and all processes on the target hosts die.
     StorePowerLoss,
     /// Each sync takes half a second.
     SlowSync,
-    /// One sync fails; a server that ends by that is started again when the fault ends.
+    /// One sync fails. If the server exits, it is restarted when the fault ends.
     FailSync,
-    /// Writes find no room; when there is some again, the server is started anew.
+    /// Writes fail with `ENOSPC`. The server is restarted when the fault ends.
     DiskFull,
-    /// While a task manager is dead, by SIGKILL, the newest checkpoint of the job that runs is damaged on the disk.
+    /// The target task managers are killed, then the running job's newest checkpoint is corrupted on disk.
     DamageCheckpoint,
-    /// A coordinator's data directory is copied; when the fault ends, it gets the copy back, and an empty directory when it has
-    /// refused that.
+    /// A coordinator's data directory is copied, and restored from the copy when the fault ends. After the coordinator
+    /// refuses the copy, it gets an empty directory.
     OldFolder,
-    /// A task manager is started again where the folder of checkpoints is another one, empty and its own, until the fault ends.
+    /// A task manager is restarted with a private, empty checkpoint folder until the fault ends.
     WithoutMount,
-    /// Another task manager is started on the host, under the name of the one that runs there, and killed when the fault ends.
+    /// A second task manager with the same name runs on the host until the fault ends.
     SameName,
     /// SIGSTOP until the fault ends.
     Pause,
-    /// The host and all others but the clients lose each other's packets.
+    /// Packets between the host and other servers are dropped in both directions.
     Isolate,
-    /// What the host sends to all others but the clients is lost.
+    /// Packets from the host to other servers are dropped.
     IsolateOut,
-    /// What all others but the clients send to the host is lost.
+    /// Packets from other servers to the host are dropped.
     IsolateIn,
 }
 
 impl Fault {
-    /// The package that it belongs to, which gives it its colour.
+    /// Returns the fault's category, which selects its colour in the report.
     #[must_use]
     pub fn package(self) -> &'static str {
         match self {
@@ -67,7 +64,6 @@ impl Fault {
         }
     }
 
-    /// Its name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -90,23 +86,21 @@ impl Fault {
     }
 }
 
-/// Whom it hits; resolved when it fires.
+/// The hosts that a fault affects, resolved when the fault fires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Target {
-    /// The leading coordinator.
     Leader,
-    /// A coordinator that follows.
+    /// A random follower.
     Follower,
     /// Every coordinator.
     AllCoordinators,
-    /// A task manager.
+    /// A random task manager.
     TaskManager,
     /// Every task manager.
     AllTaskManagers,
-    /// The leading coordinator and a task manager.
+    /// The leader and a random task manager.
     LeaderAndTaskManager,
-    /// One host.
     Host(Host),
 }
 
@@ -115,76 +109,70 @@ pub enum Target {
 pub struct Entry {
     /// Milliseconds after the phase began.
     pub at_ms: u64,
-    /// What.
     pub fault: Fault,
-    /// To whom.
     pub target: Target,
-    /// For how many milliseconds; then it is undone.
+    /// Duration of the fault in milliseconds.
     pub for_ms: u64,
 }
 
 impl Entry {
-    /// When it begins, after the beginning of its phase.
+    /// Returns the offset from the start of the phase.
     #[must_use]
     pub fn begins(&self) -> Duration {
         Duration::from_millis(self.at_ms)
     }
 
-    /// How long it lasts.
     #[must_use]
     pub fn lasts(&self) -> Duration {
         Duration::from_millis(self.for_ms)
     }
 }
 
-/// What the cluster does while a phase breaks it.
+/// The job that runs during a phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Work {
-    /// The streaming job, which nothing may disturb.
+    /// The streaming job, which faults must not disturb.
     #[default]
     Stream,
     /// A job whose output is checked record by record. The streaming job has ended by then.
     Sequence(Form),
 }
 
-/// How a job over a sequence ends.
+/// The expected end of a sequence job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Form {
-    /// With its input.
+    /// The job consumes all its input.
     Finished,
-    /// At a savepoint, from which another one goes on with more sub-tasks and finishes.
+    /// The job stops at a savepoint. A second job resumes with more sub-tasks and finishes.
     Suspended,
-    /// Cancelled in the middle.
+    /// The job is cancelled partway.
     Canceled,
-    /// It fails, since the checkpoint that it has to go on from is damaged.
+    /// The job fails because the checkpoint to restore is damaged.
     Damaged,
 }
 
-/// What has to happen in a phase, else it proves nothing.
+/// Event counts below which a phase is inconclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Minimum {
-    /// How many changes of leader.
     pub leader_changes: u32,
-    /// How many completed checkpoints.
+    /// Number of completed checkpoints.
     pub checkpoints: u32,
-    /// How many times attempts were started from a checkpoint.
+    /// Number of starts from a checkpoint.
     pub restores: u32,
 }
 
-/// One part of a run: some faults, and what has to hold meanwhile.
+/// One part of a run, with its faults, workload and minimum counts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Phase {
-    /// Its name, for the table of verdicts.
+    /// Column name in the table of verdicts.
     pub name: String,
-    /// How long it lasts, in milliseconds; a job over a sequence has to end afterwards.
+    /// Duration in milliseconds, excluding the wait for a sequence job to end.
     pub time_ms: u64,
-    /// What breaks, in the order of time; faults of one phase do not overlap.
+    /// Non-overlapping faults in time order.
     pub faults: Vec<Entry>,
-    /// What it has to see.
     pub minimum: Minimum,
-    /// What runs meanwhile.
     #[serde(default)]
     pub work: Work,
 }
@@ -194,25 +182,24 @@ pub struct Phase {
 pub struct Schedule {
     /// The suite or scenario.
     pub suite: String,
-    /// What it was made from.
+    /// Seed from which the schedule was generated.
     pub seed: u64,
-    /// How many coordinators.
     pub coordinators: u8,
-    /// How many task managers, with two slots each.
+    /// Number of task managers, with two slots each.
     pub task_managers: u8,
-    /// In this order.
+    /// Phases in execution order.
     pub phases: Vec<Phase>,
 }
 
 impl Schedule {
-    /// How long its phases last.
+    /// Returns the total duration of the phases.
     #[must_use]
     pub fn time(&self) -> Duration {
         Duration::from_millis(self.phases.iter().map(|phase| phase.time_ms).sum())
     }
 }
 
-/// Within how many milliseconds a moment is chosen by the seed: no run hits the same instruction twice.
+/// Range of the seeded delay added to each fault, so that runs interrupt different code.
 const JITTER_MS: u64 = 800;
 
 fn fault(chance: &mut Stream, at_ms: u64, fault: Fault, target: Target, for_ms: u64) -> Entry {
@@ -224,7 +211,7 @@ fn phase(name: &str, time_ms: u64, leader_changes: u32, faults: Vec<Entry>) -> P
     Phase { name: name.to_owned(), time_ms, faults, minimum, work: Work::Stream }
 }
 
-/// The suite of the continuous build: each fault of the leader once, on the product's default timers.
+/// Builds the continuous integration suite: each leader fault once, with the default timers.
 #[must_use]
 pub fn smoke(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
@@ -245,14 +232,14 @@ pub fn smoke(seed: u64) -> Schedule {
     Schedule { suite: "smoke".to_owned(), seed, coordinators: 3, task_managers: 2, phases }
 }
 
-/// The leader's power goes, and then that of all coordinators at once.
+/// Cuts the power of the leader, then of all coordinators at once.
 fn power_loss(chance: &mut Stream) -> Phase {
     let leader = fault(chance, 1_000, Fault::PowerLoss, Target::Leader, 2_000);
     let all = fault(chance, 8_000, Fault::PowerLoss, Target::AllCoordinators, 1_500);
     phase("power-loss", 18_500, 2, vec![leader, all])
 }
 
-/// All coordinators' power goes at once, while clients write.
+/// Cuts the power of all coordinators at once while clients write.
 #[must_use]
 pub fn lose_power_of_all(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
@@ -260,7 +247,7 @@ pub fn lose_power_of_all(seed: u64) -> Schedule {
     alone(seed, phase("power-loss", 10_000, 1, vec![all]))
 }
 
-/// A follower's power goes once.
+/// Cuts the power of one follower.
 #[must_use]
 pub fn lose_power_of_follower(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
@@ -268,13 +255,13 @@ pub fn lose_power_of_follower(seed: u64) -> Schedule {
     alone(seed, phase("power-loss", 8_000, 0, vec![follower]))
 }
 
-/// A follower gets an old copy of its data directory.
+/// Restores a follower's data directory from an old copy.
 fn old_folder(chance: &mut Stream) -> Phase {
     let old = fault(chance, 500, Fault::OldFolder, Target::Follower, 2_000);
     phase("old-folder", 9_000, 0, vec![old])
 }
 
-/// A leader that dies once.
+/// Kills the leader once.
 #[must_use]
 pub fn kill_once(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
@@ -282,7 +269,7 @@ pub fn kill_once(seed: u64) -> Schedule {
     alone(seed, phase("kill-leader", 12_000, 1, vec![kill]))
 }
 
-/// A leader that stands still again and again, and wakes up when another one leads.
+/// Repeatedly pauses the leader for long enough that another coordinator takes over.
 #[must_use]
 pub fn pause_often(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
@@ -291,16 +278,16 @@ pub fn pause_often(seed: u64) -> Schedule {
     alone(seed, phase("pause-leader", 42_000, 3, pauses))
 }
 
-/// A phase behind a short one that is the measure of its output.
+/// Builds a schedule of a short baseline phase and the given phase.
 fn alone(seed: u64, phase_of_faults: Phase) -> Schedule {
     let phases = vec![phase("baseline", 4_000, 0, Vec::new()), phase_of_faults];
     Schedule { suite: "directed".to_owned(), seed, coordinators: 3, task_managers: 2, phases }
 }
 
-/// How long before its end a phase begins no fault: the longest fault, and time to recover.
+/// Final part of a phase in which no fault starts: the longest fault plus recovery time.
 const RECOVERY_MS: u64 = 12_000;
 
-/// One phase of faults that the seed chooses, and a quiet one behind it.
+/// Builds a schedule of a baseline phase and a phase of random faults.
 #[must_use]
 pub fn random(seed: u64, time: Duration) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
@@ -345,7 +332,7 @@ mod tests {
                 assert!(pair[0].at_ms + pair[0].for_ms < pair[1].at_ms, "{}: {pair:?} overlap", phase.name);
             }
             let end = phase.faults.last().map_or(0, |entry| entry.at_ms + entry.for_ms);
-            // Behind the faults of a job over a sequence, the harness waits until it has recovered.
+            // Sequence phases need no margin, because the harness waits for the job to recover.
             let recovery = if phase.work == Work::Stream { 3_000 } else { 0 };
             assert!(end + recovery < phase.time_ms, "{}: no time to recover", phase.name);
         }

@@ -1,11 +1,11 @@
-//! Chance from a seed: one stream for each component, so that a change of one leaves the others as they were.
+//! Seeded random numbers. Each component has its own stream, so changing one component does not affect the others.
 
 /// A splitmix64 stream.
 #[derive(Debug, Clone)]
 pub struct Stream(u64);
 
 impl Stream {
-    /// The stream of a component under a run's seed.
+    /// Derives a component's stream from the run's seed.
     #[must_use]
     pub fn new(seed: u64, component: &str) -> Self {
         // FNV-1a spreads the component's name over the seed.
@@ -17,7 +17,6 @@ impl Stream {
         stream
     }
 
-    /// The next number.
     pub fn number(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -26,24 +25,24 @@ impl Stream {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`, which must not be 0.
+    /// Returns a number below `bound`, which must not be 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0, "there is no number below 0");
         self.number() % bound
     }
 
-    /// One of the items; none of an empty list.
+    /// Picks a random item, or `None` from an empty slice.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
         let count = u64::try_from(items.len()).unwrap_or(u64::MAX);
         if count == 0 { None } else { items.get(usize::try_from(self.below(count)).unwrap_or(0)) }
     }
 
-    /// A number from 0 to 1.
+    /// Returns a number in `[0, 1)`.
     pub fn unit(&mut self) -> f64 {
         (self.number() >> 11) as f64 / (1_u64 << 53) as f64
     }
 
-    /// A pause between two faults in milliseconds: at least one second, at most twelve, mostly short ones.
+    /// Returns a pause between faults: 1 to 12 seconds in milliseconds, biased towards short pauses.
     pub fn pause_ms(&mut self) -> u64 {
         // Half of the pauses are below two seconds, half of the rest below three, and so on.
         let halvings = u64::from(self.number().trailing_ones()).min(10);

@@ -1,5 +1,4 @@
-//! The library that is preloaded into servers, and the control files by which it is told what to do with their syncs and
-//! writes.
+//! Control files that tell the preloaded library which faults to inject into a server's syncs and writes.
 
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -14,7 +13,7 @@ pub mod layout;
 pub use layout::Slot;
 use layout::{BYTES, PART, PREFIX, VARIABLE};
 
-/// The library's file, beside the binaries.
+/// File name of the library, located next to the binaries.
 pub const LIBRARY: &str = "libtidemill_chaos.so";
 
 /// One host's control file.
@@ -25,11 +24,11 @@ pub struct Control {
 }
 
 impl Control {
-    /// Makes a control file that changes nothing, about the files below `prefix`.
+    /// Creates a control file for the files under `prefix`, with no fault enabled.
     ///
     /// # Errors
     ///
-    /// When it cannot be written.
+    /// The control file cannot be written.
     pub fn make(path: &Path, prefix: &Path) -> anyhow::Result<Self> {
         let file = OpenOptions::new().create(true).truncate(true).read(true).write(true).open(path);
         let file = file.with_context(|| format!("make {}", path.display()))?;
@@ -39,11 +38,11 @@ impl Control {
         Ok(control)
     }
 
-    /// Has it be about those files only whose paths contain this.
+    /// Restricts faults to files whose path contains `part`.
     ///
     /// # Errors
     ///
-    /// When it cannot be written.
+    /// The control file cannot be written.
     pub fn only(&self, part: &str) -> anyhow::Result<()> {
         self.text(PART, BYTES, part)
     }
@@ -56,21 +55,21 @@ impl Control {
         self.file.write_all_at(&bytes, from as u64).with_context(|| format!("write to {path}"))
     }
 
-    /// Sets a number, for every process that has the file.
+    /// Sets a slot for every process that has mapped the file.
     ///
     /// # Errors
     ///
-    /// When it cannot be written.
+    /// The control file cannot be written.
     pub fn set(&self, slot: Slot, value: u64) -> anyhow::Result<()> {
         let written = self.file.write_all_at(&value.to_ne_bytes(), slot.offset() as u64);
         written.with_context(|| format!("write to {}", self.path.display()))
     }
 
-    /// Reads a number.
+    /// Reads a slot.
     ///
     /// # Errors
     ///
-    /// When it cannot be read.
+    /// The control file cannot be read.
     pub fn get(&self, slot: Slot) -> anyhow::Result<u64> {
         let mut bytes = [0; 8];
         let read = self.file.read_exact_at(&mut bytes, slot.offset() as u64);
@@ -78,7 +77,7 @@ impl Control {
         Ok(u64::from_ne_bytes(bytes))
     }
 
-    /// What a process needs in its environment to be under the file's control.
+    /// Returns the environment variables that preload the library with this control file.
     #[must_use]
     pub fn environment(&self, library: &Path) -> Vec<(String, String)> {
         let entry = |name: &str, path: &Path| (name.to_owned(), path.display().to_string());
@@ -86,11 +85,11 @@ impl Control {
     }
 }
 
-/// Loads the library into a program, to see whether it can be.
+/// Probes whether the library can be preloaded into a program.
 ///
 /// # Errors
 ///
-/// When the library is not there, or the program does not load it.
+/// The library is missing, or the program does not load it.
 pub fn trial(program: &Path, library: &Path) -> anyhow::Result<()> {
     fs::metadata(library).with_context(|| {
         format!("find {}: build it by `cargo build -p tidemill-chaos`, beside the servers", library.display())

@@ -1,4 +1,4 @@
-//! The checkers judged: generated good histories pass, and each way of spoiling one is found by the checker named for it.
+//! Tests of the history checkers: valid generated histories pass, and the expected checker detects each corruption.
 
 use tidemill_jepsen::check::verdict::Verdict;
 use tidemill_jepsen::check::{append, linearizable, replay};
@@ -8,7 +8,7 @@ use tidemill_jepsen::seed::Stream;
 const PHASE: &str = "phase";
 const SEEDS: u64 = 40;
 
-/// A history of a correct object: each operation takes effect at one moment between its call and its answer.
+/// Generator of linearizable histories.
 struct Object {
     chance: Stream,
     ops: Vec<Op>,
@@ -30,11 +30,11 @@ impl Object {
             index: 0,
             next_value: 0,
         };
-        // Each step is a moment; up to four calls are under way at any time.
+        // Each step is a linearization point; up to four calls overlap.
         for moment in 1..=120 {
             object.step((moment + 10) * 1000);
         }
-        // Everybody reads once more, when everything is over.
+        // Final reads of every object.
         object.answer(300_000, CallKind::Read, "r");
         object.answer(301_000, CallKind::ReadList, "l");
         object.answer(302_000, CallKind::Get, "j");
@@ -59,7 +59,7 @@ impl Object {
             _ => (CallKind::List, ""),
         };
         match self.chance.below(12) {
-            // Lost on the way there, lost on the way back, or refused.
+            // A lost request, a lost response, or a refusal.
             0 => self.push(moment, kind, key, None, Outcome::Info { error: "lost".to_owned() }),
             1 => {
                 self.apply(&kind);
@@ -156,7 +156,7 @@ fn good_histories_pass() {
     }
 }
 
-/// Spoils a history; false when it has nothing to spoil in this way.
+/// Corrupts a history. Returns `false` if the corruption does not apply.
 type Operator = fn(&mut Vec<Op>) -> bool;
 
 fn last_ok(history: &mut [Op], wanted: impl Fn(&CallKind, &Answer) -> bool) -> Option<&mut Op> {
@@ -171,7 +171,7 @@ fn set(op: Option<&mut Op>, output: Answer) -> bool {
 }
 
 const OPERATORS: [(&str, &str, Operator); 12] = [
-    ("a read of what nobody wrote", "K1", |history| {
+    ("a read of a value that no client wrote", "K1", |history| {
         set(last_ok(history, |kind, _| *kind == CallKind::Read), Answer::Value(Some(9999)))
     }),
     ("a read of a value that was overwritten", "K1", |history| {
@@ -189,7 +189,7 @@ const OPERATORS: [(&str, &str, Operator); 12] = [
         set(last_ok(history, is_failed_swap), Answer::Swapped(true))
     }),
     ("an acknowledged write that a refusal hides", "K1", |history| {
-        // The last write of the register never happened, says its answer; the final read shows it.
+        // Marks the last write as failed, although the final read returns its value.
         let Some(Answer::Value(Some(shown))) =
             last_ok(history, |kind, _| *kind == CallKind::Read).and_then(|op| op.outcome.answer().cloned())
         else {

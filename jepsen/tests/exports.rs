@@ -1,4 +1,4 @@
-//! The stored forms of a history, golden; and what is written reads back as it was.
+//! Golden and round-trip tests of the history formats.
 
 use expect_test::expect;
 use tidemill_jepsen::export::{edn, jsonl};
@@ -84,7 +84,7 @@ fn jepsens_form_is_golden() {
     "#]].assert_eq(&edn::write(&history()));
 }
 
-/// What Jepsen's form says of each event, read with a reader of EDN.
+/// Parses the export with an EDN reader and checks its events.
 #[test]
 fn jepsens_form_reads_back() {
     let history = history();

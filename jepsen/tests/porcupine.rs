@@ -1,4 +1,4 @@
-//! K1's search against Porcupine's verdicts on published histories of etcd, where they are at hand.
+//! Compares K1's search with Porcupine's verdicts on published etcd histories, if they are available.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use tidemill_jepsen::check::models::Register;
 use tidemill_jepsen::check::wgl::{self, Linearizability, Operation};
 use tidemill_jepsen::history::{Answer, CallKind};
 
-/// Where the histories are: a folder of logs, and `verdicts.csv` with a name and a verdict a line.
+/// Finds the folder with the logs and `verdicts.csv`, which has one name and verdict per line.
 fn folder() -> Option<PathBuf> {
     let named = std::env::var_os("TIDEMILL_PORCUPINE_HISTORIES").map(PathBuf::from);
     let beside = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/porcupine-histories"));
@@ -52,7 +52,7 @@ fn operations(text: &str) -> Vec<Operation<CallKind, Answer>> {
             (":ok", CallKind::Write { .. }) => Some(Answer::Done),
             (":ok", CallKind::Cas { .. }) => Some(Answer::Swapped(true)),
             (":fail", CallKind::Cas { .. }) => Some(Answer::Swapped(false)),
-            // A read without an answer says nothing.
+            // An unanswered read carries no information.
             (_, CallKind::Read) => continue,
             (_, _) => None,
         };

@@ -1,4 +1,4 @@
-//! Reports: every drawing is well-formed XML, whatever names and messages contain, and a stored run reads back.
+//! Tests that charts are well-formed XML for any names and messages, and that a stored run loads unchanged.
 
 use tidemill_jepsen::check;
 use tidemill_jepsen::check::verdict::{Finding, Totals, Verdict};
@@ -91,7 +91,7 @@ fn run() -> Run {
     }
 }
 
-/// A name that is well-formed JSON without escapes and not XML.
+/// A name that needs escaping in XML but not in JSON.
 const HOSTILE_NAME: &str = "<c1> & co";
 
 #[test]
@@ -145,7 +145,7 @@ fn a_stored_run_reads_back_and_is_judged_the_same() -> anyhow::Result<()> {
     stored.store(&run)?;
     std::fs::create_dir(stored.file("events"))?;
     let lines: String = run.events.iter().map(|event| event.to_line() + "\n").collect();
-    // The second process was killed while it wrote.
+    // Simulates a process that was killed during a write.
     std::fs::write(stored.file("events").join("a.jsonl"), lines + "{\"mono_ns\":1")?;
     let loaded = stored.load()?;
     assert_eq!((&loaded.history, &loaded.phases, &loaded.faults), (&run.history, &run.phases, &run.faults));

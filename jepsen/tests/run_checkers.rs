@@ -1,5 +1,5 @@
-//! The checkers of leadership, fencing, the undisturbed plane and leftovers: a good run passes, and each way of spoiling
-//! it is found by the checker named for it.
+//! Tests of the leadership, fencing, data plane and leftover checkers. A valid run passes, and the expected checker
+//! detects each corruption.
 
 use tidemill_jepsen::check;
 use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
@@ -41,7 +41,7 @@ fn applied(at: u64, name: &str, node: u64, term: u64, index: u64) -> EventRecord
     coordinator(at, name, &rest)
 }
 
-/// Eight quiet seconds, then eight in which `c1`, the leader, is cut off and `c2` takes over.
+/// Builds a valid run: eight fault-free seconds, then eight in which the leader `c1` is isolated and `c2` takes over.
 fn good() -> Run {
     let task = format!(r#""ev":"task_start","vertex":0,"subtask":0,"attempt":0,{JOB}"#);
     let accept = |term: u64| format!(r#""ev":"rpc_accept","kind":"deploy","term":{term},"max_term":{term}"#);
@@ -111,7 +111,7 @@ fn good() -> Run {
     }
 }
 
-/// Writes that are answered, and some to the leader that is cut off, which are not.
+/// Builds acknowledged writes, plus writes that the isolated leader refuses.
 fn history() -> Vec<Op> {
     let op = |client: u64, at: u64, node: &str, outcome: Outcome, phase: &str| Op {
         client,
@@ -144,7 +144,7 @@ fn verdict(run: &Run, checker: &str, phase: &str) -> &'static str {
     finding.verdict.name()
 }
 
-/// Name, checker, phase, expected word, what is spoiled.
+/// Name, checker, phase, expected verdict and corruption.
 type Case = (&'static str, &'static str, &'static str, &'static str, fn(&mut Run));
 
 const CASES: [Case; 20] = [
@@ -156,7 +156,7 @@ const CASES: [Case; 20] = [
         let twin = r#""ev":"leader_start","term":12,"raft_term":2,"node":1"#;
         run.events.push(coordinator(13 * SECOND, "c1", twin));
     }),
-    ("nobody wrote down who leads", "L1", "run", "unknown", |run| run.events.clear()),
+    ("no leadership was logged", "L1", "run", "unknown", |run| run.events.clear()),
     ("a task manager that obeys an older epoch", "L2", "run", "invalid", |run| {
         run.events.push(agent(13 * SECOND, r#""ev":"rpc_accept","kind":"cancel","term":3,"max_term":11"#));
     }),
@@ -211,7 +211,7 @@ const CASES: [Case; 20] = [
         run.events.push(EventRecord::parse(&other).expect("an event"));
     }),
     ("replicas in different states", "K2", "run", "invalid", |run| run.statuses[1].checksum += 1),
-    ("an acknowledged write that nobody applied", "K2", "run", "invalid", |run| {
+    ("an acknowledged write that no replica applied", "K2", "run", "invalid", |run| {
         run.history[3].raft_index = Some(77);
     }),
     ("a panic in a log", "P1", "run", "invalid", |run| run.complaints.push("c1-1.err: panicked at".to_owned())),

@@ -1,5 +1,5 @@
-//! The checkers of exactly once and of checkpoints: a generated good run passes, and each way of spoiling it is found by
-//! the checker named for it.
+//! Tests of the exactly-once and checkpoint checkers. A valid run passes, and the expected checker detects each
+//! corruption.
 
 mod sequence_run;
 
@@ -30,7 +30,7 @@ fn change_line(files: &mut BTreeMap<String, String>, change: impl Fn(&str) -> St
     *text = change(first) + rest;
 }
 
-/// Replaces text in the lines of events that have a mark.
+/// Replaces text in the events whose line contains `mark`.
 fn rewrite(run: &mut Run, mark: &str, from: &str, to: &str) {
     let mut changed = 0;
     for record in &mut run.events {
@@ -43,13 +43,13 @@ fn rewrite(run: &mut Run, mark: &str, from: &str, to: &str) {
     assert!(changed > 0, "{mark} with {from}: no event changed");
 }
 
-/// Has a committed file vanish at this second.
+/// Records that a committed file vanished at `second`.
 fn take(run: &mut Run, second: u64) {
     let changed = [("numbers/part-0-0".to_owned(), None)].into();
     run.sequences[0].output_looks.push(OutputLook { at: second * SECOND, changed });
 }
 
-/// Name, checker, expected word, what is spoiled.
+/// Name, checker, expected verdict and corruption.
 type Case = (&'static str, &'static str, &'static str, fn(&mut Run));
 
 const EXACTLY_ONCE: [Case; 16] = [
@@ -57,7 +57,7 @@ const EXACTLY_ONCE: [Case; 16] = [
     ("a line is written twice", "X1", "invalid", |run| {
         change_line(&mut run.sequences[0].numbers, |line| format!("{line}\n{line}\n"));
     }),
-    ("a number that nobody sent", "X1", "invalid", |run| {
+    ("a number that the source never emitted", "X1", "invalid", |run| {
         change_line(&mut run.sequences[0].numbers, |line| format!("{line}\n{}\n", Numbered::new(RECORDS).line()));
     }),
     ("a damaged line", "X1", "invalid", |run| {
@@ -153,7 +153,7 @@ const CHECKPOINTS: [Case; 16] = [
             )
         });
     }),
-    ("nobody wrote down what was decided when", "C3", "unknown", |run| {
+    ("no schedule was logged", "C3", "unknown", |run| {
         run.events.retain(|record| !record.to_line().contains("RecordSchedule"));
     }),
     ("a reader begins one record later", "C4", "invalid", |run| {
@@ -177,7 +177,7 @@ const LEFTOVERS: [Case; 7] = [
     ("a retained checkpoint's file is cut off", "C5", "invalid", |run| {
         run.sequences[0].checkpoint_looks[1].files.as_mut().expect("looked at")[0].bytes -= 1;
     }),
-    ("nobody looked at the disk", "C5", "unknown", |run| run.sequences[0].checkpoint_looks.clear()),
+    ("the disk was never sampled", "C5", "unknown", |run| run.sequences[0].checkpoint_looks.clear()),
     ("a pending file is left", "Z1", "invalid", |run| {
         run.sequences[0].left.push("pending file numbers/.part-0-7".to_owned());
     }),
@@ -261,7 +261,7 @@ fn a_worker_without_its_mount_is_named_and_completes_no_checkpoint() {
 fn of_two_workers_with_one_name_the_newer_one_stays() {
     let mut run = good();
     run.faults[0].fault = Fault::SameName;
-    assert_eq!(verdict(&run, "W1"), "invalid", "nobody has registered");
+    assert_eq!(verdict(&run, "W1"), "invalid", "no task manager has registered");
     let registers = |run: &mut Run, at: u64, process: u32| {
         let rest = format!(r#""ev":"tm_register","leader_term":3,"task_manager":"{JOB}""#);
         let mut record = event(at, "task_manager", "t1", &rest);

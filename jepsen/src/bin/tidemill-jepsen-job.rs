@@ -1,4 +1,4 @@
-//! The harness's jobs: one that streams while masters die, and one of which every record is counted.
+//! The harness's jobs: a streaming job that must survive leader failures, and a sequence job checked record by record.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -17,40 +17,40 @@ use tidemill_jepsen::sequence::source::Sequence;
 use tidemill_jepsen::sequence::{COUNTS, Counted, NUMBERS, Numbered, key_of};
 use tidemill_model::mutant::Mutant;
 
-/// How many keys the streaming job counts.
+/// Number of keys in the streaming job.
 const KEYS: u64 = 1_000;
-/// How much a key's state weighs beside its count, so that checkpoints have files.
+/// Padding in each key's state, so that checkpoints use files.
 const BALLAST_BYTES: usize = 500;
-/// Parts are complete with checkpoints, and not before.
+/// Rolling limits, high enough that only checkpoints complete a part.
 const PART: (u64, Duration) = (1 << 30, Duration::from_secs(3600));
 
-/// What to run; the framework's own arguments stand before it.
+/// Runs a job of the chaos harness. Framework arguments come first.
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(subcommand)]
     job: Job,
-    /// A known bug to put back, where the program is built with the feature `mutants`.
+    /// Known bug to inject. Requires a build with the feature `mutants`.
     #[arg(long, global = true)]
     mutant: Option<Mutant>,
 }
 
 #[derive(Debug, Subcommand)]
 enum Job {
-    /// Counts numbers by key, without end. The sink of each sub-task appends `BUCKET COUNT` to a file of its own, a line
-    /// for each 100 ms of `CLOCK_MONOTONIC` in which records came.
+    /// Counts an unbounded stream of numbers by key. Each sink sub-task appends `BUCKET COUNT` to its own file, one
+    /// line per 100 ms of `CLOCK_MONOTONIC` with records.
     Stream { rate: u64, folder: PathBuf },
-    /// Writes the numbers of a sequence and the running counts of their keys, once each.
+    /// Writes the numbers of a sequence and the running counts of their keys exactly once.
     Sequence {
         folder: PathBuf,
-        /// Where the sinks write.
+        /// Output folder of the sinks.
         #[arg(long)]
         output: PathBuf,
-        /// How many numbers; none: without end.
+        /// Length of the sequence. Unbounded by default.
         #[arg(long)]
         records: Option<u64>,
         #[arg(long)]
         splits: u64,
-        /// Numbers a second from each split.
+        /// Records per second from each split.
         #[arg(long)]
         per_second: u64,
     },
@@ -104,7 +104,7 @@ fn sequence(env: &Environment, source: Sequence, output: &Path) -> anyhow::Resul
     Ok(())
 }
 
-/// How often a key has come.
+/// Per-key state.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Seen {
     count: u64,
@@ -140,7 +140,7 @@ impl KeyedProcessFunction<u64, Numbered> for Counts {
     }
 }
 
-/// Counts records by the time at which they come out.
+/// Sink that counts records per time bucket.
 struct Stamp {
     folder: PathBuf,
     file: Option<File>,
@@ -166,7 +166,7 @@ impl<T> SinkFunction<T> for Stamp {
     fn write(&mut self, _record: T, _time: i64) -> Result<(), UserError> {
         let bucket = clock::now() / BUCKET;
         if bucket != self.bucket {
-            // One write for each line: a reader never sees half of one, unless the process dies within it.
+            // One write per line, so a line is partial only if the process dies during the write.
             if let Some(file) = self.file.as_mut().filter(|_| self.records > 0) {
                 file.write_all(format!("{} {}\n", self.bucket, self.records).as_bytes())?;
             }

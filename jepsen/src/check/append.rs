@@ -1,4 +1,4 @@
-//! K3: each list is one chain of which every read shows a prefix; nothing acknowledged is lost, twice there, or invented.
+//! K3: all reads of a list are prefixes of one sequence, without lost, duplicate or phantom appends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use super::linearizable::describe;
 use super::verdict::Verdict;
 use crate::history::{Answer, CallKind, Op, Outcome};
 
-/// Judges the lists that belong to a phase.
+/// Checks the lists of a phase.
 #[must_use]
 pub fn check(history: &[Op], phase: &str) -> Verdict {
     let mut lists: BTreeMap<&str, Vec<&Op>> = BTreeMap::new();
@@ -69,7 +69,7 @@ fn no_prefix(key: &str, ops: &[&Op], longest: &Op, chain: &[i64]) -> Option<Verd
     Some(invalid(format!("{key}: two reads are not prefixes of one chain"), &[odd, longest]))
 }
 
-/// A read that began after an append was acknowledged, or after another read was answered, shows at least as much.
+/// Finds a read that lacks an element acknowledged or read before the read began.
 fn lost(key: &str, ops: &[&Op]) -> Option<Verdict> {
     for read in ops.iter().filter(|op| elements(op).is_some()) {
         let shown = elements(read)?;
@@ -86,7 +86,7 @@ fn lost(key: &str, ops: &[&Op]) -> Option<Verdict> {
     None
 }
 
-/// Appends that did not overlap stand in the order in which they were made.
+/// Finds non-overlapping appends whose list order contradicts real time.
 fn out_of_order(key: &str, ops: &[&Op], chain: &[i64]) -> Option<Verdict> {
     let place = |op: &Op| appended(op).and_then(|value| chain.iter().position(|element| *element == value));
     let appends: Vec<(usize, &Op)> = ops.iter().filter_map(|op| place(op).map(|place| (place, *op))).collect();

@@ -1,5 +1,5 @@
-//! Checkpoints of one phase's jobs: C1, each id names one; C2, the newest never goes back; C3, what is restored is the
-//! newest completed one.
+//! Checkpoint checkers: ids are unique (C1), the newest id never decreases (C2), restores use the newest checkpoint
+//! (C3).
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::timeline::Timeline;
 use super::verdict::Verdict;
 use crate::sequence::record::{CheckpointLook, SequenceRecord};
 
-/// C1: completed ids only grow in the order of the log, and an id stands for one checkpoint.
+/// C1: completed ids increase in log order, and each id identifies one checkpoint.
 #[must_use]
 pub fn ids(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     let mut completed = 0;
@@ -58,7 +58,7 @@ fn twice(timeline: &Timeline<'_>) -> Option<(String, (u64, u64))> {
     None
 }
 
-/// C2: whoever asks later is told of no older newest checkpoint.
+/// C2: a later query never reports an older checkpoint as the newest.
 #[must_use]
 pub fn newest(record: &SequenceRecord) -> Verdict {
     let mut looks = 0;
@@ -73,13 +73,13 @@ pub fn newest(record: &SequenceRecord) -> Verdict {
         }
     }
     match looks {
-        0 => Verdict::unknown("nobody looked at the checkpoints"),
+        0 => Verdict::unknown("the checkpoints were never sampled"),
         looks => Verdict::valid(format!("{looks} looks, the newest checkpoint never went back")),
     }
 }
 
-/// C3: every attempt starts from the checkpoint that was the newest when it was scheduled, with what was acknowledged for
-/// it; and from nothing only when there was none.
+/// C3: every attempt restores the acknowledged state of the checkpoint that was newest when it was scheduled. An
+/// attempt starts empty only if no checkpoint existed.
 #[must_use]
 pub fn restores(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     let mut restored = 0;
@@ -109,7 +109,7 @@ fn wrong_base(timeline: &Timeline<'_>) -> Option<Wrong> {
     for restored in &timeline.restored {
         let number = restored.attempt.attempt.0;
         let Some(base) = timeline.base(number) else {
-            return Some(Wrong::Unknown(format!("nobody wrote down when attempt {number} was scheduled")));
+            return Some(Wrong::Unknown(format!("no coordinator logged when attempt {number} was scheduled")));
         };
         if base.map(|base| base.id) != Some(restored.checkpoint) {
             let newest = base.map_or_else(|| "none".to_owned(), |base| base.id.to_string());
@@ -123,7 +123,8 @@ fn wrong_base(timeline: &Timeline<'_>) -> Option<Wrong> {
     None
 }
 
-/// What a sub-task starts from is what one of the same place acknowledged. Who was killed may not have written that down.
+/// Finds restored state that differs from the sub-task's acknowledged state. Tolerates a missing acknowledgement, which
+/// a killed process may not have logged.
 fn wrong_part(timeline: &Timeline<'_>) -> Option<Wrong> {
     for restored in &timeline.restored {
         let place = (restored.attempt.vertex, restored.attempt.subtask);
@@ -136,7 +137,7 @@ fn wrong_part(timeline: &Timeline<'_>) -> Option<Wrong> {
         if let (Some(sha), Some(_)) = (restored.sha, parts.peek())
             && !parts.any(|part| part == sha)
         {
-            let why = format!("{:?} started from {sha}, which nobody acknowledged", restored.attempt);
+            let why = format!("{:?} started from {sha}, which no attempt acknowledged", restored.attempt);
             return Some(Wrong::Invalid(why, restored.at));
         }
     }

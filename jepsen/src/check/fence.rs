@@ -1,4 +1,4 @@
-//! What task managers obeyed and ran: L2, no older epoch; L4, one live execution of each attempt.
+//! Task manager checkers: no stale epoch is accepted (L2), and no attempt starts twice (L4).
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use tidemill_model::event::{Event, EventAttempt, EventRecord};
 
 use super::verdict::Verdict;
 
-/// L2: the epochs that one incarnation of a task manager obeys never go back.
+/// L2: the epochs that a task manager incarnation accepts never decrease.
 #[must_use]
 pub fn no_older_epoch(events: &[EventRecord]) -> Verdict {
     let mut newest: BTreeMap<String, u64> = BTreeMap::new();
@@ -45,7 +45,7 @@ pub fn no_older_epoch(events: &[EventRecord]) -> Verdict {
     Verdict::valid(format!("{obeyed} words of leaders to {} incarnations, none of an older epoch", newest.len()))
 }
 
-/// L4: an attempt starts once, and no attempt of a sub-task starts while another one of it lives.
+/// L4: each attempt starts at most once.
 #[must_use]
 pub fn one_execution(events: &[EventRecord]) -> Verdict {
     let mut started: BTreeMap<EventAttempt, u64> = BTreeMap::new();
@@ -84,14 +84,14 @@ pub fn one_execution(events: &[EventRecord]) -> Verdict {
     }
 }
 
-/// The records in the order of the machine's clock.
+/// Sorts the records by monotonic time.
 fn in_order(events: &[EventRecord]) -> Vec<&EventRecord> {
     let mut records: Vec<&EventRecord> = events.iter().collect();
     records.sort_by_key(|record| record.mono_ns);
     records
 }
 
-/// How many sub-tasks started or ended between two times.
+/// Returns the task start and stop events in a time range, as log lines.
 #[must_use]
 pub fn task_changes(events: &[EventRecord], from: u64, to: u64) -> Vec<String> {
     let changed = |record: &&EventRecord| {

@@ -1,5 +1,5 @@
-//! Leadership, by what coordinators wrote down: L1, one leader for each epoch; L3, no older epoch decides after a newer
-//! one; L5, a leader that is cut off acknowledges nothing.
+//! Leadership checkers: one leader per epoch (L1), no stale decisions (L3), no acknowledgements from an isolated leader
+//! (L5).
 
 use std::collections::BTreeMap;
 
@@ -11,24 +11,22 @@ use crate::clock::nanos;
 use crate::record::{Proof, Run};
 use crate::schedule::Fault;
 
-/// How long a leader that is cut off may go on acknowledging: its lease and the election time-out of the default timers
-/// are 300 ms; the rest is for a machine that is busy.
+/// Time for which an isolated leader may keep acknowledging. The default lease and election timeout account for 300 ms;
+/// the rest is slack for a busy machine.
 const LEASE: std::time::Duration = std::time::Duration::from_millis(1000);
 
-/// A leadership as its coordinator wrote it down.
+/// A leadership, as logged by its coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leadership {
-    /// When its entry was applied.
+    /// Time at which `LeaderStarted` was applied.
     pub at: u64,
-    /// Its epoch.
     pub epoch: u64,
-    /// The Raft term of its election.
     pub raft_term: u64,
-    /// Who led.
+    /// Name of the leader.
     pub name: String,
 }
 
-/// All leaderships that began, in the order of time.
+/// Returns all leaderships, sorted by start time.
 #[must_use]
 pub fn leaderships(events: &[EventRecord]) -> Vec<Leadership> {
     let start = |record: &EventRecord| {
@@ -74,20 +72,20 @@ pub fn one_leader(events: &[EventRecord]) -> Verdict {
     Verdict::valid(format!("{} leaderships, each with an epoch and a leader of its own", leaderships.len()))
 }
 
-/// How many leaderships began between two times.
+/// Counts the leaderships that began in a time range.
 #[must_use]
 pub fn changes(run: &Run, from: u64, to: u64) -> u32 {
     let begun = leaderships(&run.events).iter().filter(|leadership| (from..=to).contains(&leadership.at)).count();
     u32::try_from(begun).unwrap_or(u32::MAX)
 }
 
-/// L3: in the order of the log, the epochs of commands that had an effect never go back.
+/// L3: the epochs of effective commands never decrease in log order.
 #[must_use]
 pub fn no_older_decision(events: &[EventRecord]) -> Verdict {
     let mut applied: BTreeMap<u64, (u64, &EventRecord)> = BTreeMap::new();
     for record in events {
         if let Event::ProposalApplied { term, index, kind, effective: true, .. } = &record.event {
-            // A leadership's first entry names the epoch that it replaces, or none.
+            // `LeaderStarted` carries the previous epoch, if any.
             if kind != "LeaderStarted" {
                 applied.insert(*index, (term.0, record));
             }
@@ -108,7 +106,7 @@ pub fn no_older_decision(events: &[EventRecord]) -> Verdict {
     Verdict::valid(format!("{} commands in the order of their epochs", applied.len()))
 }
 
-/// L5: what is asked of a leader that has been cut off for longer than its lease gets no answer from it.
+/// L5: no call succeeds on a leader that has been isolated for longer than its lease.
 #[must_use]
 pub fn isolated_leader_is_silent(run: &Run, phase: &str) -> Verdict {
     let isolations = run.faults_of(phase).filter(|fault| match fault.fault {
@@ -145,8 +143,8 @@ pub fn isolated_leader_is_silent(run: &Run, phase: &str) -> Verdict {
         }
     }
     match (cut_off, asked) {
-        (0, _) => Verdict::skipped("nobody was cut off"),
-        (_, 0) => Verdict::unknown("nobody asked a leader that was cut off"),
+        (0, _) => Verdict::skipped("no host was cut off"),
+        (_, 0) => Verdict::unknown("no client called a leader that was cut off"),
         (_, asked) => Verdict::valid(format!("{asked} calls to a leader that was cut off, none of them answered")),
     }
 }

@@ -1,5 +1,4 @@
-//! K1: every register and every job behaves as if its operations took effect one after the other, each between its call
-//! and its answer.
+//! K1: the operations on every register and every job are linearizable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,14 +7,14 @@ use super::verdict::Verdict;
 use super::wgl::{self, Linearizability, Model, Operation};
 use crate::history::{Answer, CallKind, Op, Outcome};
 
-/// The search is given up after so many steps for one key: about ten seconds.
+/// Limit on search steps per key, about ten seconds.
 const STEPS_MAX: u64 = 3_000_000;
-/// How many calls around a contradiction are shown.
+/// Number of calls shown before a violation.
 const CONTEXT: usize = 12;
 
 type Part = Vec<(Op, Operation<CallKind, Answer>)>;
 
-/// Judges the keys that belong to a phase.
+/// Checks the keys of a phase.
 #[must_use]
 pub fn check(history: &[Op], phase: &str) -> Verdict {
     let mut registers = partition(history, phase, is_register);
@@ -32,7 +31,7 @@ pub fn check(history: &[Op], phase: &str) -> Verdict {
     registers.chain(jobs).flatten().fold(good, Verdict::worst)
 }
 
-/// None when the key's operations are linearizable.
+/// Returns `None` if the key's operations are linearizable.
 fn judge<M: Model<Input = CallKind, Output = Answer>>(model: &M, key: &str, part: &Part) -> Option<Verdict> {
     let operations: Vec<_> = part.iter().map(|(_, operation)| operation.clone()).collect();
     match wgl::check(model, &operations, STEPS_MAX) {
@@ -50,7 +49,7 @@ fn judge<M: Model<Input = CallKind, Output = Answer>>(model: &M, key: &str, part
     }
 }
 
-/// A call in one line.
+/// Formats a call as one line.
 #[must_use]
 pub fn describe(op: &Op) -> String {
     let result = match &op.outcome {
@@ -61,11 +60,11 @@ pub fn describe(op: &Op) -> String {
     format!("client {} at {}: {:?} {} = {result}", op.client, op.node, op.call_kind, op.key)
 }
 
-/// Takes the uncertainty out of changes without an answer, where every value is written by one call only.
+/// Resolves writes with an unknown outcome, provided that each value has a single writer.
 ///
-/// A value that no answer shows: the call is left out, for without it every answer is the same. A value that answers
-/// show: it was written before the first of them was given. Every answer shows what it saw, refused swaps included, so
-/// nothing else can depend on the call. Searches would be exponential in the number of such calls otherwise.
+/// If no answer contains the value, the write is removed, which changes no answer. Otherwise the write took effect
+/// before the first such answer. Every answer reports the value it saw, including failed swaps, so nothing else can
+/// depend on the write. Without this step, the search is exponential in the number of such writes.
 fn settle(part: &mut Part) {
     let mut writers: BTreeMap<i64, usize> = BTreeMap::new();
     let mut shown: BTreeMap<i64, u64> = BTreeMap::new();
@@ -76,7 +75,7 @@ fn settle(part: &mut Part) {
         let seen = match (&op.call_kind, op.outcome.answer()) {
             (_, Some(Answer::Value(value) | Answer::Mismatch(value))) => *value,
             (CallKind::Cas { expect, .. }, Some(Answer::Swapped(true))) => *expect,
-            // A refusal that does not say what it saw may depend on anything.
+            // A failed swap that does not report the current value may depend on any write.
             (_, Some(Answer::Swapped(false))) => return,
             (_, _) => None,
         };
@@ -88,7 +87,7 @@ fn settle(part: &mut Part) {
     if writers.values().any(|count| *count > 1) {
         return;
     }
-    // A swap without an answer whose value is shown took effect, so it saw what it expected.
+    // If the value of an unanswered swap was observed, the swap succeeded and so observed its expected value.
     let swaps: Vec<(i64, i64)> = part.iter().filter_map(|(op, _)| unanswered_swap(op)).collect();
     while let Some((expect, first)) = swaps.iter().find_map(|(expect, value)| {
         let first = *shown.get(value)?;
@@ -104,7 +103,7 @@ fn settle(part: &mut Part) {
     });
 }
 
-/// What a swap without an answer expected, and what it would have written.
+/// Returns the expected and new values of an unanswered swap, or `None` for other calls.
 fn unanswered_swap(op: &Op) -> Option<(i64, i64)> {
     if let CallKind::Cas { expect: Some(expect), value } = op.call_kind
         && !op.is_ok()
@@ -147,11 +146,11 @@ fn operation(op: &Op) -> Operation<CallKind, Answer> {
     Operation { call: op.call, latest: op.latest(), input: op.call_kind.clone(), output }
 }
 
-/// The jobs' operations. A list is one look at each of them, all in the same interval: weaker than what a list promises,
-/// and what is left of the promise is K2's.
+/// Groups operations by job. A `List` becomes one `Get` per job over the same interval. That is weaker than an atomic
+/// listing; K2 checks the rest.
 fn jobs(history: &[Op], phase: &str) -> BTreeMap<String, Part> {
     let mut parts = partition(history, phase, is_job);
-    // A job that was only asked for says nothing.
+    // Ignores jobs that were never submitted.
     let submitted: BTreeSet<&str> =
         history.iter().filter(|op| op.call_kind == CallKind::Submit).map(|op| op.key.as_str()).collect();
     parts.retain(|key, _| submitted.contains(key.as_str()));

@@ -1,4 +1,4 @@
-//! P1: no process panicked, failed an assertion, found its disk damaged, ended by itself, or stayed behind the others.
+//! P1: no process panicked, failed an assertion, reported disk damage, exited unexpectedly or failed to catch up.
 
 use std::fs;
 use std::path::Path;
@@ -9,16 +9,16 @@ use super::verdict::Verdict;
 use crate::record::{FaultRecord, Proof};
 use crate::schedule::Fault;
 
-/// What a defect looks like in a log.
+/// Log substrings that indicate a defect.
 const MARKS: [&str; 5] = ["panicked at", "assertion failed", "invariant", " FATAL ", "is damaged"];
-/// How many lines are kept.
+/// Maximum number of reported lines.
 const LINES_MAX: usize = 50;
 
-/// The lines of all logs in a folder that look like a defect, each with its file's name.
+/// Returns the lines of a folder's logs that indicate a defect, prefixed with the file name.
 ///
 /// # Errors
 ///
-/// When a log cannot be read.
+/// A log cannot be read.
 pub fn complaints(folder: &Path) -> anyhow::Result<Vec<String>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))? {
@@ -36,7 +36,7 @@ fn in_text(text: &str) -> impl Iterator<Item = &str> {
     text.lines().filter(|line| MARKS.iter().any(|mark| line.contains(mark)))
 }
 
-/// Judges what was found. That a file is damaged which a fault damaged has to be said.
+/// Checks the complaints, ignoring those about files that a fault damaged.
 #[must_use]
 pub fn check(complaints: &[String], faults: &[FaultRecord]) -> Verdict {
     let damaged: Vec<&str> = faults.iter().flat_map(damaged).collect();
@@ -53,7 +53,7 @@ pub fn check(complaints: &[String], faults: &[FaultRecord]) -> Verdict {
     }
 }
 
-/// The files that a fault damaged: the absolute paths in its proof.
+/// Returns the files that a fault damaged: the absolute paths in its proof.
 fn damaged(fault: &FaultRecord) -> Vec<&str> {
     match (&fault.proof, fault.fault) {
         (Proof::Fired(evidence), Fault::DamageCheckpoint) => {
@@ -63,7 +63,7 @@ fn damaged(fault: &FaultRecord) -> Vec<&str> {
     }
 }
 
-/// Z1: nothing was left when everything had been stopped.
+/// Z1: no resources remain after the cluster has stopped.
 #[must_use]
 pub fn nothing_left(leftovers: &[String]) -> Verdict {
     match leftovers.first() {

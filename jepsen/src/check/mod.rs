@@ -1,4 +1,4 @@
-//! The checkers: pure functions of what a run recorded. No clock, no process.
+//! The checkers: pure functions of a recorded run, without access to clocks or processes.
 
 pub mod append;
 pub mod checkpoints;
@@ -24,10 +24,10 @@ use crate::record::Run;
 use crate::schedule::{Form, Work};
 use verdict::{Finding, Verdict};
 
-/// The column of findings that are about the whole run.
+/// Phase name for findings about the whole run.
 pub const WHOLE: &str = "run";
 
-/// What each checker is about, in the order of the table.
+/// Names and descriptions of the checkers, in report order.
 pub const CHECKERS: [(&str, &str); 22] = [
     ("K1", "registers and jobs are linearizable"),
     ("K2", "answers agree with a replay of the log's order; replicas agree"),
@@ -53,7 +53,7 @@ pub const CHECKERS: [(&str, &str); 22] = [
     ("V1", "enough happened to prove something"),
 ];
 
-/// Everything that can be said about a run.
+/// Runs all checkers.
 #[must_use]
 pub fn all(run: &Run) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -95,7 +95,7 @@ pub fn all(run: &Run) -> Vec<Finding> {
     findings
 }
 
-/// What is said of the jobs over a sequence in one phase.
+/// Runs the checkers for the sequence jobs of a phase.
 fn sequence(run: &Run, phase: &str, say: &mut impl FnMut(&str, &str, Verdict)) {
     let Some(record) = run.sequence(phase) else {
         return say("X1", phase, Verdict::unknown("no job ran"));
@@ -105,7 +105,7 @@ fn sequence(run: &Run, phase: &str, say: &mut impl FnMut(&str, &str, Verdict)) {
     say("C2", phase, checkpoints::newest(record));
     say("C3", phase, checkpoints::restores(record, &run.events));
     if record.form == Form::Damaged {
-        // No reader gets so far as to go on.
+        // C4 does not apply, because no reader resumes.
         say("C5", phase, retained::loud(record, &run.events));
     } else {
         say("C4", phase, offsets::check(record, &run.events));

@@ -1,9 +1,9 @@
-//! What the checked objects do: a register, and a job as its clients see it.
+//! Sequential models of a register and of a job as seen by clients.
 
 use super::wgl::Model;
 use crate::history::{Answer, CallKind};
 
-/// A register that may never have been written.
+/// A register that is initially unset.
 #[derive(Debug, Clone, Copy)]
 pub struct Register;
 
@@ -29,7 +29,7 @@ impl Model for Register {
             (CallKind::Cas { expect, .. }, Some(Answer::Mismatch(found))) => {
                 (found == state && found != expect).then_some(*state)
             }
-            // An answer to another question is never right.
+            // The answer does not match the kind of call.
             (
                 CallKind::Read
                 | CallKind::Write { .. }
@@ -46,25 +46,25 @@ impl Model for Register {
     }
 }
 
-/// How a job stands for its clients.
+/// State of a job as seen by clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum JobState {
-    /// Nobody submitted it yet.
+    /// Not submitted.
     Absent,
-    /// Accepted; it waits or runs.
+    /// Waiting or running.
     Active,
-    /// A cancellation is decided.
+    /// A cancellation is committed.
     Cancelling,
-    /// It was cancelled, and that is final.
+    /// Cancelled; terminal.
     Canceled,
-    /// It ended by itself, and that is final.
+    /// Finished or failed; terminal.
     Ended,
 }
 
-/// A job: `Absent`, then active, then cancelled or ended; no edge leads back, and none leads out of an end.
+/// Job model: absent, then active, then cancelled or ended. No transition goes back or leaves a terminal state.
 ///
-/// The steps from `Cancelling` to `Canceled` and from `Active` to `Ended` are the cluster's own: a status that is seen
-/// proves that they were taken.
+/// The cluster moves from `Cancelling` to `Canceled` and from `Active` to `Ended` without a call. The model infers
+/// these transitions from observed statuses.
 #[derive(Debug, Clone, Copy)]
 pub struct Job;
 
@@ -107,7 +107,7 @@ fn cancel(state: JobState, output: Option<&Answer>) -> Option<JobState> {
         (JobState::Absent, None | Some(Answer::NotFound)) => Some(JobState::Absent),
         (JobState::Active, None | Some(Answer::Done)) => Some(JobState::Cancelling),
         (JobState::Cancelling | JobState::Canceled, None | Some(Answer::Done)) => Some(state),
-        // Refused, since it had ended by itself.
+        // The cancellation was refused because the job had already ended.
         (JobState::Active | JobState::Ended, Some(Answer::Status(_))) => Some(JobState::Ended),
         (JobState::Ended, None) => Some(state),
         (

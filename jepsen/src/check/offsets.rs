@@ -1,4 +1,4 @@
-//! C4: readers go on exactly where they were at the checkpoint that is restored, by what they wrote down themselves.
+//! C4: readers resume exactly at the offsets of the restored checkpoint, according to their notes.
 
 use tidemill_model::event::EventRecord;
 
@@ -7,22 +7,22 @@ use super::verdict::Verdict;
 use crate::sequence::note::{Did, Note};
 use crate::sequence::record::SequenceRecord;
 
-/// Where a split was at a checkpoint.
+/// Position of a split at a checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Place {
-    /// So many of its records were read.
+    /// Number of records read.
     At(u64),
-    /// All of them were.
+    /// All records were read.
     Ended,
 }
 
-/// What one job's readers wrote down, with what happened to the job, and where the job began.
+/// A job's timeline and the notes of its readers.
 struct Job<'a> {
     timeline: Timeline<'a>,
     notes: Vec<&'a Note>,
 }
 
-/// Whether each reader that was opened after a restore began at the place that the checkpoint has of its split.
+/// Checks that each reader opened after a restore began at its split's checkpointed position.
 #[must_use]
 pub fn check(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     let jobs: Vec<Job<'_>> = jobs(record, events);
@@ -53,7 +53,7 @@ pub fn check(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     }
 }
 
-/// Each note is of the job that ran then: they follow one another.
+/// Assigns notes to jobs by time. The jobs of a phase run sequentially.
 fn jobs<'a>(record: &'a SequenceRecord, events: &'a [EventRecord]) -> Vec<Job<'a>> {
     let timelines: Vec<Timeline<'a>> = record.jobs.iter().map(|job| Timeline::of(events, job.job)).collect();
     let began: Vec<u64> =
@@ -64,12 +64,12 @@ fn jobs<'a>(record: &'a SequenceRecord, events: &'a [EventRecord]) -> Vec<Job<'a
     timelines.into_iter().zip(notes).map(|(timeline, notes)| Job { timeline, notes }).collect()
 }
 
-/// Where attempts of a number have to begin with a split; none: nobody wrote enough down to tell.
+/// Returns the expected start position of a split for an attempt number; `None` if the logs are insufficient.
 fn begin(jobs: &[Job<'_>], number: usize, attempt: u32, split: u64) -> Option<Place> {
     let timeline = &jobs.get(number)?.timeline;
     match timeline.base(attempt)? {
         Some(base) => place(jobs, number, base, split),
-        // From the savepoint that the job before left, if there was one.
+        // The first job starts at zero; a later job starts from its predecessor's savepoint.
         None if number == 0 => Some(Place::At(0)),
         None => {
             let before = jobs[number - 1].timeline.completed.values().next_back().copied()?;
@@ -78,7 +78,7 @@ fn begin(jobs: &[Job<'_>], number: usize, attempt: u32, split: u64) -> Option<Pl
     }
 }
 
-/// Where a checkpoint has a split.
+/// Returns a split's position in a checkpoint.
 fn place(jobs: &[Job<'_>], number: usize, checkpoint: Completion<'_>, split: u64) -> Option<Place> {
     let Job { timeline, notes } = jobs.get(number)?;
     let attempt = timeline.attempt_at(checkpoint.at)?;
@@ -89,7 +89,7 @@ fn place(jobs: &[Job<'_>], number: usize, checkpoint: Completion<'_>, split: u64
     match snapshot {
         Some(snapshot) => Some(Place::At(snapshot.offset)),
         None if of_split.any(|note| note.did == Did::End) => Some(Place::Ended),
-        // Nobody had opened it when the barrier came: it waited where the attempt had found it.
+        // No reader had opened the split before the barrier, so it kept the attempt's start position.
         None => begin(jobs, number, attempt, split),
     }
 }

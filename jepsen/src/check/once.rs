@@ -1,4 +1,4 @@
-//! X1: what jobs over a sequence have committed is every number once, with the counts that follow from that.
+//! X1: the committed output of sequence jobs contains every number exactly once, with matching counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +7,10 @@ use crate::schedule::Form;
 use crate::sequence::record::SequenceRecord;
 use crate::sequence::{Counted, Numbered, id_of, place_of};
 
-/// How many of a kind are shown.
+/// Number of examples shown per kind of violation.
 const SHOWN: usize = 5;
 
-/// Whether the jobs ended as they had to, and their output is exact and stayed as it was committed.
+/// Checks that the jobs ended as expected, and that their committed output is exact and never changed.
 #[must_use]
 pub fn check(record: &SequenceRecord) -> Verdict {
     let between =
@@ -44,8 +44,8 @@ fn ends(record: &SequenceRecord) -> Option<Found> {
     Some((format!("job {} is {ended}, where {} was expected: {}", job.job, job.wanted, job.words), Vec::new()))
 }
 
-/// No file that was committed changes or vanishes. Between a file's rename and the sync of its folder a loss of power may
-/// take it back, and it is unreadable while there is none: then it has to come back as it was.
+/// Finds a committed file that changed or vanished. Power loss makes files unreadable, and can undo a rename before the
+/// folder is synced. Such files must reappear unchanged.
 fn stays(record: &SequenceRecord) -> Option<Found> {
     let mut known = BTreeMap::new();
     let mut gone = BTreeMap::new();
@@ -94,7 +94,7 @@ fn lines(files: &BTreeMap<String, String>) -> impl Iterator<Item = (&String, &st
     files.iter().flat_map(|(name, text)| text.lines().map(move |line| (name, line)))
 }
 
-/// Each number once: all of them, or of a job that did not finish those up to one place in each split.
+/// Checks that each number appears once. An unfinished job must have committed a prefix of each split.
 fn exact_numbers(record: &SequenceRecord, numbers: &BTreeMap<u64, u32>) -> Option<Found> {
     let twice = numbers.iter().filter(|(_, times)| **times > 1).map(|(id, times)| format!("{id} {times} times"));
     let phantoms = numbers.keys().filter(|id| **id >= record.records).map(u64::to_string);
@@ -129,7 +129,7 @@ fn exact_numbers(record: &SequenceRecord, numbers: &BTreeMap<u64, u32>) -> Optio
     Some((why, kinds.into_iter().filter_map(|(kind, all)| shown(kind, all)).collect()))
 }
 
-/// Of each key the counts are 1, 2 and so on, and the numbers that made them are those of the other sink.
+/// Checks that each key's counts are 1, 2, ... and that both sinks saw the same numbers.
 fn exact_counts(counts: &mut BTreeMap<u64, Vec<Counted>>, numbers: &BTreeMap<u64, u32>) -> Option<Found> {
     let mut counted: BTreeSet<u64> = BTreeSet::new();
     for (key, of_key) in counts {

@@ -1,4 +1,4 @@
-//! The undisturbed plane: D1, nothing of a running job changes while masters die; D2, its output goes on.
+//! Data plane checkers: during coordinator faults, a job keeps its attempts (D1), its output (D2) and its rate (D3).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,21 +9,20 @@ use crate::clock::{nanos, seconds};
 use crate::process::procfs::ProcessKey;
 use crate::record::{BUCKET, ExecutorsLook, JobLook, PhaseTimes, Run};
 
-/// A gap that any machine may have: no bound is tighter.
+/// Lowest bound on output gaps; any machine may pause this long.
 const GAP_BOUND_MIN_S: f64 = 1.0;
-/// A bound that would be looser than this proves nothing.
+/// Highest useful bound on output gaps; a looser bound is inconclusive.
 const GAP_BOUND_MAX_S: f64 = 2.0;
-/// The bound, in baseline gaps.
+/// Bound on output gaps, as a multiple of the baseline gap.
 const GAP_FACTOR: f64 = 5.0;
-/// More threads than this for each processor are not the cluster's alone.
+/// Runnable threads per processor above which load from outside the cluster is assumed.
 const BUSY_FACTOR: f64 = 2.5;
-/// How much around a moment says how busy the machine was in it.
+/// Margin around a time range when sampling the load.
 const BUSY_MARGIN: Duration = Duration::from_millis(300);
-/// The phase whose gaps are the measure of the others.
+/// Name of the fault-free reference phase.
 pub const BASELINE: &str = "baseline";
 
-/// D1: attempts, executors and task managers are the same at the end of a phase as at its beginning, and at every look
-/// in between; no takeover restarted a task.
+/// D1: attempts, executors and task managers are the same in every sample of a phase, and no takeover restarted a task.
 #[must_use]
 pub fn undisturbed(run: &Run, phase: &PhaseTimes) -> Verdict {
     if let Some(change) = fence::task_changes(&run.events, phase.from, phase.to).into_iter().next() {
@@ -35,7 +34,7 @@ pub fn undisturbed(run: &Run, phase: &PhaseTimes) -> Verdict {
     [processes, attempts].into_iter().fold(takeovers, Verdict::worst)
 }
 
-/// The looks at one kind of thing that say how it stood in a phase: those in it, and the last one before.
+/// Returns the samples within a phase, plus the last sample before it.
 fn during<'a, T>(looks: &'a [T], phase: &PhaseTimes, at: impl Fn(&T) -> u64) -> Vec<&'a T> {
     let before = looks.iter().rfind(|look| at(look) < phase.from);
     let within = looks.iter().filter(|look| (phase.from..=phase.to).contains(&at(look)));
@@ -68,7 +67,7 @@ fn processes(run: &Run, phase: &PhaseTimes) -> Verdict {
 }
 
 fn attempts(run: &Run, phase: &PhaseTimes) -> Verdict {
-    // Right after a takeover a leader does not know everything yet: only what it says of running attempts counts.
+    // A new leader's view is incomplete, so only attempts reported as running are compared.
     let looks = during(&run.jobs, phase, |look| look.at);
     let running = |look: &JobLook| -> BTreeSet<(String, Option<u32>)> {
         let running = look.attempts.iter().filter(|(_, state, process)| state == "RUNNING" && process.is_some());
@@ -89,7 +88,7 @@ fn attempts(run: &Run, phase: &PhaseTimes) -> Verdict {
             return Verdict::invalid(why, Vec::new(), (look.at, look.at));
         }
     }
-    // That a leader has not heard of all of them again yet is no disturbance: their processes say that they go on.
+    // Attempts not yet reported to a new leader are no violation; the process check covers them.
     Verdict::valid("")
 }
 
@@ -111,7 +110,7 @@ fn takeovers(run: &Run, phase: &PhaseTimes) -> Verdict {
     ))
 }
 
-/// The longest time without output of any sink that wrote in the phase, in seconds, with when it began.
+/// Returns the longest output gap of any sink in the phase: its length in seconds and its start time.
 #[must_use]
 pub fn longest_gap(run: &Run, phase: &PhaseTimes) -> Option<(f64, u64)> {
     let first = phase.from / BUCKET + 1;
@@ -135,7 +134,7 @@ pub fn longest_gap(run: &Run, phase: &PhaseTimes) -> Option<(f64, u64)> {
     longest
 }
 
-/// Whether so many others wanted the machine's processors that nothing timed can be told from it; says so.
+/// Describes the load if the machine was too busy for timing checks; otherwise returns `None`.
 #[must_use]
 pub fn busy(run: &Run, from: u64, to: u64) -> Option<String> {
     let margin = nanos(BUSY_MARGIN);
@@ -148,7 +147,7 @@ pub fn busy(run: &Run, from: u64, to: u64) -> Option<String> {
         .then(|| format!("{mean:.1} threads wanted {processors} processors then, of which the cluster is a part only"))
 }
 
-/// D2: no sink is silent for longer than the bound that the baseline sets.
+/// D2: no sink's output gap exceeds the bound derived from the baseline.
 #[must_use]
 pub fn output_goes_on(run: &Run, phase: &PhaseTimes) -> Verdict {
     let baseline = run.phase(BASELINE).and_then(|baseline| longest_gap(run, baseline));
@@ -170,7 +169,7 @@ pub fn output_goes_on(run: &Run, phase: &PhaseTimes) -> Verdict {
     }
 }
 
-/// Records that came out of the phase, a second.
+/// Returns the phase's output rate in records per second.
 #[must_use]
 pub fn rate(run: &Run, phase: &PhaseTimes) -> f64 {
     let first = phase.from / BUCKET + 1;
@@ -179,7 +178,7 @@ pub fn rate(run: &Run, phase: &PhaseTimes) -> f64 {
     records as f64 / seconds(first * BUCKET, last.max(first + 1) * BUCKET)
 }
 
-/// D3: at least half of the baseline's rate.
+/// D3: the output rate is at least half of the baseline rate.
 #[must_use]
 pub fn rate_goes_on(run: &Run, phase: &PhaseTimes) -> Verdict {
     let Some(baseline) = run.phase(BASELINE).map(|baseline| rate(run, baseline)).filter(|rate| *rate > 0.0) else {

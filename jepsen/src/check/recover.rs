@@ -1,4 +1,4 @@
-//! R1: how long clients waited after each fault, and that it was not too long.
+//! R1: clients can write again soon after each fault.
 
 use super::plane;
 use super::timeline::Timeline;
@@ -9,11 +9,11 @@ use crate::host::Role;
 use crate::record::{FaultRecord, PhaseTimes, Run};
 use crate::schedule::Fault;
 
-/// The longest that 95 of 100 writes may wait after the leader died.
+/// Limit on the 95th percentile of the time from a fault to the first write.
 const WRITE_P95_S: f64 = 5.0;
 
-/// Seconds from a fault to the first acknowledged change that was asked for after it. What hosts acknowledge that live
-/// and are cut off, or will be, does not count: they lead until their lease ends.
+/// Returns the seconds from a fault until a write sent after it is acknowledged. Ignores paused and isolated targets,
+/// which lead until their lease expires.
 #[must_use]
 pub fn until_write(run: &Run, fault: &FaultRecord) -> Option<f64> {
     let hit: Vec<String> = match fault.fault {
@@ -37,8 +37,8 @@ pub fn until_write(run: &Run, fault: &FaultRecord) -> Option<f64> {
     after.map(|op| op.latest()).min().map(|latest| seconds(fault.from, latest))
 }
 
-/// Seconds from a fault to the next checkpoint that a job over a sequence completed which was triggered after it: all of
-/// its sub-tasks are back, and what came out by then is visible.
+/// Returns the seconds from a fault until a sequence job completes a checkpoint triggered after it. By then all
+/// sub-tasks have recovered and earlier output is visible.
 #[must_use]
 pub fn until_checkpoint(run: &Run, fault: &FaultRecord) -> Option<f64> {
     let record = run.sequence(&fault.phase)?;
@@ -52,7 +52,7 @@ pub fn until_checkpoint(run: &Run, fault: &FaultRecord) -> Option<f64> {
     completed.min().map(|at| seconds(fault.from, at))
 }
 
-/// Whether writes were possible soon enough after each fault that leaves a majority, or after its end.
+/// Checks the time to the first write after each fault. Without a majority, the time counts from the fault's end.
 #[must_use]
 pub fn check(run: &Run, phase: &PhaseTimes) -> Verdict {
     let mut times = Vec::new();
@@ -68,7 +68,7 @@ pub fn check(run: &Run, phase: &PhaseTimes) -> Verdict {
         return Verdict::skipped("there was no fault");
     }
     times.sort_by(f64::total_cmp);
-    // In hundredths of the way through the sorted times.
+    // Percentile of the sorted times.
     let at = |part: usize| times[(times.len() - 1) * part / 100];
     let figures = format!("first write after {} faults: p50 {:.2} s, max {:.2} s", times.len(), at(50), at(100));
     match (at(95) < WRITE_P95_S, plane::busy(run, phase.from, phase.to)) {

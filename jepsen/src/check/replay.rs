@@ -1,7 +1,7 @@
-//! K2: answers, put in the order of the log by the indices that they carry, are what a replay of that order answers.
+//! K2: answers match a replay of the operations in the order of their log indices.
 //!
-//! Linear in time, so it also judges what K1 gives up. An operation without an answer may stand anywhere in the log: a
-//! read that only such an operation explains is accepted here, and left to K1.
+//! The replay takes linear time, so it also covers histories that exhaust K1's search. An unanswered operation may have
+//! any log index. Reads that only such an operation explains are accepted here and left to K1.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use super::linearizable::describe;
 use super::verdict::Verdict;
 use crate::history::{Answer, CallKind, Op};
 
-/// Judges the operations of a phase.
+/// Checks the operations of a phase.
 #[must_use]
 pub fn check(history: &[Op], phase: &str) -> Verdict {
     let mut indexed: Vec<(u64, &Op)> = history
@@ -30,7 +30,7 @@ pub fn check(history: &[Op], phase: &str) -> Verdict {
     [real_time, unique, registers, lists].into_iter().flatten().fold(good, Verdict::worst)
 }
 
-/// What was answered before another call was made stands before it in the log.
+/// Checks that the log order respects the real-time order of calls.
 fn real_time(indexed: &[(u64, &Op)]) -> Option<Verdict> {
     let mut calls: Vec<(u64, &Op)> = indexed.to_vec();
     calls.sort_by_key(|(_, op)| op.call);
@@ -45,7 +45,7 @@ fn real_time(indexed: &[(u64, &Op)]) -> Option<Verdict> {
             }
         }
         let Some((newest_index, earlier)) = newest else { continue };
-        // A later read may see the same index; a later decision must have a higher one.
+        // A later read may see the same index; a later write must have a higher index.
         if index < newest_index || (index == newest_index && !op.call_kind.is_read()) {
             let why = format!("index {index} was answered to a call that began after index {newest_index} was known");
             return Some(Verdict::invalid(why, vec![describe(earlier), describe(op)], (earlier.call, op.latest())));
@@ -54,7 +54,7 @@ fn real_time(indexed: &[(u64, &Op)]) -> Option<Verdict> {
     None
 }
 
-/// One entry of the log is one decision.
+/// Checks that no two writes share a log index.
 fn one_decision_each(indexed: &[(u64, &Op)]) -> Option<Verdict> {
     let decisions: Vec<_> = indexed.iter().filter(|(_, op)| !op.call_kind.is_read()).collect();
     decisions.windows(2).find(|pair| pair[0].0 == pair[1].0).map(|pair| {
@@ -65,7 +65,7 @@ fn one_decision_each(indexed: &[(u64, &Op)]) -> Option<Verdict> {
 }
 
 fn registers(history: &[Op], phase: &str, indexed: &[(u64, &Op)]) -> Option<Verdict> {
-    // What calls without an answer may have written.
+    // Values that unanswered calls may have written.
     let mut possible: BTreeMap<&str, BTreeSet<i64>> = BTreeMap::new();
     for op in history.iter().filter(|op| op.phase == phase && !op.is_ok() && op.counts()) {
         if let CallKind::Write { value } | CallKind::Cas { value, .. } = &op.call_kind {
@@ -112,7 +112,7 @@ fn replay(state: &mut Option<i64>, op: &Op, maybe: Option<&BTreeSet<i64>>) -> Re
     Ok(())
 }
 
-/// How far a status is from the beginning; none leads back.
+/// Ranks a job status. A job's rank never decreases.
 fn rank(status: &str) -> u8 {
     match status {
         "CREATED" | "RUNNING" | "RESTARTING" => 1,
@@ -121,7 +121,7 @@ fn rank(status: &str) -> u8 {
     }
 }
 
-/// Lists are totally ordered by their indices: none of them shows a job that stands earlier than in an older list.
+/// Checks that a job listing at a higher index neither loses a job nor shows an earlier status.
 fn lists_never_go_back(indexed: &[(u64, &Op)]) -> Option<Verdict> {
     let mut last: BTreeMap<&str, u8> = BTreeMap::new();
     for (index, op) in indexed {

@@ -1,4 +1,4 @@
-//! K2, across replicas: what they applied is the same at each index, what was acknowledged is there, and states agree.
+//! K2 across replicas: applied commands and states agree, and every acknowledged write is in the log.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::history::{CallKind, Op};
 use crate::host::Host;
 use crate::record::{Run, StatusLook};
 
-/// Judges the whole run.
+/// Checks the whole run.
 #[must_use]
 pub fn check(run: &Run) -> Verdict {
     let applied = match applied(&run.events) {
@@ -22,7 +22,7 @@ pub fn check(run: &Run) -> Verdict {
     present.map_or(states.clone(), |verdict| verdict.worst(states))
 }
 
-/// Index, with the command's name and answer.
+/// Command name and response by log index.
 type Applied = BTreeMap<u64, (String, String)>;
 
 fn applied(events: &[EventRecord]) -> Result<Applied, Verdict> {
@@ -42,14 +42,14 @@ fn applied(events: &[EventRecord]) -> Result<Applied, Verdict> {
     Ok(applied.into_iter().map(|(index, (kind, response, _))| (index, (kind, response))).collect())
 }
 
-/// `durable-before-visible`: an acknowledged decision stands in the log, as what it was.
+/// `durable-before-visible`: each acknowledged write is at its log index, with the expected command.
 fn acknowledged_are_there(history: &[Op], applied: &Applied) -> Option<Verdict> {
     if applied.is_empty() {
         return Some(Verdict::unknown("no applied command was written down"));
     }
     for op in history.iter().filter(|op| op.is_ok()) {
         let (Some(index), Some(expected)) = (op.raft_index, command(&op.call_kind)) else { continue };
-        // A replica that took a snapshot never applied what it spared.
+        // Any replica counts, because a replica that installs a snapshot skips the entries it covers.
         match applied.get(&index) {
             Some((kind, _)) if kind == expected => {}
             Some((kind, _)) => {
@@ -57,7 +57,7 @@ fn acknowledged_are_there(history: &[Op], applied: &Applied) -> Option<Verdict> 
                 return Some(Verdict::invalid(why, vec![describe(op)], (op.call, op.latest())));
             }
             None => {
-                let why = format!("{expected} was acknowledged at index {index}, which nobody applied");
+                let why = format!("{expected} was acknowledged at index {index}, which no replica applied");
                 return Some(Verdict::invalid(why, vec![describe(op)], (op.call, op.latest())));
             }
         }
@@ -74,7 +74,7 @@ fn command(kind: &CallKind) -> Option<&'static str> {
     }
 }
 
-/// Replicas that have applied the log up to the same index hold the same state, byte for byte.
+/// Checks that replicas at the same applied index have the same state checksum.
 fn states_agree(statuses: &[StatusLook]) -> Verdict {
     let mut states: BTreeMap<u64, (u64, Host, u64)> = BTreeMap::new();
     let mut compared = 0;

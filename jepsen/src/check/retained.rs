@@ -1,5 +1,4 @@
-//! C5: what retained checkpoints need is on the disk, and nothing else stays there for long; Z1 of a phase: nothing is
-//! left when its jobs have ended.
+//! Checks that retained checkpoints are complete on disk (C5), and that a phase's jobs leave no garbage (Z1).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,10 +13,10 @@ use crate::clock::nanos;
 use crate::schedule::Form;
 use crate::sequence::record::{CheckpointLook, SequenceRecord};
 
-/// How long a file that no retained checkpoint needs may stay while the job runs and one leader leads.
+/// Maximum lifetime of an unreferenced checkpoint file while the job runs under one leader.
 const GARBAGE_LIMIT: Duration = Duration::from_secs(20);
 
-/// C5: at each look, every file of each retained checkpoint is there and long enough.
+/// C5: in every sample, each file of each retained checkpoint exists and is long enough.
 #[must_use]
 pub fn complete(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     let mut compared = 0;
@@ -26,7 +25,7 @@ pub fn complete(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
         let found: BTreeMap<&str, u64> = files.iter().map(|file| (file.path.as_str(), file.bytes)).collect();
         let needed = needed(events, look.job);
         for id in &look.retained {
-            // Of a leader that died while it wrote that down, nobody knows what it needs.
+            // The file list is unknown if the leader died before logging it.
             for file in needed.get(&id.0).into_iter().flat_map(|files| files.iter()) {
                 compared += 1;
                 let bytes = found.get(file.path.as_str());
@@ -46,7 +45,8 @@ pub fn complete(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     }
 }
 
-/// C5 of a job whose newest checkpoint was damaged: it fails, with the name of a damaged file, and starts from no other.
+/// C5 for a damaged newest checkpoint: the job must fail and name a damaged file, rather than restore another
+/// checkpoint.
 #[must_use]
 pub fn loud(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     let Some(job) = record.jobs.first() else { return Verdict::unknown("no job ran") };
@@ -81,15 +81,14 @@ fn needed(events: &[EventRecord], of: JobId) -> BTreeMap<u64, &[EventFile]> {
     needed
 }
 
-/// Z1: no more checkpoints are retained than were wanted, what they do not need is deleted soon, and nothing is left after
-/// the end.
+/// Z1: the retention limit holds, unreferenced files are deleted promptly, and nothing remains after the jobs end.
 #[must_use]
 pub fn nothing_left(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     if let Some(first) = record.left.first() {
         let why = format!("{} things were left: {first}", record.left.len());
         return Verdict::invalid(why, record.left.clone(), (0, 0));
     }
-    // Beside those that are kept, the savepoint at which a job is suspended stays until it is copied.
+    // The savepoint of a suspended job is also retained until it is copied.
     let most = record.retained_max + usize::from(record.form == Form::Suspended);
     if let Some(look) = record.checkpoint_looks.iter().find(|look| look.retained.len() > most) {
         let why = format!("{} checkpoints of job {} were retained, {most} at most", look.retained.len(), look.job);
@@ -101,7 +100,7 @@ pub fn nothing_left(record: &SequenceRecord, events: &[EventRecord]) -> Verdict 
     Verdict::valid("no executor, folder, pending file or checkpoint was left, and no more were retained than wanted")
 }
 
-/// A file that no retained checkpoint needs, and that is of no newer one, for too long.
+/// Finds a file of an old checkpoint that stayed unreferenced for too long.
 fn garbage(record: &SequenceRecord, events: &[EventRecord], job: JobId) -> Option<(String, (u64, u64))> {
     let needed = needed(events, job);
     let leaderships = lead::leaderships(events);
@@ -111,7 +110,7 @@ fn garbage(record: &SequenceRecord, events: &[EventRecord], job: JobId) -> Optio
         let unneeded: BTreeSet<&str> = unneeded(look, files, &needed).collect();
         since.retain(|path, _| unneeded.contains(path));
         for path in unneeded {
-            // A leader begins anew with what its predecessors have not deleted.
+            // A new leader restarts pending deletions, so the time limit restarts too.
             let leads = leaderships.iter().map(|leadership| leadership.at).filter(|at| *at <= look.to).max();
             let first = (*since.entry(path).or_insert(look.from)).max(leads.unwrap_or(0));
             if look.to.saturating_sub(first) > nanos(GARBAGE_LIMIT) {
@@ -129,7 +128,7 @@ fn unneeded<'a>(
     needed: &BTreeMap<u64, &[EventFile]>,
 ) -> impl Iterator<Item = &'a str> {
     let oldest = look.retained.iter().map(|id| id.0).min().unwrap_or(0);
-    // What is needed by a checkpoint that nobody wrote down is unknown: then nothing is called garbage.
+    // If a retained checkpoint's file list was not logged, no file can be classified as garbage.
     let known = look.retained.iter().all(|id| needed.contains_key(&id.0));
     let wanted: BTreeSet<String> = look
         .retained

@@ -1,60 +1,54 @@
-//! What happened to one job's checkpoints and attempts, in the order of the log.
+//! The history of one job's checkpoints and attempts, in log order.
 
 use std::collections::BTreeMap;
 
 use tidemill_model::event::{Event, EventAttempt, EventRecord};
 use tidemill_model::id::JobId;
 
-/// What an applied command answers when it has done something.
+/// Response of a command that was applied successfully.
 const DONE: &str = "done";
 
 /// One job's history.
 #[derive(Debug, Default)]
 pub struct Timeline<'a> {
-    /// Completed checkpoints, by the log index at which they were.
+    /// Completed checkpoints by log index.
     pub completed: BTreeMap<u64, Completion<'a>>,
     /// Attempt numbers, by the log index at which they were scheduled.
     pub scheduled: BTreeMap<u64, u32>,
-    /// When a task manager was first told to start attempts of a number.
+    /// Time of the first deployment, by attempt number.
     pub deployed: BTreeMap<u32, u64>,
-    /// When a checkpoint was triggered, each time, and by which epoch.
+    /// Time and epoch of each trigger, by checkpoint id.
     pub triggered: BTreeMap<u64, Vec<(u64, u64)>>,
-    /// Hashes by which checkpoints are known that were completed.
+    /// Logged manifest hashes, by id of the completed checkpoint.
     pub manifests: BTreeMap<u64, Vec<&'a str>>,
-    /// Sub-tasks' parts of checkpoints.
+    /// Acknowledgements: attempt, checkpoint id and state hash.
     pub acknowledged: Vec<(EventAttempt, u64, &'a str)>,
-    /// What attempts were started from.
     pub restored: Vec<Restored<'a>>,
-    /// Attempts that have started.
     pub started: Vec<EventAttempt>,
 }
 
 /// A completed checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Completion<'a> {
-    /// Its id.
     pub id: u64,
-    /// When a replica first applied it.
+    /// Earliest time at which a replica applied the completion.
     pub at: u64,
-    /// The hash of what it consists of.
+    /// Manifest hash; `None`: not logged.
     pub sha: Option<&'a str>,
 }
 
 /// An attempt that starts from a checkpoint.
 #[derive(Debug, Clone, Copy)]
 pub struct Restored<'a> {
-    /// Which.
     pub attempt: EventAttempt,
-    /// From which.
     pub checkpoint: u64,
-    /// The hash of its part.
+    /// Hash of the restored state; `None`: not logged.
     pub sha: Option<&'a str>,
-    /// When.
     pub at: u64,
 }
 
 impl<'a> Timeline<'a> {
-    /// Of a job, by the events of a run.
+    /// Builds a job's timeline from the events of a run.
     #[must_use]
     pub fn of(events: &'a [EventRecord], job: JobId) -> Self {
         let mut timeline = Self::default();
@@ -121,22 +115,22 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    /// What attempts of a number have to start from: the newest checkpoint that was completed when they were scheduled.
-    /// None when nobody wrote down when that was.
+    /// Returns the newest checkpoint completed before an attempt number was scheduled. `Some(None)`: no checkpoint
+    /// existed. `None`: the scheduling was not logged.
     #[must_use]
     pub fn base(&self, attempt: u32) -> Option<Option<Completion<'a>>> {
-        // A leader that repeats itself schedules nothing anew: the first time counts.
+        // A repeated proposal schedules nothing new, so the first entry counts.
         let (index, _) = self.scheduled.iter().find(|(_, number)| **number == attempt)?;
         Some(self.completed.range(..*index).next_back().map(|(_, completion)| *completion))
     }
 
-    /// The attempts that ran at a time.
+    /// Returns the highest attempt number deployed by the time `at`.
     #[must_use]
     pub fn attempt_at(&self, at: u64) -> Option<u32> {
         self.deployed.iter().filter(|(_, deployed)| **deployed <= at).map(|(number, _)| *number).max()
     }
 
-    /// How many numbers of attempts were started from a checkpoint.
+    /// Counts the attempt numbers that restored a checkpoint.
     #[must_use]
     pub fn restores(&self) -> usize {
         let mut numbers: Vec<u32> = self.restored.iter().map(|restored| restored.attempt.attempt.0).collect();

@@ -1,4 +1,4 @@
-//! V1: enough happened for the other verdicts to mean something.
+//! V1: the run had enough activity to make the other verdicts meaningful.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use crate::clock::nanos;
 use crate::record::{PhaseTimes, Proof, Run};
 use crate::schedule::{Minimum, Work};
 
-/// How many answers each kind of operation needs in a run of a minute and a half, or longer.
+/// Required answers per kind of operation in a run of at least 100 seconds.
 const OK_PER_OP: u64 = 20;
-/// A shorter run needs one in so many seconds.
+/// Seconds per required answer in a shorter run.
 const OK_PER_OP_S: u64 = 5;
-/// How many answers a phase needs.
+/// Required answers per phase.
 const OK_PER_PHASE: usize = 50;
 /// Every kind of operation of the workload.
 const OPS: [&str; 9] = ["read", "write", "cas", "append", "read-list", "submit", "cancel", "get", "list"];
 
-/// Whether every fault of a phase fired, leaders changed as often as they had to, and clients got answers.
+/// Checks that every fault of a phase fired, the phase reached its minimum counts, and clients got answers.
 #[must_use]
 pub fn phase(run: &Run, phase: &PhaseTimes) -> Verdict {
     let mut fired = 0;
@@ -61,7 +61,7 @@ pub fn phase(run: &Run, phase: &PhaseTimes) -> Verdict {
     Verdict::valid(format!("{fired} faults fired, {changes} leader changes, {of_jobs}{answered} answers"))
 }
 
-/// Whether every kind of operation was answered often enough for the length of the run.
+/// Checks that every kind of operation was answered often enough for the length of the run.
 #[must_use]
 pub fn operations(run: &Run) -> Verdict {
     let time: u64 = run.phases.iter().map(|phase| phase.to - phase.from).sum();

@@ -1,59 +1,47 @@
-//! What a checker says, and which of several words is the worst.
+//! Checker verdicts and their order of severity.
 
 use serde::{Deserialize, Serialize};
 
-/// A checker's word on one phase of a run.
+/// A checker's result for one phase of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "verdict")]
 pub enum Verdict {
-    /// It holds; with the figures that show how much was looked at.
+    /// The property holds.
     Valid {
-        /// What was looked at.
+        /// Summary of how much was checked.
         evidence: String,
     },
-    /// It could not be looked at here; says why. Never a pass.
-    Skipped {
-        /// Why.
-        why: String,
-    },
-    /// Nothing is proven.
-    Unknown {
-        /// Why.
-        why: String,
-    },
-    /// It does not hold.
+    /// The check cannot run on this machine. Never counts as a pass.
+    Skipped { why: String },
+    /// The check is inconclusive.
+    Unknown { why: String },
+    /// The property is violated.
     Invalid {
-        /// What was found.
         why: String,
-        /// The calls that show it, in words.
+        /// Descriptions of the calls that show the violation.
         ops: Vec<String>,
-        /// From when to when, in nanoseconds of the run's clock; equal when it is about one moment.
+        /// Time range in monotonic nanoseconds; both ends are equal for an instant.
         between: (u64, u64),
     },
 }
 
 impl Verdict {
-    /// It holds.
     pub fn valid(evidence: impl Into<String>) -> Self {
         Self::Valid { evidence: evidence.into() }
     }
 
-    /// Nothing is proven.
     pub fn unknown(why: impl Into<String>) -> Self {
         Self::Unknown { why: why.into() }
     }
 
-    /// It could not be looked at.
     pub fn skipped(why: impl Into<String>) -> Self {
         Self::Skipped { why: why.into() }
     }
 
-    /// It does not hold.
     pub fn invalid(why: impl Into<String>, ops: Vec<String>, between: (u64, u64)) -> Self {
         Self::Invalid { why: why.into(), ops, between }
     }
 
-    /// One word.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -64,7 +52,6 @@ impl Verdict {
         }
     }
 
-    /// One sentence.
     #[must_use]
     pub fn reason(&self) -> &str {
         match self {
@@ -82,7 +69,7 @@ impl Verdict {
         }
     }
 
-    /// The worse of two.
+    /// Returns the more severe verdict, or `self` on a tie.
     #[must_use]
     pub fn worst(self, other: Self) -> Self {
         if other.severity() > self.severity() { other } else { self }
@@ -94,28 +81,24 @@ impl Verdict {
 pub struct Finding {
     /// The checker's name, such as `K1`.
     pub checker: String,
-    /// The phase it judged; `run` for the whole.
+    /// Phase name, or `run` for the whole run.
     pub phase: String,
-    /// Its word.
     #[serde(flatten)]
     pub verdict: Verdict,
 }
 
-/// How many findings passed, failed and were skipped, and the exit code that says so.
+/// Counts of findings and the resulting exit code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
-    /// Valid ones.
     pub passed: usize,
-    /// Invalid ones, and those that prove nothing.
+    /// Number of invalid and unknown verdicts.
     pub failed: usize,
-    /// Those that could not be looked at here.
     pub skipped: usize,
-    /// 0 valid, 1 invalid, 2 nothing proven.
+    /// 0: valid, 1: invalid, 2: inconclusive.
     pub exit_code: u8,
 }
 
 impl Totals {
-    /// Counts the findings.
     #[must_use]
     pub fn of(findings: &[Finding]) -> Self {
         let count = |name: &str| findings.iter().filter(|finding| finding.verdict.name() == name).count();

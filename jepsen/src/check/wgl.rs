@@ -1,54 +1,46 @@
-//! Linearizability by the algorithm of Wing, Gong and Lowe: a search for an order, with a memo of what has been tried.
+//! The linearizability check of Wing, Gong and Lowe: a backtracking search with memoization.
 //!
-//! A configuration is the set of operations that have been put in order, and the state which that leaves; the same one
-//! is never searched twice. Histories are to be split by key first (`P-compositionality`): the search is exponential in
-//! the number of operations that run at the same time.
+//! A configuration is the set of linearized operations plus the resulting state. Each configuration is searched once.
+//! The search is exponential in the number of concurrent operations, so callers split histories by key
+//! (`P-compositionality`).
 
 use std::collections::HashSet;
 use std::hash::Hash;
 
-/// What an object does, one operation at a time.
+/// Sequential specification of an object.
 pub trait Model {
-    /// What it remembers.
     type State: Clone + Eq + Hash;
-    /// What it is asked.
     type Input;
-    /// What it answers.
     type Output;
 
-    /// Its first state.
     fn init(&self) -> Self::State;
 
-    /// The state after an operation, none if it cannot have been answered so. `None` as output: the answer is unknown.
+    /// Returns the next state, or `None` if the output is impossible. An `output` of `None` means unknown.
     fn step(&self, state: &Self::State, input: &Self::Input, output: Option<&Self::Output>) -> Option<Self::State>;
 }
 
 /// One operation of a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation<I, O> {
-    /// Not before this did it take effect.
+    /// Earliest time at which the operation can take effect.
     pub call: u64,
-    /// Not after this; [`u64::MAX`] when nobody knows.
+    /// Latest time at which the operation can take effect; [`u64::MAX`] if unknown.
     pub latest: u64,
-    /// What was asked.
     pub input: I,
-    /// What was answered; none: unknown.
+    /// `None`: the outcome is unknown.
     pub output: Option<O>,
 }
 
-/// What the search found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Linearizability {
-    /// There is such an order.
     Linearizable,
-    /// There is none.
     Not {
-        /// The longest sequence that fits, as indices of operations.
+        /// Longest linearizable prefix, as operation indices.
         longest: Vec<usize>,
-        /// The operation that had to come next and fits nowhere behind it.
+        /// Operation that could not be linearized after that prefix.
         stuck: usize,
     },
-    /// The search was given up.
+    /// The search reached its step limit.
     Exhausted,
 }
 
@@ -57,17 +49,17 @@ pub fn check<M: Model>(model: &M, operations: &[Operation<M::Input, M::Output>],
     Search::new(model, operations).run(steps)
 }
 
-/// Where an entry of the timeline leads: a doubly linked list over indices, so that entries are lifted out and put back.
+/// Call and return events in a doubly linked list over indices, so that backtracking can remove and reinsert them.
 struct Timeline {
-    /// Operation and whether this is its end.
+    /// Operation index, and whether the entry is its return.
     entries: Vec<(usize, bool)>,
     next: Vec<usize>,
     previous: Vec<usize>,
-    /// Where each operation's call and end are; no end: it may take effect at any time.
+    /// Call and return entry of each operation; `None`: the operation may take effect at any later time.
     places: Vec<(usize, Option<usize>)>,
 }
 
-/// The entry before the first: a place for the list's head.
+/// Index of the sentinel entry.
 const HEAD: usize = 0;
 
 impl Timeline {
@@ -79,7 +71,7 @@ impl Timeline {
                 events.push((latest, true, operation));
             }
         }
-        // Of two events at the same time, a call comes first: the operations may have been concurrent.
+        // On a tie, calls sort before returns, because the operations may have been concurrent.
         events.sort_unstable();
         let count = events.len() + 1;
         let mut places = vec![(HEAD, None); intervals.len()];
@@ -119,7 +111,7 @@ impl Timeline {
         }
     }
 
-    /// Puts back what was lifted last: the reverse order of `lift`.
+    /// Undoes the most recent `lift`, relinking in reverse order.
     fn put_back(&mut self, operation: usize) {
         let (call, end) = self.places[operation];
         if let Some(end) = end {
@@ -133,7 +125,7 @@ struct Search<'a, M: Model> {
     model: &'a M,
     operations: &'a [Operation<M::Input, M::Output>],
     timeline: Timeline,
-    /// Operations with a known end that are not in order yet.
+    /// Number of operations with a known end that are not yet linearized.
     open: usize,
     done: Vec<u64>,
     seen: HashSet<(Vec<u64>, M::State)>,
@@ -167,7 +159,7 @@ impl<'a, M: Model> Search<'a, M> {
             }
             let (operation, is_end) = self.timeline.entries[entry];
             if is_end {
-                // Its time is up, and it fits nowhere before: what was put in order last must have come otherwise.
+                // The operation returns before it could be linearized, so backtrack.
                 self.note_stuck(operation);
                 let Some((last, before)) = self.stack.pop() else {
                     return Linearizability::Not { longest: self.longest, stuck: self.stuck };
@@ -187,7 +179,8 @@ impl<'a, M: Model> Search<'a, M> {
         Linearizability::Exhausted
     }
 
-    /// The state behind the operation, if it fits here and that has not been tried.
+    /// Linearizes the operation and returns the next state; `None` if the model rejects it or the configuration was
+    /// seen.
     fn fits(&mut self, operation: usize, state: &M::State) -> Option<M::State> {
         let op = &self.operations[operation];
         let after = self.model.step(state, &op.input, op.output.as_ref())?;

@@ -1,4 +1,4 @@
-//! W1: workers that are set up as they should not be are found, and change nothing meanwhile.
+//! W1: misconfigured task managers are detected and do no harm.
 
 use tidemill_model::event::{Event, EventRecord};
 
@@ -8,8 +8,8 @@ use crate::host::Host;
 use crate::record::{FaultRecord, Proof, Run};
 use crate::schedule::Fault;
 
-/// Whether a worker with another folder of checkpoints is named and keeps every checkpoint from being completed, and of two with
-/// one name the newer one stays.
+/// Checks that a task manager with the wrong checkpoint folder is named and blocks all checkpoints. Also checks that
+/// the newer of two task managers with one name stays registered.
 #[must_use]
 pub fn check(run: &Run, phase: &str) -> Verdict {
     let mut found = Vec::new();
@@ -42,7 +42,7 @@ pub fn check(run: &Run, phase: &str) -> Verdict {
     if found.is_empty() { Verdict::unknown("no worker was set up wrongly") } else { Verdict::valid(found.join("; ")) }
 }
 
-/// The jobs of such a phase run on every worker: no checkpoint is whole without this one.
+/// Checks a missing mount. The phase's jobs run on every task manager, so no checkpoint may complete.
 fn another_folder(run: &Run, fault: &FaultRecord, evidence: &[String], host: Host) -> Result<String, String> {
     let jobs = run.sequence(&fault.phase).into_iter().flat_map(|sequence| &sequence.jobs);
     for job in jobs {
@@ -59,7 +59,7 @@ fn another_folder(run: &Run, fault: &FaultRecord, evidence: &[String], host: Hos
     named.cloned().ok_or_else(|| format!("nothing says that {host} has another folder than the others"))
 }
 
-/// The older one may ask any leader, and none lets it in.
+/// Checks that no leader registers the older process during the fault.
 fn newer_stays(run: &Run, fault: &FaultRecord, host: Host) -> Result<String, String> {
     let name = host.to_string();
     let registers =

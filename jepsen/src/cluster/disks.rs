@@ -1,4 +1,4 @@
-//! The disks of a cluster's hosts, what their syncs are told, and the end of everything on a host at once.
+//! The disks and control files of a cluster's hosts, and killing a whole host.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,17 +13,16 @@ use crate::host::{Host, Role};
 use crate::process::ended;
 use crate::shim::Control;
 
-/// The disk of each host that runs a server; or why there are none.
+/// The disk of each server host, or the reason why disks are unavailable.
 pub type Disks = Result<BTreeMap<Host, Disk>, String>;
 
-/// The control file of each host that runs a server; or why there are none.
+/// The control file of each server host, or the reason why control files are unavailable.
 pub type Controls = Result<BTreeMap<Host, Control>, String>;
 
-/// The name of what all hosts share.
+/// Folder name of the shared store.
 pub(super) const STORE: &str = "store";
 
-/// Makes a disk for each server and one for what they share, where this machine allows it; without, all is in ordinary
-/// folders.
+/// Creates a disk for each server and for the shared store. Without the `disk` capability, hosts use ordinary folders.
 pub(super) fn make(run: &str, hosts: &[Host], folder: &Path) -> anyhow::Result<(Disks, Result<Disk, String>)> {
     if let Some(missing) = caps::lacks("disk") {
         println!("SKIPPED({missing}): hosts have no disks that could lose their power");
@@ -38,7 +37,7 @@ pub(super) fn make(run: &str, hosts: &[Host], folder: &Path) -> anyhow::Result<(
     Ok((Ok(servers.map(disk).collect::<anyhow::Result<_>>()?), Ok(store)))
 }
 
-/// Makes a control file for each server, about the files in its data directory, where servers load the library for it.
+/// Creates a control file for each server's data directory, if the library can be preloaded.
 pub(super) fn controls(hosts: &[Host], folder: &Path) -> anyhow::Result<Controls> {
     if let Some(missing) = caps::lacks("shim") {
         println!("SKIPPED({missing}): syncs of servers cannot be told to fail");
@@ -55,37 +54,37 @@ pub(super) fn controls(hosts: &[Host], folder: &Path) -> anyhow::Result<Controls
 }
 
 impl Cluster {
-    /// The control file of a host.
+    /// Returns the control file of a host.
     ///
     /// # Errors
     ///
-    /// When it has none.
+    /// The host has no control file.
     pub fn control(&self, host: Host) -> anyhow::Result<&Control> {
         let controls = self.controls.as_ref().map_err(|missing| anyhow!("control the syncs of {host}: {missing}"))?;
         controls.get(&host).with_context(|| format!("control the syncs of {host}: it runs no server"))
     }
 
-    /// What a server needs in its environment for that.
+    /// Returns the environment variables that preload the library into a host's server.
     pub(super) fn preloaded(&self, host: Host) -> Vec<(String, String)> {
         let control = self.controls.as_ref().ok().and_then(|controls| controls.get(&host));
         control.map(|control| control.environment(&self.binaries.library)).unwrap_or_default()
     }
 
-    /// The disk of a host.
+    /// Returns the disk of a host.
     ///
     /// # Errors
     ///
-    /// When it has none.
+    /// The host has no disk.
     pub fn disk(&mut self, host: Host) -> anyhow::Result<&mut Disk> {
         let disks = self.disks.as_mut().map_err(|missing| anyhow!("find the disk of {host}: {missing}"))?;
         disks.get_mut(&host).with_context(|| format!("find the disk of {host}: it runs no server"))
     }
 
-    /// Kills everything on a host; how its server ended.
+    /// Kills all processes on a host and describes how its server exited.
     ///
     /// # Errors
     ///
-    /// When nothing runs there, or something stays.
+    /// The host has no server, or a process survives.
     pub fn kill_all(&mut self, host: Host) -> anyhow::Result<String> {
         let mut process = self.take(host).with_context(|| format!("kill {host}: nothing runs there"))?;
         if let Some(cgroup) = self.cgroups.get(&host) {

@@ -1,4 +1,4 @@
-//! Whether a cluster that nobody breaks any more is whole: every server lives, every coordinator follows.
+//! Health checks after faults: every server is alive, and every coordinator has caught up.
 
 use std::time::Duration;
 
@@ -8,15 +8,15 @@ use super::{Cluster, POLL};
 use crate::clock;
 use crate::host::{Host, Role};
 
-/// How long a coordinator may take to have applied what others had applied when it was left in peace.
+/// Time allowed for a coordinator to catch up after the last fault.
 const FOLLOW_LIMIT: Duration = Duration::from_secs(20);
 
 impl Cluster {
-    /// The servers that ended although nobody killed them, in words. Each is told once.
+    /// Describes the servers that exited unexpectedly. Each exit is reported once.
     ///
     /// # Errors
     ///
-    /// When the system does not tell.
+    /// An exit status cannot be queried.
     pub fn ended_by_themselves(&mut self) -> anyhow::Result<Vec<String>> {
         let hosts: Vec<Host> = self.processes.keys().copied().filter(|host| host.role != Role::Client).collect();
         let mut ended = Vec::new();
@@ -31,12 +31,12 @@ impl Cluster {
         Ok(ended)
     }
 
-    /// Waits until every coordinator knows a leader and has applied what any of them has applied by now; those that do
-    /// not in time, in words.
+    /// Waits until every coordinator knows a leader and reaches the currently highest applied index. Describes the
+    /// coordinators that time out.
     ///
     /// # Errors
     ///
-    /// When nobody can be asked.
+    /// The client task that queries the coordinators panics.
     pub fn that_do_not_follow(&self) -> anyhow::Result<Vec<String>> {
         let reached = self.applied()?.into_iter().filter_map(|(_, _, applied)| applied).max().unwrap_or_default();
         let deadline = clock::now() + clock::nanos(FOLLOW_LIMIT);
@@ -53,10 +53,10 @@ impl Cluster {
         }
     }
 
-    /// What each coordinator says: its leader, and up to where it has applied the log.
+    /// Queries each coordinator for its leader and applied index.
     fn applied(&self) -> anyhow::Result<Vec<Look>> {
         let mut addresses = self.addresses();
-        // Of one that has ended by itself that is told already.
+        // Unexpected exits have already been reported.
         addresses.retain(|host, _| self.process(*host).is_some());
         self.clients.run(async move {
             let mut looks = Vec::new();
@@ -71,7 +71,7 @@ impl Cluster {
     }
 }
 
-/// A coordinator, the leader that it knows, and up to where it has applied the log.
+/// A coordinator, its known leader, and its applied index (`None`: no answer).
 type Look = (Host, Option<String>, Option<u64>);
 
 fn in_words((host, leader, applied): Look, reached: u64) -> String {

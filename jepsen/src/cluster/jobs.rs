@@ -1,4 +1,4 @@
-//! Jobs of the harness's own program, which is submitted as somebody would by hand.
+//! Submits the harness's jobs by running the job program, as a user would.
 
 use anyhow::bail;
 use tidemill_model::id::JobId;
@@ -12,21 +12,20 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// When it is not.
+    /// The job is not accepted.
     pub fn submit_stream(&mut self, rate: u64) -> anyhow::Result<JobId> {
         let slots = self.hosts(Role::TaskManager).len() * usize::from(SLOTS);
         let output = self.folders.output.display().to_string();
         self.submit(slots, &[], &["stream".to_owned(), rate.to_string(), output])
     }
 
-    /// Starts the program with these arguments, its sub-tasks and settings, and waits until the job is accepted. The
-    /// program follows its job to the end.
+    /// Starts the job program and waits until the job is accepted. The program runs until its job ends.
     ///
     /// # Errors
     ///
-    /// When it is not accepted, or a former program does not end.
+    /// The job is not accepted, or the previous program does not exit.
     pub fn submit(&mut self, parallelism: usize, settings: &[String], arguments: &[String]) -> anyhow::Result<JobId> {
-        // A program hears of its job's end a little later than the executors that the job had.
+        // The program learns of its job's end slightly later than the executors do.
         self.until("the former job's program has ended", |cluster| {
             Ok(cluster.exited(Host::client())?.map(|_| drop(cluster.take(Host::client()))))
         })?;
@@ -53,7 +52,7 @@ impl Cluster {
     }
 }
 
-/// The job that a line `job ID (...) has been submitted` names.
+/// Parses the job id from a line `job ID (...) has been submitted`.
 fn job_of(line: &str) -> Option<JobId> {
     line.strip_prefix("job ")?.split_whitespace().next()?.parse().ok()
 }

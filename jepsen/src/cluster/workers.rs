@@ -1,4 +1,4 @@
-//! Task managers: as they should be set up, and in two ways in which they should not.
+//! Starts task managers: correctly configured, without the checkpoint mount, or with a duplicate name.
 
 use std::path::{Path, PathBuf};
 
@@ -8,18 +8,18 @@ use super::{Cluster, SLOTS};
 use crate::host::Host;
 use crate::process::{Process, Program};
 
-/// The ports of a host's second task manager: the first one has the product's.
+/// Data and HTTP ports of a host's second task manager; the first uses the defaults.
 const SECOND_PORTS: [u16; 2] = [6122, 8083];
 
-/// What `unshare` is told, before a folder and a program: that finds the folder empty, and nobody else does. What others unmount
-/// is unmounted for it, too.
+/// Arguments of `unshare`, to be followed by a folder and a program. Only that program sees the folder as empty.
+/// Outside unmounts still propagate to the program.
 const APART: [&str; 6] = ["--mount", "--propagation", "slave", "sh", "-c", r#"mount -t tmpfs tmpfs "$0" && exec "$@""#];
 
-/// Whether programs can be run so.
+/// Probes whether a program can run in its own mount namespace.
 ///
 /// # Errors
 ///
-/// When they cannot.
+/// `unshare` or the mount fails.
 pub(crate) fn trial() -> anyhow::Result<()> {
     let folder = std::env::temp_dir().display().to_string();
     crate::topo::command::run("unshare", &[&APART[..], &[&folder, "true"]].concat(), "").map(drop)
@@ -43,11 +43,11 @@ impl Cluster {
         ]
     }
 
-    /// Starts a host's task manager where the folder of checkpoints is not mounted: an empty one is there. Its process.
+    /// Starts a task manager that sees an empty checkpoint folder, and returns its process id.
     ///
     /// # Errors
     ///
-    /// When one runs already, or it sees the folder that all others see.
+    /// The host already has a process, or the shared folder is still visible.
     pub fn start_unmounted(&mut self, host: Host) -> anyhow::Result<u32> {
         let folder = self.checkpoints();
         let ordinary = self.task_manager(host);
@@ -65,11 +65,11 @@ impl Cluster {
         Ok(id)
     }
 
-    /// Starts another task manager on a host, under the name of the one that runs there.
+    /// Starts a second task manager on a host, with the same name as the first.
     ///
     /// # Errors
     ///
-    /// When it does not start.
+    /// The process does not start.
     pub fn start_second(&mut self, host: Host) -> anyhow::Result<Process> {
         let mut options = self.task_manager_options(host, &self.folders.data.join(format!("{host}-second")));
         let [data, http] = SECOND_PORTS;
@@ -78,11 +78,11 @@ impl Cluster {
         self.begin(host, &program)
     }
 
-    /// Waits until a process is the only one that the leader knows under a host's name.
+    /// Waits until `process` is the only task manager registered under the host's name.
     ///
     /// # Errors
     ///
-    /// When it is not in time.
+    /// The wait times out.
     pub fn until_registered(&mut self, host: Host, process: u32) -> anyhow::Result<()> {
         self.until(&format!("process {process} is registered as {host}"), |cluster| {
             let Ok(status) = cluster.leader_status() else { return Ok(None) };

@@ -1,8 +1,7 @@
-//! A host's disk: an ext4 file system of its own in a sparse file, which can lose its power.
+//! A host's disk: an ext4 file system in a sparse image file, with simulated power loss.
 //!
-//! Its options hide nothing: no commit but by fsync for as long as a run lasts, and no flush that ext4 would do by itself
-//! when a file is replaced by a rename. What has reached the file counts as on the disk, so that a sync needs not wait for
-//! two file systems, this one and that of the file.
+//! The mount options expose missing syncs: during a run, only fsync commits the journal, and a rename triggers no
+//! implicit flush. Data in the image counts as durable, so a sync does not also wait for the outer file system.
 
 mod power;
 
@@ -16,23 +15,22 @@ use anyhow::{Context, bail};
 use crate::clock;
 use crate::topo::command::run;
 
-/// How large it is, for whoever writes to it; what is not written takes no room.
+/// Apparent size of the disk; unwritten blocks take no space.
 const BYTES: u64 = 1 << 30;
-/// How it is mounted.
+/// Mount options.
 const OPTIONS: &str = "loop,commit=600,noauto_da_alloc,barrier=0,noinit_itable";
-/// What is written before the power goes, and must be gone with it.
+/// Unsynced file written just before a power cut, which must lose it.
 const CANARY: &str = "canary";
-/// How much that is: more than an inode could hold itself.
+/// Too large to be stored inline in the inode.
 const CANARY_BYTES: usize = 8192;
-/// How long a file system may stay busy after its last process has ended.
+/// Time for which a file system may stay busy after its last process exits.
 const BUSY_LIMIT: Duration = Duration::from_secs(5);
-/// How often that is looked at.
 const POLL: Duration = Duration::from_millis(10);
 
-/// Where the kernel lists its loop devices.
+/// Sysfs folder that lists the loop devices.
 const LOOP_DEVICES: &str = "/sys/block";
 
-/// One host's disk; taken away when it goes out of scope, its file excepted.
+/// A host's disk. Dropping it unmounts the file system but keeps the image.
 #[derive(Debug)]
 pub struct Disk {
     image: PathBuf,
@@ -43,17 +41,17 @@ pub struct Disk {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     Mounted,
-    /// The power is gone: nothing can be read or written.
+    /// Mounted but without power; disk I/O fails.
     Dead,
     Unmounted,
 }
 
 impl Disk {
-    /// Makes the file `<folder>/tmj-<run>-<name>.img`, a file system in it, and mounts that at `<folder>/<name>`.
+    /// Creates and formats `<folder>/tmj-<run>-<name>.img`, and mounts it at `<folder>/<name>`.
     ///
     /// # Errors
     ///
-    /// When this machine does not allow it.
+    /// The image cannot be created, formatted or mounted.
     pub fn make(run_id: &str, name: &str, folder: &Path) -> anyhow::Result<Self> {
         Self::sized(&format!("{}{name}", prefix(run_id)), name, folder, BYTES)
     }
@@ -71,19 +69,19 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Where its file system is.
+    /// Returns the mount point.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.mount
     }
 
-    /// Cuts its power: whatever was not brought to the disk by an fsync is lost, whoever wrote it.
+    /// Cuts the power, which discards the unsynced writes of all processes.
     ///
     /// # Errors
     ///
-    /// When the kernel refuses, or the file system is still there after that.
+    /// The kernel refuses, or the file system is still writable afterwards.
     pub fn cut_power(&mut self) -> anyhow::Result<()> {
-        // Nobody syncs this. Whether it is still there afterwards tells whether anything was lost at all.
+        // The canary is never synced; its loss proves that the cut discarded data.
         let canary = self.mount.join(CANARY);
         fs::write(&canary, [1; CANARY_BYTES]).with_context(|| format!("write {}", canary.display()))?;
         power::cut(&self.mount).with_context(|| format!("cut the power of {}", self.mount.display()))?;
@@ -94,11 +92,11 @@ impl Disk {
         Ok(())
     }
 
-    /// Lets go of a file system whose processes have ended.
+    /// Unmounts the file system after its processes have exited.
     ///
     /// # Errors
     ///
-    /// When it stays busy.
+    /// The file system stays busy.
     pub fn unmount(&mut self) -> anyhow::Result<()> {
         if self.state != State::Unmounted {
             patiently(|| unmount(&self.mount))?;
@@ -107,18 +105,18 @@ impl Disk {
         Ok(())
     }
 
-    /// Gives power back: mounts the file system, which recovers from its journal.
+    /// Restores power by mounting the file system, which replays its journal.
     ///
     /// # Errors
     ///
-    /// When it cannot be mounted or written.
+    /// The file system cannot be mounted or written.
     pub fn mount(&mut self) -> anyhow::Result<()> {
         self.unmount()?;
         patiently(|| {
             let image = self.image.as_os_str();
             let mount = self.mount.as_os_str();
             run("mount", &["-t".as_ref(), "ext4".as_ref(), "-o".as_ref(), OPTIONS.as_ref(), image, mount], "")?;
-            // While anybody still has the dead file system, the kernel gives out the same one once more.
+            // While any process still references the dead file system, the kernel reuses it for the new mount.
             if let Err(error) = works(&self.mount) {
                 unmount(&self.mount)?;
                 return Err(error).with_context(|| format!("write to {} after mounting it", self.mount.display()));
@@ -129,17 +127,17 @@ impl Disk {
         Ok(())
     }
 
-    /// Whether something was lost, as it had to be, when the power was cut last; says what.
+    /// Verifies that the last power cut lost the canary, and describes the loss.
     ///
     /// # Errors
     ///
-    /// When what nobody had brought to the disk is there.
+    /// The canary is intact or cannot be read.
     pub fn loss(&self) -> anyhow::Result<String> {
         let canary = self.mount.join(CANARY);
         let found = match fs::read(&canary) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => "is gone".to_owned(),
             Err(error) => return Err(error).with_context(|| format!("read {}", canary.display())),
-            // Somebody's fsync may have taken its name along, but not what was in it.
+            // An fsync of another file may have persisted the canary's name, but not its content.
             Ok(bytes) if bytes.iter().any(|byte| *byte != 1) || bytes.len() < CANARY_BYTES => {
                 format!("has {} of its bytes", bytes.iter().filter(|byte| **byte == 1).count())
             }
@@ -157,14 +155,14 @@ impl Drop for Disk {
     }
 }
 
-/// Whether a file can be made in a folder. Names and contents that the kernel remembers can be read from a dead disk, too.
+/// Probes a folder by creating a file. A read would not do, because cached data stays readable on a dead disk.
 fn works(folder: &Path) -> io::Result<()> {
     let path = folder.join("works");
     fs::File::create(&path)?;
     fs::remove_file(&path)
 }
 
-/// Tries until it succeeds or for long enough.
+/// Retries until success or [`BUSY_LIMIT`].
 fn patiently(mut what: impl FnMut() -> anyhow::Result<()>) -> anyhow::Result<()> {
     let deadline = clock::now() + clock::nanos(BUSY_LIMIT);
     loop {
@@ -180,12 +178,12 @@ fn unmount(mount: &Path) -> anyhow::Result<()> {
     run("umount", &[mount], "").map(drop)
 }
 
-/// What the names of a run's files begin with.
+/// Returns the name prefix of a run's images.
 fn prefix(run_id: &str) -> String {
     format!("tmj-{run_id}-")
 }
 
-/// The loop devices, each with the name of the file behind it.
+/// Lists the loop devices with the names of their backing files.
 fn attached() -> Vec<(String, String)> {
     let Ok(entries) = fs::read_dir(LOOP_DEVICES) else { return Vec::new() };
     let device = |entry: fs::DirEntry| {
@@ -196,25 +194,25 @@ fn attached() -> Vec<(String, String)> {
     entries.flatten().filter_map(device).collect()
 }
 
-/// The runs whose disks are attached.
+/// Lists the runs that have attached disks.
 #[must_use]
 pub fn runs() -> Vec<String> {
     let run = |(_, file): (String, String)| Some(file.strip_prefix("tmj-")?.split_once('-')?.0.to_owned());
     attached().into_iter().filter_map(run).collect()
 }
 
-/// What is attached of a run's disks, in words.
+/// Describes a run's attached disks.
 #[must_use]
 pub fn left_of(run_id: &str) -> Vec<String> {
     let own = attached().into_iter().filter(|(_, file)| file.starts_with(&prefix(run_id)));
     own.map(|(device, file)| format!("disk {file} on {device}")).collect()
 }
 
-/// Takes away the disks of a run, whoever made them; how many there were. Their files stay in the run's folder.
+/// Detaches all disks of a run, including a dead run, and returns their number. Keeps the images.
 ///
 /// # Errors
 ///
-/// When one stays.
+/// A disk stays attached.
 pub fn remove_all(run_id: &str) -> anyhow::Result<usize> {
     let own: Vec<(String, String)> =
         attached().into_iter().filter(|(_, file)| file.starts_with(&prefix(run_id))).collect();
@@ -229,7 +227,7 @@ pub fn remove_all(run_id: &str) -> anyhow::Result<usize> {
             patiently(|| unmount(Path::new(&mount)))?;
         }
     }
-    // A device whose file system is gone lets go of its file by itself, after a moment.
+    // A loop device detaches automatically shortly after the unmount.
     patiently(|| match left_of(run_id).first() {
         None => Ok(()),
         Some(left) => bail!("remove {left}: it stays"),
@@ -237,18 +235,18 @@ pub fn remove_all(run_id: &str) -> anyhow::Result<usize> {
     Ok(own.len())
 }
 
-/// A path as the kernel's list of mounts has it: blanks and the like as octal numbers.
+/// Decodes the octal escapes in a path from `/proc/self/mounts`.
 fn unescaped(field: &str) -> String {
     [(r"\040", " "), (r"\011", "\t"), (r"\012", "\n"), (r"\134", r"\")]
         .iter()
         .fold(field.to_owned(), |text, (escape, character)| text.replace(escape, character))
 }
 
-/// Tries everything that a disk needs, in a small one.
+/// Probes disk support by power-cycling a small disk.
 ///
 /// # Errors
 ///
-/// What this machine does not allow.
+/// The machine does not support one of the steps.
 pub fn trial() -> anyhow::Result<()> {
     let folder = std::env::temp_dir().join(format!("tmjt-{}", std::process::id()));
     fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;

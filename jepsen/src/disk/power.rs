@@ -1,4 +1,4 @@
-//! How a file system loses its power: the one call for it, which has no safe form.
+//! The unsafe ioctl that simulates power loss on ext4.
 
 use std::fs::File;
 use std::io;
@@ -6,16 +6,16 @@ use std::path::Path;
 
 use rustix::ioctl::{Setter, ioctl, opcode};
 
-/// `EXT4_IOC_SHUTDOWN`: everything fails from now on.
+/// `EXT4_IOC_SHUTDOWN`: all further I/O fails.
 const SHUTDOWN: rustix::ioctl::Opcode = opcode::read::<u32>(b'X', 125);
-/// Without writing the journal first: what it holds in memory is lost.
+/// Shutdown flag that discards the in-memory journal.
 const NO_LOG_FLUSH: u32 = 2;
 
-/// Has the file system of a folder stop at once.
+/// Shuts down the file system that contains `folder`.
 ///
 /// # Errors
 ///
-/// When it is of another kind, or the kernel refuses.
+/// The file system does not support the ioctl, or the kernel refuses.
 pub(super) fn cut(folder: &Path) -> io::Result<()> {
     let folder = File::open(folder)?;
     // SAFETY: the kernel reads one `u32` behind the pointer that `Setter` hands over, and writes nothing.
@@ -29,7 +29,7 @@ mod tests {
 
     #[test]
     fn no_other_file_system_stops() {
-        // The kernel's own one of processes: nothing happens to it.
+        // procfs does not implement the ioctl, so this call is harmless.
         assert!(cut(Path::new("/proc")).is_err());
     }
 }

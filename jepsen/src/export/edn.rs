@@ -1,13 +1,13 @@
-//! Jepsen's history form: one EDN map a line, which Knossos and Elle read.
+//! Jepsen's history format, read by Knossos and Elle: one EDN map per line.
 //!
-//! Register operations are `:read`, `:write` and `:cas`; lists are transactions, `:txn [[:append k v]]` and
-//! `:txn [[:r k [..]]]`, as Elle wants them; job operations keep their names.
+//! Register operations are `:read`, `:write` and `:cas`. List operations are Elle transactions: `:txn [[:append k v]]`
+//! and `:txn [[:r k [..]]]`. Job operations keep their names.
 
 use std::fmt::Write;
 
 use crate::history::{Answer, CallKind, Op, Outcome};
 
-/// The history as EDN, invocations and completions in the order of time.
+/// Formats the history as EDN, with invocations and completions in time order.
 #[must_use]
 pub fn write(history: &[Op]) -> String {
     let mut events: Vec<(u64, bool, &Op)> = Vec::with_capacity(history.len() * 2);
@@ -41,7 +41,7 @@ pub fn write(history: &[Op]) -> String {
     text
 }
 
-/// A swap that found another value is a failure in Jepsen's words.
+/// Returns the completion type. Jepsen records a mismatched swap as `fail`.
 fn completion(op: &Op) -> &'static str {
     match op.outcome.answer() {
         Some(Answer::Swapped(false) | Answer::Mismatch(_)) => "fail",

@@ -1,4 +1,4 @@
-//! One JSON object a line: what a run stores, and what a Porcupine program reads.
+//! JSON Lines: the storage format of a run, and the input for a Porcupine program.
 
 use std::io::{BufRead, Write};
 
@@ -6,11 +6,11 @@ use anyhow::Context;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Writes the items, one a line.
+/// Writes one item per line.
 ///
 /// # Errors
 ///
-/// When the writer refuses.
+/// The writer fails.
 pub fn write<'a, T: Serialize + 'a>(mut to: impl Write, items: impl IntoIterator<Item = &'a T>) -> anyhow::Result<()> {
     for item in items {
         serde_json::to_writer(&mut to, item).context("write a line of JSON")?;
@@ -19,11 +19,11 @@ pub fn write<'a, T: Serialize + 'a>(mut to: impl Write, items: impl IntoIterator
     to.flush().context("write lines of JSON")
 }
 
-/// Reads what [`write`] wrote. A last line without an end is ignored: its writer was killed.
+/// Reads the output of [`write`]. Ignores an unterminated last line, which a killed writer may leave.
 ///
 /// # Errors
 ///
-/// When a line does not fit.
+/// A line cannot be read or parsed.
 pub fn read<T: DeserializeOwned>(mut from: impl BufRead) -> anyhow::Result<Vec<T>> {
     let mut items = Vec::new();
     let mut line = String::new();

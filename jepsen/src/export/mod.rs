@@ -1,4 +1,4 @@
-//! Histories in the forms that other checkers read.
+//! History formats for external checkers.
 
 pub mod edn;
 pub mod jsonl;

@@ -1,5 +1,5 @@
-//! One byte of each file of the newest checkpoint turns into another one while nobody writes a newer checkpoint: every
-//! task manager is dead then.
+//! Corrupts one byte in each file of the newest checkpoint. All task managers are killed first, so no newer checkpoint
+//! is written.
 
 use std::fs;
 use std::path::Path;
@@ -16,18 +16,17 @@ use crate::cluster::Cluster;
 use crate::host::Host;
 use crate::sequence::record::names;
 
-/// How long the leader may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
-/// What was prepared for a checkpoint is published within this time, and the next checkpoint takes longer.
+/// Long enough for sinks to commit a checkpoint's output, but shorter than the checkpoint interval.
 const PUBLISHED: Duration = Duration::from_millis(200);
 
 pub(super) struct DamageCheckpoint;
 
 impl Nemesis for DamageCheckpoint {
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
-        // Sinks need the checkpoint to publish what was prepared for it. Where one of them has and another has not, their
-        // output cannot agree any more.
+        // Waits until both sinks have committed. A sink cannot commit from a damaged checkpoint, so their outputs could
+        // otherwise disagree permanently.
         let before = newest(cluster).ok().map(|(_, id)| id);
         cluster.until("a further checkpoint is completed", |cluster| {
             Ok(newest(cluster).ok().filter(|(_, id)| Some(*id) > before))
@@ -49,7 +48,7 @@ impl Nemesis for DamageCheckpoint {
     }
 }
 
-/// The job that runs and has checkpoints, and its newest one.
+/// Returns the running job that has checkpoints, and its newest checkpoint.
 fn newest(cluster: &Cluster) -> anyhow::Result<(JobId, CheckpointId)> {
     let client = cluster.client(TIMEOUT);
     let found = cluster.clients.run(async move {
@@ -64,7 +63,7 @@ fn newest(cluster: &Cluster) -> anyhow::Result<(JobId, CheckpointId)> {
     found.context("find a job with a checkpoint")
 }
 
-/// Turns the bits of the byte in the middle of a file.
+/// Inverts the middle byte of a file.
 fn turn(path: &Path) -> anyhow::Result<String> {
     let mut content = fs::read(path)?;
     let middle = content.len() / 2;

@@ -1,5 +1,5 @@
-//! Disks that fail or are slow, by what the preloaded library does to a server's calls. What an operator would do then, the
-//! nemesis does when the fault ends: it starts a server again that has ended, or whose disk was full.
+//! Slow, failing and full disks, injected by the preloaded library. When the fault ends, the nemesis restarts servers
+//! that exited or had a full disk, as an operator would.
 
 use anyhow::{Context, bail};
 
@@ -8,31 +8,31 @@ use crate::cluster::Cluster;
 use crate::host::Host;
 use crate::shim::Slot;
 
-/// How long each sync takes on a slow disk, in microseconds.
+/// Delay of each sync on a slow disk.
 const SLOW_MICROS: u64 = 500_000;
 
 pub(super) struct DiskFault {
-    /// What is set, and to what.
+    /// Control slot that is set to `value` during the fault.
     slot: Slot,
     value: u64,
-    /// What counts the calls that it changed.
+    /// Slot that counts the affected calls.
     counter: Slot,
-    /// How often that had been before, on each host.
+    /// Counter value of each host before the fault.
     before: Vec<(Host, u64)>,
 }
 
 impl DiskFault {
-    /// Syncs take long.
+    /// Delays every sync.
     pub(super) fn slow() -> Self {
         Self { slot: Slot::DelaySync, value: SLOW_MICROS, counter: Slot::Delayed, before: Vec::new() }
     }
 
-    /// One sync fails.
+    /// Fails one sync.
     pub(super) fn fails_once() -> Self {
         Self { slot: Slot::FailSync, value: 1, counter: Slot::Failed, before: Vec::new() }
     }
 
-    /// Writes find no room.
+    /// Fails writes with `ENOSPC`.
     pub(super) fn full() -> Self {
         Self { slot: Slot::Full, value: 1, counter: Slot::Failed, before: Vec::new() }
     }
@@ -67,7 +67,7 @@ impl Nemesis for DiskFault {
             }
             let how = match (cluster.exited(*host)?, self.slot) {
                 (Some(end), _) => format!("it ended ({end})"),
-                // It says by an alarm that it has stopped, and wants to be started again.
+                // The replica has stopped and raised an alarm; it needs a restart.
                 (None, Slot::Full) => "its replica had stopped".to_owned(),
                 (None, _) => continue,
             };

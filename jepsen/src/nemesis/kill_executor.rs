@@ -1,4 +1,4 @@
-//! SIGKILL to one executor: its task manager stays, notices, and starts another one when it is told to.
+//! Sends SIGKILL to one executor. Its task manager survives and starts a new executor on the next deployment.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::host::Host;
 use crate::process::procfs;
 
-/// How long the kernel and the task manager may take until a killed executor is gone.
+/// Time allowed for a killed executor to exit.
 const GONE_LIMIT: Duration = Duration::from_secs(2);
 
 pub(super) struct KillExecutor;
@@ -21,7 +21,7 @@ impl Nemesis for KillExecutor {
         let mut killed = Vec::new();
         for host in targets {
             let agent = cluster.process(*host).with_context(|| format!("find the executors on {host}"))?.id;
-            // One that was killed before may not have been followed yet.
+            // A previously killed executor may not have been replaced yet.
             let executor = cluster
                 .until(&format!("an executor runs on {host}"), |_| Ok(procfs::children(agent).into_iter().next()))?;
             let process_id = i32::try_from(executor.id).ok().and_then(Pid::from_raw).context("a process id")?;

@@ -1,4 +1,4 @@
-//! The nemeses: each breaks something, undoes it, and brings the proof that it was broken.
+//! The nemeses: each injects a fault, undoes it, and returns evidence that the fault fired.
 
 mod damage;
 mod disk;
@@ -21,17 +21,17 @@ use crate::record::{FaultRecord, Proof};
 use crate::schedule::{Entry, Fault, Target};
 use crate::seed::Stream;
 
-/// Breaks something of one kind.
+/// Injector for one kind of fault.
 trait Nemesis {
-    /// Begins; what shows that it fired.
+    /// Injects the fault and returns evidence that it fired.
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>>;
 
-    /// Why it cannot be tried here; none: it can.
+    /// Returns the missing capability, or `None` if this machine supports the fault.
     fn missing(&self, _cluster: &Cluster) -> Option<String> {
         None
     }
 
-    /// Undoes it; what more shows that it fired.
+    /// Undoes the fault and returns further evidence.
     fn stop(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>>;
 }
 
@@ -55,11 +55,11 @@ fn nemesis(fault: Fault) -> Box<dyn Nemesis> {
     }
 }
 
-/// Carries a fault out from beginning to end, and tells how it went.
+/// Injects a fault, waits for its duration, undoes it, and returns its record.
 ///
 /// # Errors
 ///
-/// When something stays broken: the rest of the run would prove nothing.
+/// The fault cannot be undone, which would invalidate the rest of the run.
 pub fn fire(cluster: &mut Cluster, phase: &str, entry: &Entry, chance: &mut Stream) -> anyhow::Result<FaultRecord> {
     let targets = match resolve(cluster, entry.target, chance) {
         Ok(targets) => targets,
@@ -72,7 +72,7 @@ pub fn fire(cluster: &mut Cluster, phase: &str, entry: &Entry, chance: &mut Stre
     let names: Vec<String> = targets.iter().map(Host::to_string).collect();
     println!("  {} {}: {} ms", entry.fault.name(), names.join(" "), entry.for_ms);
     let started = nemesis.start(cluster, &targets);
-    // From here on it is in effect: what was acknowledged while it began proves nothing.
+    // The fault's interval starts after injection, because acknowledgements during injection prove nothing.
     let from = clock::now();
     clock::pause(entry.lasts());
     let to = clock::now();
@@ -88,7 +88,7 @@ pub fn fire(cluster: &mut Cluster, phase: &str, entry: &Entry, chance: &mut Stre
     Ok(FaultRecord { phase: phase.to_owned(), fault: entry.fault, targets, from, to, proof })
 }
 
-/// Nobody to hit, such as a leader where there is none, or no way to do it: the phase goes on, and proves nothing.
+/// Records a fault that has no target or is unsupported. The phase continues but is inconclusive.
 fn not_fired(phase: &str, entry: &Entry, proof: Proof) -> FaultRecord {
     let phase = phase.to_owned();
     let targets = Vec::new();

@@ -1,5 +1,5 @@
-//! A coordinator gets its data directory back from an earlier copy. It has to notice and to stop; an empty directory then takes
-//! its place, as an operator would have it.
+//! Restores a coordinator's data directory from an old copy. The coordinator must detect this and stop. The nemesis
+//! then replaces the member using an empty directory, as an operator would.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,10 +14,10 @@ use super::kill::Kill;
 use crate::cluster::Cluster;
 use crate::host::Host;
 
-/// How long the cluster may take to put an empty directory in its place.
+/// Timeout for replacing the member.
 const REPLACE_LIMIT: Duration = Duration::from_secs(60);
 
-/// What a file system has at its root, whatever is stored there.
+/// Root entry that belongs to ext4 rather than to the coordinator.
 const OF_FILE_SYSTEM: &str = "lost+found";
 
 pub(super) struct OldFolder;
@@ -30,7 +30,7 @@ impl Nemesis for OldFolder {
             copy(&cluster.data(*host), &kept(cluster, *host)).with_context(|| format!("copy the folder of {host}"))?;
         }
         Kill.stop(cluster, targets)?;
-        // Only then is the copy older than what the coordinator has acknowledged.
+        // The copy is stale only once the coordinator has acknowledged newer entries.
         for host in targets {
             ask(cluster, *host, "goes on", |status| (status.applied_index > reached).then_some(()))?;
         }
@@ -65,14 +65,14 @@ fn kept(cluster: &Cluster, host: Host) -> PathBuf {
     cluster.data(host).with_extension("old")
 }
 
-/// Why the coordinator does not go on with it.
+/// Waits for the alarm with which the coordinator refuses its old directory.
 fn objection(cluster: &mut Cluster, host: Host) -> anyhow::Result<String> {
     ask(cluster, host, "refuses its old folder", |status| {
         status.alarms.iter().find(|alarm| alarm.contains("tidemill cluster replace")).cloned()
     })
 }
 
-/// Waits until what a coordinator says of itself shows something.
+/// Polls a coordinator's status until `look` returns a value.
 fn ask<T>(
     cluster: &mut Cluster,
     host: Host,
@@ -87,20 +87,20 @@ fn ask<T>(
     })
 }
 
-/// Has the empty directory take the place of the member `old`, as soon as the coordinator answers.
+/// Replaces the member `old` with the emptied coordinator, retrying until that coordinator answers.
 fn replace(cluster: &mut Cluster, host: Host, old: NodeId) -> anyhow::Result<()> {
     let address = cluster.raft_address(host);
     cluster.until(&format!("{host} is replaced"), |cluster| {
         let client = cluster.client(REPLACE_LIMIT);
         let address = address.clone();
         let replaced = cluster.clients.run(async move { client.replace_member(&old.to_string(), &address).await })?;
-        // An answer may be lost: then the member is gone all the same.
+        // The replacement may succeed even if its response is lost.
         let gone = || cluster.leader_status().is_ok_and(|status| status.nodes.iter().all(|node| node.id != old));
         Ok((replaced.is_ok() || gone()).then_some(()))
     })
 }
 
-/// Which member of the cluster a host is.
+/// Returns a host's member id.
 fn member(cluster: &Cluster, host: Host) -> anyhow::Result<NodeId> {
     let name = host.to_string();
     let nodes = cluster.leader_status()?.nodes;

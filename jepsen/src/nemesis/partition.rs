@@ -1,4 +1,4 @@
-//! Packets that are lost between some hosts and all others. Clients keep their way: they are beside whoever is cut off.
+//! Network partitions between the targets and all other servers. Clients can still reach every host.
 
 use super::Nemesis;
 use crate::cluster::Cluster;
@@ -7,7 +7,7 @@ use crate::host::{Host, Role};
 pub(super) struct Partition {
     outwards: Direction,
     inwards: Direction,
-    /// What had been lost at each receiving host before.
+    /// Loss counter of each receiving host before the fault.
     before: Vec<(Host, u64)>,
 }
 
@@ -30,7 +30,7 @@ impl Partition {
         Self { outwards: Direction::Open, inwards: Direction::Cut, before: Vec::new() }
     }
 
-    /// The directed links that are cut around the targets.
+    /// Returns the directed links to cut.
     fn links(&self, cluster: &Cluster, targets: &[Host]) -> Vec<(Host, Host)> {
         let servers = [Role::Coordinator, Role::TaskManager].map(|role| cluster.hosts(role)).concat();
         let mut links = Vec::new();

@@ -1,4 +1,4 @@
-//! SIGSTOP and SIGCONT: a process that lives, keeps its connections, and does nothing.
+//! Pauses a process with SIGSTOP and resumes it with SIGCONT; its connections stay open.
 
 use anyhow::Context;
 use rustix::process::Signal;

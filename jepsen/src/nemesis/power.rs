@@ -1,4 +1,4 @@
-//! Power loss: the disks lose what was not synced, and everything on the hosts ends. Power is back when the fault ends.
+//! Power loss: disks lose unsynced data, and all processes on the hosts die. Power returns when the fault ends.
 
 use anyhow::{Context, bail};
 
@@ -15,12 +15,12 @@ impl Nemesis for PowerLoss {
 
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
         for host in targets {
-            // A server that did not come back from an earlier fault must not pass for one that this fault ended.
+            // A server that is still down from an earlier fault must not count as killed by this fault.
             if let Some(end) = cluster.exited(*host)? {
                 bail!("cut the power of {host}: nothing runs there: {end}");
             }
         }
-        // First all disks, then all processes: meanwhile these see what a disk does that fails, and must not lie about it.
+        // Cuts all disks before killing any process. In between, servers see I/O errors and must not report success.
         for host in targets {
             cluster.disk(*host)?.cut_power()?;
         }

@@ -1,5 +1,5 @@
-//! Another task manager is started on a host under the name of the one that runs there, as when a configuration was copied: the
-//! newer one has the name until the fault ends, and the older one is told.
+//! Starts a second task manager with a duplicate name, as a copied configuration would. The newer process holds the
+//! name until the fault ends, and the leader notifies the older process.
 
 use anyhow::Context;
 
@@ -8,7 +8,7 @@ use crate::cluster::Cluster;
 use crate::host::Host;
 use crate::process::Process;
 
-/// What the leader says to the older one.
+/// Fragment of the leader's message to the older task manager.
 const TOLD: &str = "came later than this one";
 
 #[derive(Default)]

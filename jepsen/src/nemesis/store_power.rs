@@ -1,5 +1,5 @@
-//! Power loss of what all hosts share, while jobs write checkpoints and output there: what was not synced is lost. The task
-//! managers of these hosts end with it, as they would in the same rack, and are back when the fault ends.
+//! Power loss of the shared store, which loses unsynced checkpoints and output. The target task managers die too, as if
+//! in the same rack, and restart when the fault ends.
 
 use anyhow::anyhow;
 
@@ -20,7 +20,7 @@ impl Nemesis for StorePowerLoss {
     }
 
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
-        // First the disk: for a moment sinks and checkpoints see one that fails, and must not lie about it.
+        // Cuts the disk first. Sinks and checkpoint writers briefly see I/O errors and must not report success.
         store(cluster)?.cut_power()?;
         let mut evidence = vec!["the disk that all hosts share cannot be written".to_owned()];
         for host in targets {

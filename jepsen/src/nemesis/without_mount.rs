@@ -1,5 +1,5 @@
-//! A machine comes back without the mount of the checkpoint folder: an empty one is there until the fault ends. The job has to
-//! say which machine that is.
+//! Restarts a task manager with an empty folder in place of the checkpoint mount until the fault ends. The job's
+//! failure must name that machine.
 
 use std::time::Duration;
 
@@ -10,7 +10,6 @@ use crate::caps;
 use crate::cluster::Cluster;
 use crate::host::Host;
 
-/// How long the leader may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(super) struct WithoutMount;
@@ -35,7 +34,7 @@ impl Nemesis for WithoutMount {
         for host in targets {
             let words = format!("{host} has another folder at");
             let named = cluster.until(&format!("a job says that {words} .."), |cluster| said(cluster, &words));
-            // Whether that is right is for a checker to say.
+            // Records a timeout as evidence, leaving the verdict to W1.
             evidence.push(named.unwrap_or_else(|error| format!("{error:#}")));
             cluster.kill_all(*host)?;
             cluster.start(*host)?;
@@ -44,7 +43,7 @@ impl Nemesis for WithoutMount {
     }
 }
 
-/// What a job says of its failures, or those of its checkpoints, that has these words.
+/// Finds a job or checkpoint failure message that contains `words`.
 fn said(cluster: &Cluster, words: &str) -> anyhow::Result<Option<String>> {
     let client = cluster.client(TIMEOUT);
     let jobs = cluster.clients.run(async move {
@@ -54,7 +53,7 @@ fn said(cluster: &Cluster, words: &str) -> anyhow::Result<Option<String>> {
         }
         anyhow::Ok(jobs)
     })?;
-    // A leader that is away answers later.
+    // If the leader is unavailable, the caller polls again.
     Ok(jobs.unwrap_or_default().iter().flat_map(complaints).find(|complaint| complaint.contains(words)))
 }
 

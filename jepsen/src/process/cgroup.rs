@@ -1,4 +1,4 @@
-//! One cgroup (version 2) for each host: everything that runs there is in it, and dies with one write.
+//! One cgroup (v2) per host, so that a single write kills all of the host's processes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 
 use crate::clock;
 
-/// Where version 2 is mounted, if it is.
+/// Returns the cgroup v2 mount point, or `None` if it is not mounted.
 #[must_use]
 pub fn mount_point() -> Option<PathBuf> {
     let mounts = fs::read_to_string("/proc/self/mounts").ok()?;
@@ -16,18 +16,18 @@ pub fn mount_point() -> Option<PathBuf> {
     mounts.lines().find(is_v2).and_then(|line| line.split_whitespace().nth(1)).map(PathBuf::from)
 }
 
-/// A cgroup that is removed with everything in it when it goes out of scope.
+/// A cgroup. Dropping it kills its processes and removes it.
 #[derive(Debug)]
 pub struct Cgroup {
     path: PathBuf,
 }
 
 impl Cgroup {
-    /// Makes the cgroup `tmj-<run>/<name>`.
+    /// Creates the cgroup `tmj-<run>/<name>`.
     ///
     /// # Errors
     ///
-    /// When there is no version 2, or it may not be written.
+    /// Cgroup v2 is unavailable, is not writable, or lacks `cgroup.kill`.
     pub fn create(run: &str, name: &str) -> anyhow::Result<Self> {
         let mount = mount_point().context("find a cgroup file system of version 2")?;
         let path = mount.join(format!("tmj-{run}")).join(name);
@@ -38,23 +38,23 @@ impl Cgroup {
         Ok(Self { path })
     }
 
-    /// The file that takes the ids of processes.
+    /// Returns the path of `cgroup.procs`.
     #[must_use]
     pub fn processes(&self) -> PathBuf {
         self.path.join("cgroup.procs")
     }
 
-    /// The ids of its living processes.
+    /// Returns the ids of the live member processes.
     #[must_use]
     pub fn members(&self) -> Vec<u32> {
         members(&self.path)
     }
 
-    /// Kills everything in it.
+    /// Kills all member processes.
     ///
     /// # Errors
     ///
-    /// When the kernel refuses.
+    /// The kernel refuses.
     pub fn kill(&self) -> anyhow::Result<()> {
         fs::write(self.path.join("cgroup.kill"), "1").with_context(|| format!("kill cgroup {}", self.path.display()))
     }
@@ -68,11 +68,11 @@ impl Drop for Cgroup {
     }
 }
 
-/// Removes what a run left, whoever made it; how many cgroups there were.
+/// Removes all cgroups of a run, including a dead run, and returns their number.
 ///
 /// # Errors
 ///
-/// When one stays.
+/// A cgroup cannot be removed.
 pub fn remove_all(run: &str) -> anyhow::Result<usize> {
     let Some(mount) = mount_point() else { return Ok(0) };
     let root = mount.join(format!("tmj-{run}"));
@@ -95,7 +95,7 @@ fn members(path: &Path) -> Vec<u32> {
 }
 
 fn remove(path: &Path) -> anyhow::Result<()> {
-    // It has gone already when a run was cleaned up by another one.
+    // Another cleanup may already have removed the cgroup.
     if !path.exists() {
         return Ok(());
     }

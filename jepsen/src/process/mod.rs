@@ -1,4 +1,4 @@
-//! Processes of a run: started on a host, in a cgroup of their own where there are such; watched by their ids.
+//! Starts and tracks a run's processes, each in its host's network and, if available, its host's cgroup.
 
 pub mod cgroup;
 pub mod procfs;
@@ -16,27 +16,22 @@ use crate::host::Host;
 use crate::topo::Entrance;
 use cgroup::Cgroup;
 
-/// What is to be started.
 #[derive(Debug)]
 pub struct Program {
-    /// The executable.
     pub path: PathBuf,
-    /// Its arguments.
     pub arguments: Vec<String>,
-    /// What it sees beside `PATH` and `HOME`.
+    /// Variables added to the inherited environment.
     pub environment: Vec<(String, String)>,
 }
 
 /// One incarnation of a process.
 #[derive(Debug)]
 pub struct Process {
-    /// Where it runs.
     pub host: Host,
-    /// Which start on this host it is, from 1.
+    /// Start count on this host, beginning at 1.
     pub incarnation: u32,
-    /// Its id.
     pub id: u32,
-    /// When it was started.
+    /// Start time in monotonic nanoseconds.
     pub started: u64,
     child: Child,
 }
@@ -46,7 +41,7 @@ impl Process {
     ///
     /// # Errors
     ///
-    /// When it does not start.
+    /// The program does not start.
     pub fn start(
         host: Host,
         incarnation: u32,
@@ -59,7 +54,7 @@ impl Process {
         let mut command = match cgroup {
             None => Command::new(&program.path),
             Some(cgroup) => {
-                // The shell joins the cgroup and then becomes the program: no moment outside.
+                // The shell joins the cgroup before `exec`, so the program never runs outside it.
                 let mut shell = Command::new("/bin/sh");
                 shell.args(["-c", r#"echo $$ >"$0" && exec "$@""#]).arg(cgroup.processes()).arg(&program.path);
                 shell
@@ -67,7 +62,7 @@ impl Process {
         };
         command.args(&program.arguments).envs(program.environment.iter().map(|(key, value)| (key, value)));
         command.stdin(Stdio::null()).stdout(log("out")?).stderr(log("err")?).process_group(0);
-        // A thread moves into the host's network for good, so it is a fresh one.
+        // Uses a new thread, because the thread stays in the host's network namespace.
         let spawned = std::thread::scope(|scope| {
             let start = || -> anyhow::Result<Child> {
                 entrance.enter()?;
@@ -79,11 +74,11 @@ impl Process {
         Ok(Self { host, incarnation, id: child.id(), started: clock::now(), child })
     }
 
-    /// Its exit status, once it has one.
+    /// Returns the exit status, or `None` while the process runs.
     ///
     /// # Errors
     ///
-    /// When the system does not tell.
+    /// The status cannot be queried.
     pub fn exited(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         self.child.try_wait().with_context(|| format!("wait for process {}", self.id))
     }
@@ -92,27 +87,27 @@ impl Process {
     ///
     /// # Errors
     ///
-    /// When there is no such process any more.
+    /// The process no longer exists.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         let process_id = i32::try_from(self.id).ok().and_then(Pid::from_raw).context("a process id")?;
         rustix::process::kill_process(process_id, signal).with_context(|| format!("signal {} ({})", self.host, self.id))
     }
 
-    /// Kills it and waits for its end; how it ended.
+    /// Kills the process and waits for its exit status.
     ///
     /// # Errors
     ///
-    /// When it cannot be killed.
+    /// The process cannot be killed.
     pub fn kill(&mut self) -> anyhow::Result<ExitStatus> {
         self.child.kill().with_context(|| format!("kill {} ({})", self.host, self.id))?;
         self.child.wait().with_context(|| format!("wait for {} ({})", self.host, self.id))
     }
 
-    /// Waits until it is in one of the kernel's states, such as `T` for stopped.
+    /// Waits until the process reaches a kernel state, such as `T` (stopped).
     ///
     /// # Errors
     ///
-    /// When it is not within a second.
+    /// The state is not reached within a second.
     pub fn until_state(&self, wanted: char) -> anyhow::Result<()> {
         for _ in 0..200 {
             if procfs::Stat::read(self.id).is_some_and(|stat| stat.state == wanted) {
@@ -126,12 +121,12 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // One that has ended is what we want; nothing else can go wrong with SIGKILL.
+        // SIGKILL fails only if the process has already exited.
         drop(self.child.kill().and_then(|()| self.child.wait()));
     }
 }
 
-/// How a process ended, in words.
+/// Describes an exit status.
 #[must_use]
 pub fn ended(status: ExitStatus) -> String {
     match (status.signal(), status.code()) {
@@ -141,17 +136,17 @@ pub fn ended(status: ExitStatus) -> String {
     }
 }
 
-/// Has orphans of the run's processes become children of the harness.
+/// Makes the harness the subreaper of the run's orphaned processes.
 ///
 /// # Errors
 ///
-/// When the kernel refuses.
+/// The kernel refuses.
 pub fn adopt_orphans() -> anyhow::Result<()> {
     let own = rustix::process::getpid();
     rustix::process::set_child_subreaper(Some(own)).context("become the reaper of orphans")
 }
 
-/// Collects every ended child that nobody waits for; to be called when no [`Process`] is left.
+/// Reaps all exited children and returns their number. Call only when no [`Process`] is left.
 pub fn reap() -> usize {
     let mut reaped = 0;
     while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG) {

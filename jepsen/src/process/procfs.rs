@@ -1,32 +1,29 @@
-//! What `/proc` tells about processes.
+//! Process information from `/proc`.
 
 use std::collections::BTreeMap;
 use std::fs;
 
 use serde::{Deserialize, Serialize};
 
-/// A process that is not mixed up with a later one of the same id.
+/// A process identity that is safe against pid reuse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ProcessKey {
-    /// Its id.
     pub id: u32,
-    /// When it was started, in the kernel's ticks since boot.
+    /// Start time in clock ticks since boot.
     pub started: u64,
 }
 
 /// A line of `/proc/<id>/stat`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stat {
-    /// Which.
     pub key: ProcessKey,
     /// `R`, `S`, `T`, `Z` and so on.
     pub state: char,
-    /// Its parent's id.
     pub parent: u32,
 }
 
 impl Stat {
-    /// Of the process with this id, if there is one.
+    /// Reads a process's status, or returns `None` if the process does not exist.
     #[must_use]
     pub fn read(id: u32) -> Option<Self> {
         Self::parse(&fs::read_to_string(format!("/proc/{id}/stat")).ok()?)
@@ -43,7 +40,7 @@ impl Stat {
     }
 }
 
-/// All processes that live, by id; zombies do not.
+/// Returns all processes except zombies, by id.
 #[must_use]
 pub fn living() -> BTreeMap<u32, Stat> {
     let Ok(entries) = fs::read_dir("/proc") else { return BTreeMap::new() };
@@ -51,20 +48,20 @@ pub fn living() -> BTreeMap<u32, Stat> {
     ids.filter_map(|id| Some((id, Stat::read(id)?))).filter(|(_, stat)| stat.state != 'Z').collect()
 }
 
-/// How many threads of the whole machine run or want to.
+/// Returns the number of runnable threads on the machine.
 #[must_use]
 pub fn runnable() -> Option<u32> {
     let text = fs::read_to_string("/proc/stat").ok()?;
     text.lines().find_map(|line| line.strip_prefix("procs_running "))?.trim().parse().ok()
 }
 
-/// The living children of a process.
+/// Returns the live children of a process.
 #[must_use]
 pub fn children(parent: u32) -> Vec<ProcessKey> {
     living().into_values().filter(|stat| stat.parent == parent).map(|stat| stat.key).collect()
 }
 
-/// The living processes whose command line contains a text.
+/// Returns the other live processes whose command line contains `text`.
 #[must_use]
 pub fn mentioning(text: &str) -> Vec<ProcessKey> {
     let own = std::process::id();

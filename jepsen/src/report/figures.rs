@@ -1,11 +1,11 @@
-//! What was measured, beside the verdicts.
+//! The measurements reported alongside the verdicts.
 
 use crate::check::{plane, recover};
 use crate::clock::seconds;
 use crate::record::Run;
 use crate::schedule::Work;
 
-/// Names and values, in the order of the report.
+/// Returns names and values in report order.
 #[must_use]
 pub fn of(run: &Run) -> Vec<(String, f64)> {
     let mut figures = Vec::new();

@@ -1,5 +1,4 @@
-//! The lanes of a report: one axis of time, shared by latencies, rates, leaders, attempts and output, over the shades of
-//! what was broken.
+//! The report's lanes: charts of latencies, rates, leaders, attempts and output on one time axis, with faults shaded.
 
 use std::collections::BTreeMap;
 
@@ -21,12 +20,12 @@ const OK: &str = "#2a8f3c";
 const FAIL: &str = "#b9b9b9";
 const INFO: &str = "#d0021b";
 const COLOURS: [&str; 6] = ["#4e79a7", "#f28e2b", "#59a14f", "#b07aa1", "#76b7b2", "#9c755f"];
-/// A bar this wide has room for a number.
+/// Minimum width of a labelled bar.
 const LABEL: f64 = 32.0;
 /// The axis of latencies goes from 0.1 ms over this many powers of ten.
 const LATENCY_DECADES: f64 = 5.0;
 
-/// The axis of time of a run.
+/// The time axis of a run.
 struct Axis {
     from: u64,
     to: u64,
@@ -49,7 +48,7 @@ impl Axis {
     }
 }
 
-/// A lane's frame: its name, the shades of faults, the borders of phases.
+/// Draws a lane's name, fault shading and phase boundaries.
 fn frame(run: &Run, axis: &Axis, name: &str, height: f64) -> Svg {
     let mut svg = Svg::new(WIDTH, height + 18.0);
     svg.rect((LEFT, 0.0), (WIDTH - LEFT - RIGHT, height), "#fafafa", name);
@@ -70,7 +69,7 @@ fn frame(run: &Run, axis: &Axis, name: &str, height: f64) -> Svg {
     svg
 }
 
-/// All lanes, from top to bottom.
+/// Renders all lanes, from top to bottom.
 #[must_use]
 pub fn all(run: &Run) -> Vec<String> {
     let axis = Axis::of(run);
@@ -154,7 +153,7 @@ fn leaders(run: &Run, axis: &Axis) -> String {
     svg.finish()
 }
 
-/// One attempt's life: from, to, host.
+/// An attempt's start time, end time and host.
 type Life = (u64, u64, String);
 
 fn lives(run: &Run, axis: &Axis) -> BTreeMap<(u32, u32, u32), Life> {

@@ -22,18 +22,18 @@ const STYLE: &str = "body{font-family:sans-serif;margin:20px;max-width:1200px}\
     .unknown{background:#ffe7b0}.skipped{background:#e6e6e6}\
     pre{background:#f4f4f4;padding:8px;font-size:12px;overflow-x:auto}svg{display:block}";
 
-/// Writes `report.html` of a judged run.
+/// Writes `report.html` for a checked run.
 ///
 /// # Errors
 ///
-/// When the run has not been judged, or the folder cannot be written.
+/// The run has not been checked, or the folder cannot be written.
 pub fn write(folder: &RunDir) -> anyhow::Result<()> {
     let html = html(&folder.load()?, &folder.read("result.json")?, &folder.read("env.json")?);
     let path = folder.file("report.html");
     fs::write(&path, html).with_context(|| format!("write {}", path.display()))
 }
 
-/// The report as text.
+/// Renders the report.
 #[must_use]
 pub fn html(run: &Run, verdicts: &Verdicts, environment: &Environment) -> String {
     let mut html = heading(verdicts, environment);
@@ -103,7 +103,7 @@ fn table(run: &Run, findings: &[Finding]) -> String {
     html + "</table>\n"
 }
 
-/// What is not valid, with the calls that show it.
+/// Renders the findings that are not valid, with the calls that show each violation.
 fn contradictions(run: &Run, findings: &[Finding]) -> String {
     let zero = run.phases.first().map_or(0, |phase| phase.from);
     let mut html = String::new();

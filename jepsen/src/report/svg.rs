@@ -1,8 +1,7 @@
-//! Drawings as SVG text: a few shapes, escaped, and nothing that a viewer would have to fetch.
+//! A minimal SVG builder that escapes text and uses no external resources.
 
 use std::fmt::Write;
 
-/// A drawing under way.
 #[derive(Debug)]
 pub struct Svg {
     width: f64,
@@ -10,7 +9,7 @@ pub struct Svg {
     body: String,
 }
 
-/// Text as it may stand in XML.
+/// Escapes text for XML.
 #[must_use]
 pub fn escaped(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
@@ -21,7 +20,7 @@ pub fn escaped(text: &str) -> String {
             '>' => safe.push_str("&gt;"),
             '"' => safe.push_str("&quot;"),
             '\n' | '\t' => safe.push(' '),
-            // XML has no place for other control characters.
+            // Most other control characters are invalid in XML.
             other if other.is_control() => safe.push('\u{fffd}'),
             other => safe.push(other),
         }
@@ -30,7 +29,6 @@ pub fn escaped(text: &str) -> String {
 }
 
 impl Svg {
-    /// An empty drawing of this size.
     #[must_use]
     pub fn new(width: f64, height: f64) -> Self {
         Self { width, height, body: String::new() }
@@ -42,7 +40,7 @@ impl Svg {
         self.body.push('\n');
     }
 
-    /// A filled rectangle; a title is shown when a mouse rests on it.
+    /// Draws a filled rectangle with `title` as its tooltip.
     pub fn rect(&mut self, (x, y): (f64, f64), (width, height): (f64, f64), fill: &str, title: &str) {
         let fill = escaped(fill);
         let title = escaped(title);
@@ -53,7 +51,6 @@ impl Svg {
         ));
     }
 
-    /// A line.
     pub fn line(&mut self, (x1, y1): (f64, f64), (x2, y2): (f64, f64), stroke: &str) {
         let stroke = escaped(stroke);
         self.add(format_args!(
@@ -61,7 +58,7 @@ impl Svg {
         ));
     }
 
-    /// A line through points.
+    /// Draws a polyline.
     pub fn path(&mut self, points: &[(f64, f64)], stroke: &str) {
         let points: Vec<String> = points.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect();
         let points = points.join(" ");
@@ -69,19 +66,18 @@ impl Svg {
         self.add(format_args!("<polyline points=\"{points}\" fill=\"none\" stroke=\"{stroke}\"/>"));
     }
 
-    /// A dot.
     pub fn dot(&mut self, (x, y): (f64, f64), radius: f64, fill: &str) {
         let fill = escaped(fill);
         self.add(format_args!("<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"{radius:.1}\" fill=\"{fill}\"/>"));
     }
 
-    /// A text that begins at a point.
+    /// Draws text starting at a point.
     pub fn text(&mut self, (x, y): (f64, f64), text: &str) {
         let text = escaped(text);
         self.add(format_args!("<text x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>"));
     }
 
-    /// The drawing.
+    /// Returns the SVG document.
     #[must_use]
     pub fn finish(self) -> String {
         let Self { width, height, body } = self;

@@ -1,11 +1,10 @@
-//! The phases in which jobs over a sequence lose executors, task managers and leaders.
+//! Phases in which sequence jobs lose executors, task managers and leaders.
 
 use super::{Entry, Fault, Form, Minimum, Phase, Schedule, Target, Work, fault};
 use crate::seed::Stream;
 
-/// The part of the smoke suite in which every record is counted: a job that runs to its end while everything that runs
-/// it is killed, one that is suspended and goes on with more sub-tasks, one that is cancelled, one whose checkpoints and
-/// output lose their power, two while a worker is set up as it should not be, one whose newest checkpoint is damaged.
+/// Builds the exactly-once phases of the smoke suite. They cover process kills, suspension with rescaling,
+/// cancellation, store power loss, two misconfigurations and a damaged checkpoint.
 #[must_use]
 pub fn phases(chance: &mut Stream) -> Vec<Phase> {
     let finished = vec![
@@ -33,7 +32,7 @@ pub fn phases(chance: &mut Stream) -> Vec<Phase> {
     ]
 }
 
-/// A job over a sequence whose executors are killed again and again.
+/// Repeatedly kills executors of a sequence job.
 #[must_use]
 pub fn kill_executors(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
@@ -41,7 +40,7 @@ pub fn kill_executors(seed: u64) -> Schedule {
     alone(seed, 12_500, (0..6).map(kill).collect(), 0)
 }
 
-/// A job over a sequence whose leader is killed, and then an executor.
+/// Kills the leader and then an executor during a sequence job.
 #[must_use]
 pub fn kill_leader_and_executors(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
@@ -52,7 +51,7 @@ pub fn kill_leader_and_executors(seed: u64) -> Schedule {
     alone(seed, 9_500, faults, 1)
 }
 
-/// A job over a sequence whose checkpoints and output lose their power, and all that runs it.
+/// Repeatedly cuts the power of the shared store and all task managers during a sequence job.
 #[must_use]
 pub fn lose_power_of_store(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");

@@ -1,4 +1,4 @@
-//! Runs the jobs over a sequence of one phase: from their submission to the time when nothing of them should be left.
+//! Drives the sequence jobs of one phase, from submission to the check for leftovers.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,44 +18,43 @@ use crate::host::{Host, Role};
 use crate::process::procfs;
 use crate::schedule::{Fault, Form, Phase};
 
-/// How many numbers there are: more than come out at the job's pace while it is broken.
+/// Sequence length, more than the throttled job emits during the faults.
 const RECORDS: u64 = 300_000;
-/// How many splits: more than sub-tasks, so that some have several, and no multiple of either parallelism.
+/// More splits than sub-tasks, so that some sub-tasks read several; not a multiple of either parallelism.
 const SPLITS: u64 = 7;
-/// Numbers a second from each split.
+/// Records per second from each split.
 const PER_SECOND: u64 = 500;
-/// Sub-tasks: on both task managers, whichever is killed.
+/// Enough sub-tasks to span both task managers, so killing either affects the job.
 const PARALLELISM: usize = 3;
-/// Sub-tasks of a job that is suspended; the one that goes on has [`PARALLELISM`].
+/// Parallelism before a suspension; the resumed job uses [`PARALLELISM`].
 const PARALLELISM_BEFORE: usize = 2;
-/// How many checkpoints are kept.
+/// Number of retained checkpoints.
 const RETAINED_MAX: usize = 2;
-/// How many checkpoints are completed before anything is broken: more than are kept.
+/// Checkpoints to complete before the first fault; more than are retained.
 const CHECKPOINTS_BEFORE: u64 = 3;
-/// How long a job may take for what it has to do next.
+/// Timeout for each step of a job.
 const LIMIT: Duration = Duration::from_secs(60);
-/// How long anything of a job may stay after its end.
+/// Time allowed for cleanup after a job ends.
 const LEFT_LIMIT: Duration = Duration::from_secs(30);
-/// How often it is looked.
 const POLL: Duration = Duration::from_millis(50);
 
-/// The jobs of a phase, while they run.
+/// Driver of a phase's sequence jobs.
 pub struct Conduct {
     record: SequenceRecord,
     watch: Watch,
-    /// Where readers write things down, in the run's folder.
+    /// The phase's subfolder of the run's folder, which holds the readers' notes.
     folder: PathBuf,
-    /// Where the sinks write, in what all hosts share.
+    /// Output folder in the shared store.
     output: PathBuf,
     checkpoints: PathBuf,
 }
 
 impl Conduct {
-    /// Begins to watch; nothing is submitted yet.
+    /// Starts watching the output, without submitting a job.
     ///
     /// # Errors
     ///
-    /// When the folders cannot be made.
+    /// The folders cannot be created.
     pub fn new(cluster: &Cluster, run: &Path, phase: &Phase, form: Form) -> anyhow::Result<Self> {
         let folder = SequenceRecord::folder(run, &phase.name);
         let output = cluster.stored(&phase.name);
@@ -85,7 +84,7 @@ impl Conduct {
     ///
     /// # Errors
     ///
-    /// When it is not accepted.
+    /// The job is not accepted.
     pub fn begin(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         let job = match self.record.form {
             Form::Finished => self.submit(cluster, PARALLELISM, Some(RECORDS), None, "FINISHED")?,
@@ -98,11 +97,11 @@ impl Conduct {
         })
     }
 
-    /// Has the jobs end as they should, and waits until nothing is left of them, or for long enough.
+    /// Ends the jobs as the phase specifies, and waits for their cleanup or a timeout.
     ///
     /// # Errors
     ///
-    /// When the cluster cannot be asked; what the jobs do wrong is in the record.
+    /// The cluster cannot be queried. Misbehaviour of the jobs is recorded instead of returned.
     pub fn end(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         if let Some(job) = self.record.jobs.last().map(|job| job.job) {
             match self.record.form {
@@ -129,7 +128,7 @@ impl Conduct {
         Ok(())
     }
 
-    /// What was recorded, and whether the output could be taken over into the run's folder, where checkers find it.
+    /// Copies the output into the run's folder for the checkers. Returns the record and the result of the copy.
     pub fn into_record(self) -> (SequenceRecord, anyhow::Result<()>) {
         let Looks { output, checkpoints, .. } = self.watch.end();
         let kept = [NUMBERS, COUNTS].into_iter().try_for_each(|sink| {
@@ -206,7 +205,7 @@ impl Conduct {
         })
     }
 
-    /// Waits until a job has ended and its program with it, and takes note of both.
+    /// Waits for a job and its program to end, and records both outcomes.
     fn ended(&mut self, cluster: &mut Cluster, job: JobId) -> anyhow::Result<()> {
         self.wait(cluster, job, "it ends", |details| details.status.is_terminal())?;
         let deadline = clock::now() + clock::nanos(LIMIT);
@@ -221,7 +220,7 @@ impl Conduct {
         Ok(())
     }
 
-    /// Waits until a job is as it should be, or has ended, or for long enough; takes note of its end.
+    /// Waits until `enough` holds, the job ends or the wait times out. Records an end or a timeout.
     fn wait(
         &mut self,
         cluster: &Cluster,
@@ -233,7 +232,7 @@ impl Conduct {
         loop {
             let client = cluster.client(Duration::from_secs(2));
             let details = cluster.clients.run(async move { client.get_job(job).await })?;
-            // A leader that is away answers later.
+            // Retries while the leader is unavailable.
             if let Ok(details) = &details {
                 if details.status.is_terminal() {
                     self.take_note_of(details);
@@ -267,7 +266,7 @@ impl Conduct {
         }
     }
 
-    /// Waits until nothing of the jobs is left; what is, after long enough.
+    /// Waits for the jobs' cleanup. Returns the leftovers after a timeout.
     fn settle(&self, cluster: &Cluster) -> anyhow::Result<Vec<String>> {
         let deadline = clock::now() + clock::nanos(LEFT_LIMIT);
         loop {
@@ -289,8 +288,8 @@ impl Conduct {
                 jobs.into_iter().filter(|name| self.is_own(name)).map(|job| format!("folder of {job} on {host}")),
             );
         }
-        // Older checkpoints are all that is left to a job that fails by a damaged one, and what its sinks had prepared is
-        // known to that one alone.
+        // A job that fails on a damaged checkpoint keeps its older checkpoints, its only restore points. Its pending
+        // files also remain, because only the damaged checkpoint lists them.
         if self.record.form != Form::Damaged {
             for sink in [NUMBERS, COUNTS] {
                 let hidden = names(&self.output.join(sink))?.into_iter().filter(|name| name.starts_with('.'));
@@ -307,7 +306,7 @@ impl Conduct {
     }
 }
 
-/// Whether every sub-task runs or has finished.
+/// Returns whether every sub-task is running or finished.
 fn runs(details: &JobDetails) -> bool {
     let runs = |attempt: &AttemptDetails| matches!(attempt.report.state.name(), "RUNNING" | "FINISHED");
     !details.attempts.is_empty() && details.attempts.iter().all(runs)

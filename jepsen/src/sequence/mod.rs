@@ -1,7 +1,7 @@
-//! Jobs of which every record is known: what goes in, what has to come out, and what came of it.
+//! Sequence jobs, whose input and expected output are known record by record.
 //!
-//! A sequence has the numbers below a limit, dealt out to splits in turn. The job writes each number to one sink, and to
-//! another one how often its key has come by then. Both commit with checkpoints.
+//! A sequence consists of the numbers below a limit, assigned to splits round robin. The job writes each number to one
+//! sink, and the running count of its key to another. Both sinks commit on checkpoints.
 
 pub mod conduct;
 pub mod note;
@@ -11,40 +11,38 @@ mod watch;
 
 use serde::{Deserialize, Serialize};
 
-/// How many keys there are.
+/// Number of distinct keys.
 pub const KEYS: u64 = 2_000;
-/// The folder of numbers, below the job's own.
+/// Output subfolder for numbers.
 pub const NUMBERS: &str = "numbers";
-/// The folder of counts.
+/// Output subfolder for counts.
 pub const COUNTS: &str = "counts";
-/// The folder of what readers write down.
+/// Subfolder for the readers' notes.
 pub const NOTES: &str = "notes";
-/// The file at which the job goes on at full speed.
+/// Marker file that lifts the source's rate limit.
 pub const RELEASE: &str = "release";
 
-/// One record: a number, and what shows that it is whole.
+/// A number with its checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Numbered {
-    /// The number.
     pub id: u64,
-    /// [`check_of`] it.
+    /// Result of [`check_of`] for `id`.
     pub check: u32,
 }
 
 impl Numbered {
-    /// The record of a number.
     #[must_use]
     pub fn new(id: u64) -> Self {
         Self { id, check: check_of(id) }
     }
 
-    /// As it is written.
+    /// Formats the output line.
     #[must_use]
     pub fn line(self) -> String {
         format!("{} {:08x}", self.id, self.check)
     }
 
-    /// Read back; none when it is no record, or damaged.
+    /// Parses an output line; `None` if it is malformed or the checksum is wrong.
     #[must_use]
     pub fn parse(line: &str) -> Option<Self> {
         let (id, check) = line.split_once(' ')?;
@@ -53,25 +51,24 @@ impl Numbered {
     }
 }
 
-/// One count: which number made it the how-manieth of its key.
+/// The running count of a key after one number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Counted {
-    /// The key.
     pub key: u64,
-    /// How many of the key there were, this one included.
+    /// Number of records with this key, including this record.
     pub count: u64,
-    /// The number.
+    /// The number that produced this count.
     pub id: u64,
 }
 
 impl Counted {
-    /// As it is written.
+    /// Formats the output line.
     #[must_use]
     pub fn line(self) -> String {
         format!("{} {} {}", self.key, self.count, self.id)
     }
 
-    /// Read back; none when it is no count, or one of another key than the number's.
+    /// Parses an output line; `None` if it is malformed or the key does not match the number.
     #[must_use]
     pub fn parse(line: &str) -> Option<Self> {
         let mut numbers = line.split(' ').map(|number| number.parse::<u64>().ok());
@@ -80,13 +77,12 @@ impl Counted {
     }
 }
 
-/// What shows that a number is whole.
+/// Returns the checksum of a number.
 #[must_use]
 pub fn check_of(id: u64) -> u32 {
     u32::try_from(mixed(id) >> 32).unwrap_or(u32::MAX)
 }
 
-/// A number's key.
 #[must_use]
 pub fn key_of(id: u64) -> u64 {
     mixed(id) % KEYS
@@ -96,13 +92,13 @@ fn mixed(id: u64) -> u64 {
     id.wrapping_add(1).wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(31).wrapping_mul(0xbf58_476d_1ce4_e5b9)
 }
 
-/// The `offset`-th number of a split of so many.
+/// Returns the number at `offset` in a split.
 #[must_use]
 pub fn id_of(split: u64, offset: u64, splits: u64) -> u64 {
     offset * splits + split
 }
 
-/// Where a number lies: its split, and its place there.
+/// Returns the split and offset of a number.
 #[must_use]
 pub fn place_of(id: u64, splits: u64) -> (u64, u64) {
     (id % splits, id / splits)

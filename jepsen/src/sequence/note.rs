@@ -1,4 +1,4 @@
-//! What readers of a sequence write down themselves: where they began, where they were at barriers, when they ended.
+//! Notes in which sequence readers log their offsets on opening, at barriers and at the end.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -10,46 +10,44 @@ use serde::{Deserialize, Serialize};
 use crate::clock;
 use crate::export::jsonl;
 
-/// What a reader did.
+/// The reader event that a note records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Did {
-    /// It began to read here.
+    /// The reader opened the split.
     Open,
-    /// A checkpoint wanted to know how far it had come.
+    /// A checkpoint captured the reader's offset.
     Snapshot,
-    /// It had nothing more.
+    /// The reader reached the end of the split.
     End,
 }
 
-/// One line of a reader.
+/// One log line of a reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
-    /// When, by the machine's monotonic clock.
+    /// Time in monotonic nanoseconds.
     pub at: u64,
-    /// The executor that the reader is in.
+    /// Process id of the executor.
     pub process: u32,
-    /// Its split.
     pub split: u64,
-    /// How many numbers of it had been read.
+    /// Number of records read from the split.
     pub offset: u64,
-    /// What it did.
     pub did: Did,
 }
 
 impl Note {
-    /// Of this process, now.
+    /// Creates a note with the current time and process id.
     #[must_use]
     pub fn now(split: u64, offset: u64, did: Did) -> Self {
         Self { at: clock::now(), process: std::process::id(), split, offset, did }
     }
 
-    /// Appends it to the process's own file in a folder, in one write, so that a reader sees all of it or nothing unless
-    /// the process dies within it.
+    /// Appends the note to this process's file in `folder`. Uses one write, so a line is partial only if the process
+    /// dies during it.
     ///
     /// # Errors
     ///
-    /// When the folder cannot be written.
+    /// The folder cannot be written.
     pub fn write(self, folder: &Path) -> std::io::Result<()> {
         std::fs::create_dir_all(folder)?;
         let mut line = serde_json::to_string(&self).map_err(std::io::Error::other)?;
@@ -59,11 +57,11 @@ impl Note {
     }
 }
 
-/// All notes in a folder, in the order of time.
+/// Reads all notes in a folder, in time order.
 ///
 /// # Errors
 ///
-/// When a file cannot be read or a line does not fit.
+/// A file is unreadable or malformed.
 pub fn read_all(folder: &Path) -> anyhow::Result<Vec<Note>> {
     let mut notes: Vec<Note> = Vec::new();
     for (name, text) in super::record::read_files(folder)? {

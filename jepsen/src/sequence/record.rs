@@ -1,4 +1,4 @@
-//! What is recorded of the jobs over a sequence in one phase.
+//! The recorded data of one phase's sequence jobs.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,101 +14,92 @@ use super::note::{self, Note};
 use super::{COUNTS, NOTES, NUMBERS};
 use crate::schedule::Form;
 
-/// One phase's jobs: the later ones go on from where the one before was suspended.
+/// One phase's jobs. Each later job resumes from its predecessor's savepoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SequenceRecord {
-    /// The phase.
     pub phase: String,
-    /// How the first of them ends.
+    /// Expected end of the first job.
     pub form: Form,
-    /// Whether what all hosts share loses its power while they run.
+    /// Whether the shared store loses power during the phase.
     #[serde(default)]
     pub store_loses_power: bool,
-    /// How many numbers there are.
+    /// Length of the sequence.
     pub records: u64,
-    /// How many splits.
     pub splits: u64,
-    /// How many checkpoints are kept at most.
+    /// Maximum number of retained checkpoints.
     pub retained_max: usize,
-    /// The jobs, in their order.
+    /// Jobs in submission order.
     pub jobs: Vec<JobRecord>,
-    /// Looks at the output, in the order of time; the last one is from after the end of everything.
+    /// Output samples in time order, including changes up to the end of the phase.
     pub output_looks: Vec<OutputLook>,
-    /// Looks at the checkpoints, in the order of time.
+    /// Checkpoint samples in time order.
     pub checkpoint_looks: Vec<CheckpointLook>,
-    /// What was still there long after the end of the last job.
+    /// Resources that remained after the cleanup timeout.
     pub left: Vec<String>,
-    /// What readers wrote down. Stored where they wrote it.
+    /// The readers' notes, loaded from their own files.
     #[serde(skip)]
     pub notes: Vec<Note>,
-    /// What is in the sink of numbers at the end: committed files, by name.
+    /// Final committed files of the numbers sink, by name.
     #[serde(skip)]
     pub numbers: BTreeMap<String, String>,
-    /// What is in the sink of counts.
+    /// Final committed files of the counts sink, by name.
     #[serde(skip)]
     pub counts: BTreeMap<String, String>,
 }
 
-/// One job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobRecord {
-    /// Which.
     pub job: JobId,
-    /// How it had to end.
+    /// Expected terminal status.
     pub wanted: String,
-    /// How it ended; none: it did not.
+    /// Actual terminal status; `None`: the job did not end.
     pub ended: Option<String>,
-    /// What it says of a failure, and how its program ended.
+    /// Failure messages and the program's exit status.
     pub words: String,
 }
 
-/// The committed files at one time.
+/// A sample of the committed files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutputLook {
-    /// When.
     pub at: u64,
-    /// Those that appeared, changed or vanished since the look before, by name; none: it is gone.
+    /// Files that appeared, changed or vanished since the previous sample, by name; `None`: vanished.
     pub changed: BTreeMap<String, Option<FileLook>>,
 }
 
-/// A file's content, as far as it is compared.
+/// Length and hash of a file's content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileLook {
-    /// Its length.
     pub bytes: u64,
-    /// A hash of its content.
     pub hash: u64,
 }
 
-/// The checkpoints of a job at one time. What was listed on disk lies between two answers of the leader that agree.
+/// A sample of a job's checkpoints. The files are listed between two matching responses from the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckpointLook {
-    /// The job.
     pub job: JobId,
-    /// Before the first answer was asked for.
+    /// Time before the first request.
     pub from: u64,
-    /// After the last one had come.
+    /// Time after the second response.
     pub to: u64,
-    /// The newest completed one.
+    /// Newest completed checkpoint; `None`: none yet.
     pub latest: Option<CheckpointId>,
-    /// Those that are kept.
     pub retained: Vec<CheckpointId>,
-    /// The files in the job's folder; none: they were not looked at, or the leader's answers differ.
+    /// Files in the job's folder; `None`: the listing failed, or the two responses differ.
     pub files: Option<Vec<EventFile>>,
 }
 
 impl SequenceRecord {
-    /// The folder of a phase's jobs, in a run's folder.
+    /// Returns the phase's subfolder of a run's folder.
     #[must_use]
     pub fn folder(run: &Path, phase: &str) -> PathBuf {
         run.join("sequence").join(phase)
     }
 
-    /// Reads what the jobs left in the run's folder: committed output, and notes.
+    /// Loads the committed output and the notes from the run's folder.
     ///
     /// # Errors
     ///
-    /// When it cannot be read.
+    /// A file cannot be read.
     pub fn read_output(&mut self, run: &Path) -> anyhow::Result<()> {
         let folder = Self::folder(run, &self.phase);
         self.numbers = committed(&folder.join(NUMBERS))?;
@@ -118,20 +109,20 @@ impl SequenceRecord {
     }
 }
 
-/// The files of a folder that are not hidden, with their content.
+/// Reads the files of a folder, except hidden files.
 ///
 /// # Errors
 ///
-/// When they cannot be read.
+/// A file cannot be read.
 pub fn committed(folder: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     Ok(read_files(folder)?.into_iter().filter(|(name, _)| !name.starts_with('.')).collect())
 }
 
-/// All files of a folder with their content, one that vanishes meanwhile excepted; none, when there is no such folder.
+/// Reads all files of a folder, skipping concurrently deleted files. A missing folder counts as empty.
 ///
 /// # Errors
 ///
-/// When they cannot be read.
+/// A file cannot be read.
 pub fn read_files(folder: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     let mut files = BTreeMap::new();
     for name in names(folder)? {
@@ -145,11 +136,11 @@ pub fn read_files(folder: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     Ok(files)
 }
 
-/// The names in a folder; none, when there is no such folder.
+/// Lists the names in a folder. A missing folder counts as empty.
 ///
 /// # Errors
 ///
-/// When it cannot be listed.
+/// The folder cannot be listed.
 pub fn names(folder: &Path) -> anyhow::Result<Vec<String>> {
     let entries = match fs::read_dir(folder) {
         Ok(entries) => entries,

@@ -1,4 +1,4 @@
-//! A source of a sequence that can be read again from any place, in splits that move between sub-tasks.
+//! A replayable source of a sequence, with splits that can move between sub-tasks.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,25 +11,23 @@ use super::note::{Did, Note};
 use super::{NOTES, Numbered, RELEASE, id_of};
 use crate::clock;
 
-/// How many numbers are emitted at a time.
 const NUMBERS_PER_READ: u64 = 256;
-/// How long a reader rests that is ahead of its pace.
+/// Wait of a reader that is ahead of its rate limit.
 const REST: Duration = Duration::from_millis(5);
 
 /// The numbers below a limit, in splits.
 #[derive(Debug, Clone)]
 pub struct Sequence {
-    /// How many numbers there are; none: it has no end.
+    /// Length of the sequence; `None`: unbounded.
     pub records: Option<u64>,
-    /// How many splits they are dealt out to.
     pub splits: u64,
-    /// How many numbers a second come out of each split, until the job is released.
+    /// Rate limit of each split until the release file exists.
     pub per_second: u64,
-    /// The job's folder: notes go there, and the release is looked for.
+    /// Folder for the notes and the release file.
     pub folder: PathBuf,
 }
 
-/// A split, and how many of its numbers were read.
+/// A split and its read offset.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct SequenceSplit {
     split: u64,
@@ -47,7 +45,7 @@ impl Source for Sequence {
     }
 
     fn open_splits_max(&self) -> usize {
-        // All at once, in either form, so that a checkpoint finds many places.
+        // Opens all splits at once, bounded or not, so that each checkpoint captures many offsets.
         usize::MAX
     }
 
@@ -69,7 +67,7 @@ impl Source for Sequence {
     }
 }
 
-/// Names the splits, once each.
+/// Enumerator that emits each split once.
 pub struct Splits {
     named: u64,
     splits: u64,
@@ -99,13 +97,13 @@ pub struct SequenceReader {
     split: u64,
     offset: u64,
     end: u64,
-    /// When it began, and where.
+    /// Time and offset at which the reader was opened.
     began: (u64, u64),
     released: bool,
 }
 
 impl SequenceReader {
-    /// Up to where it may have come by now.
+    /// Returns the offset up to which the rate limit allows reading.
     fn due(&mut self) -> u64 {
         self.released = self.released || self.source.folder.join(RELEASE).exists();
         if self.released {
@@ -143,10 +141,10 @@ impl SplitReader for SequenceReader {
 
     fn split(&self) -> SequenceSplit {
         if let Err(error) = self.note(Did::Snapshot) {
-            // The checker misses it, which is as good as an error here, where there can be none.
+            // This method cannot return an error; the checker notices the missing note.
             eprintln!("write a note in {}: {error}", self.source.folder.display());
         }
-        // The bug that is put back: it names the number behind the next one.
+        // The injected bug stores an offset that is one too high.
         let skipped = u64::from(mutant::active(Mutant::SourceOffsetOffByOne) && self.offset < self.end);
         SequenceSplit { split: self.split, offset: self.offset + skipped }
     }

@@ -1,4 +1,4 @@
-//! Looks at a job over a sequence while it runs: what is committed, which checkpoints there are.
+//! Samples the committed output and the checkpoints of a running sequence job.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,31 +18,31 @@ use super::{COUNTS, NUMBERS};
 use crate::clock;
 use crate::cluster::Cluster;
 
-/// How often it looks.
+/// Sampling interval.
 const PACE: Duration = Duration::from_millis(250);
-/// How long a leader may take to answer.
+/// Timeout for requests to the leader.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What has been seen.
+/// The collected samples.
 #[derive(Debug, Default)]
 pub(super) struct Looks {
     pub(super) output: Vec<OutputLook>,
     pub(super) checkpoints: Vec<CheckpointLook>,
-    /// The files of the last look at the output, each with what it looked like from outside.
+    /// Metadata and content hash of each file in the last output sample.
     known: BTreeMap<String, (Outside, FileLook)>,
 }
 
-/// What tells without reading it that a file has changed: its length, the time of its last change, its inode.
+/// Metadata that reveals a change without a read: length, modification time and inode.
 type Outside = (u64, i64, u64);
 
-/// Whether files are read that look the same from outside.
+/// Sampling mode. `Thorough` also rereads files whose metadata is unchanged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Look {
     Quick,
     Thorough,
 }
 
-/// Looks, until it is dropped.
+/// Background tasks that take samples until `end` is called.
 pub(super) struct Watch {
     looks: Arc<Mutex<Looks>>,
     folder: PathBuf,
@@ -79,7 +79,7 @@ impl Watch {
         }));
     }
 
-    /// Looks a last time; what has been seen.
+    /// Stops the tasks, samples the output once more, and returns all samples.
     pub(super) fn end(self) -> Looks {
         self.tasks.iter().for_each(JoinHandle::abort);
         look_at_output(&self.folder, &self.looks, Look::Thorough);
@@ -93,7 +93,7 @@ fn look_at_output(folder: &Path, looks: &Mutex<Looks>, look: Look) {
     let mut looks = looks.lock().unwrap_or_else(PoisonError::into_inner);
     let mut found = BTreeMap::new();
     for sink in [NUMBERS, COUNTS] {
-        // A folder that is not there yet has nothing.
+        // A folder that does not exist yet counts as empty.
         for name in names(&folder.join(sink)).unwrap_or_default().into_iter().filter(|name| !name.starts_with('.')) {
             let path = folder.join(sink).join(&name);
             let Ok(metadata) = fs::metadata(&path) else { continue };
@@ -128,7 +128,7 @@ async fn look_at_checkpoints(client: &JobClient, job: JobId, folder: &Path) -> O
     let files = list(folder);
     let after = client.get_job(job).await.ok()?;
     if after.status.is_terminal() {
-        // Its checkpoints go with it, or become somebody's.
+        // The checkpoints of an ended job are deleted or handed over to the user.
         return None;
     }
     let files = files.filter(|_| retained(&before) == retained(&after));
@@ -147,14 +147,14 @@ fn retained(details: &JobDetails) -> Vec<CheckpointId> {
     overview.map(|overview| overview.retained.iter().map(|kept| kept.id).collect()).unwrap_or_default()
 }
 
-/// The files below a folder with their lengths; none, when it cannot be listed, such as before the first checkpoint.
+/// Lists files recursively with their lengths; `None` if listing fails, for example before the first checkpoint.
 fn list(folder: &Path) -> Option<Vec<EventFile>> {
     let mut found = Vec::new();
     let mut folders = vec![PathBuf::new()];
     while let Some(below) = folders.pop() {
         for entry in fs::read_dir(folder.join(&below)).ok()?.flatten() {
             let path = below.join(entry.file_name());
-            // What is deleted meanwhile is not there.
+            // Skips concurrently deleted files.
             match entry.metadata() {
                 Ok(metadata) if metadata.is_dir() => folders.push(path),
                 Ok(metadata) => {

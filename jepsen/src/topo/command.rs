@@ -1,4 +1,4 @@
-//! Small programs of the system, run to their end.
+//! Runs system utilities to completion.
 
 use std::ffi::OsStr;
 use std::io::Write;
@@ -6,11 +6,11 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail};
 
-/// Runs a program with an input; what it printed.
+/// Runs a program with `input` on its standard input, and returns its standard output.
 ///
 /// # Errors
 ///
-/// When it does not start or fails; the error has what it complained about.
+/// The program does not start, or fails. A failure includes the program's standard error.
 pub fn run<S: AsRef<OsStr>>(program: &str, arguments: &[S], input: &str) -> anyhow::Result<String> {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());

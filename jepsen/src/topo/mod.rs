@@ -15,21 +15,21 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::host::Host;
 
-/// The way into a host: what a thread does before it opens sockets or starts processes there.
+/// Access to a host's network. A thread enters it before opening sockets or starting processes on that host.
 #[derive(Debug, Clone)]
 pub enum Entrance {
-    /// Every host is this one.
+    /// The harness's own network namespace.
     Here,
     /// A network namespace.
     Namespace(PathBuf),
 }
 
 impl Entrance {
-    /// Moves the calling thread, and what it starts from now on, into the host's network.
+    /// Moves the calling thread into the host's network. New threads and processes inherit the network.
     ///
     /// # Errors
     ///
-    /// When the namespace is gone or may not be entered.
+    /// The namespace does not exist, or permission is denied.
     pub fn enter(&self) -> anyhow::Result<()> {
         match self {
             Self::Here => Ok(()),
@@ -44,46 +44,45 @@ impl Entrance {
 
 /// A network of hosts whose directed links can be cut.
 pub trait Net: Send {
-    /// Its name, as `--net` gives it.
+    /// Returns the network's `--net` value.
     fn name(&self) -> &'static str;
 
-    /// Where processes of the host listen.
+    /// Returns the address that the host's processes bind.
     fn listens(&self, host: Host) -> Ipv4Addr;
 
-    /// Where others reach the host.
+    /// Returns the address that other hosts connect to.
     fn address(&self, host: Host) -> Ipv4Addr;
 
-    /// The way in.
     fn entrance(&self, host: Host) -> Entrance;
 
-    /// Loses what is sent from one host to another, until [`heal`](Self::heal).
+    /// Blocks traffic from one host to another until [`heal`](Self::heal).
     ///
     /// # Errors
     ///
-    /// When the link cannot be cut.
+    /// The link cannot be cut.
     fn cut(&mut self, from: Host, to: Host) -> anyhow::Result<()>;
 
-    /// How much has been lost on cut links to the host so far: the proof that they were cut.
+    /// Returns the running count of packets or messages blocked on the way to a host, as evidence of a cut.
     ///
     /// # Errors
     ///
-    /// When it cannot be told.
+    /// The counter cannot be read.
     fn lost(&self, at: Host) -> anyhow::Result<u64>;
 
-    /// Makes every link whole.
+    /// Restores all links.
     ///
     /// # Errors
     ///
-    /// When a link stays cut.
+    /// A link cannot be restored.
     fn heal(&mut self) -> anyhow::Result<()>;
 
-    /// A process runs on the host: networks that are not of the kernel want to know whose connections are whose.
+    /// Registers a host's process, so that the proxy network can attribute connections to hosts.
     fn started(&mut self, host: Host, process_id: u32);
 
-    /// Takes the network away.
+    /// Tears down the network.
     ///
     /// # Errors
     ///
-    /// When something stays.
+    /// A resource cannot be removed.
     fn remove(&mut self) -> anyhow::Result<()>;
 }

@@ -1,9 +1,8 @@
-//! A network without root: hosts are addresses of the loopback interface, and every connection between them goes
-//! through this process, which holds back what is sent over a link that is cut.
+//! A network that needs no root: hosts are loopback addresses, and this process proxies all connections between them.
 //!
-//! Nothing is lost as the kernel would lose it: what was sent over a cut link arrives when it is whole again, as after
-//! retransmissions, and a new connection is accepted but goes nowhere until then. Where one direction is cut, the other
-//! one stalls as well once a window has been sent, since its acknowledgements are lost.
+//! A cut link delays data instead of dropping it. The data arrives after healing, as it would after retransmission. New
+//! connections are accepted but not forwarded until then. A one-way cut also stalls the other direction after one
+//! window, which simulates lost acknowledgements.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -23,25 +22,25 @@ use crate::host::{Host, Role};
 
 /// The ports that other hosts dial.
 const COORDINATOR_PORTS: [u16; 2] = [6123, 6124];
-/// The second one is of another task manager on the same host.
+/// Data ports of a host's first and second task manager.
 const TASK_MANAGER_PORTS: [u16; 2] = [6121, 6122];
-/// How much is read at once.
+/// Read buffer size in bytes.
 const CHUNK: usize = 64 * 1024;
-/// How many messages go over a connection whose acknowledgements are lost: the kernel's initial window.
+/// Messages sent without acknowledgement before a connection stalls: the kernel's initial window.
 const WINDOW: u32 = 10;
 
 /// The proxies of one run.
 pub struct ProxyNet {
     subnet: u8,
     shared: Arc<Shared>,
-    /// Dropped first to last: the proxies end with it.
+    /// Runtime of the proxy tasks; `None` after shutdown.
     runtime: Option<Runtime>,
 }
 
 #[derive(Default)]
 struct Shared {
     links: Mutex<BTreeMap<(Host, Host), Arc<Link>>>,
-    /// Which process is on which host.
+    /// Host of each process id.
     processes: Mutex<BTreeMap<u32, Host>>,
 }
 
@@ -56,7 +55,7 @@ impl Link {
         *self.whole.borrow()
     }
 
-    /// Waits until the link is whole; counts what has to wait.
+    /// Waits while the link is cut, and counts the wait.
     async fn pass(&self) {
         let mut whole = self.whole.subscribe();
         if !*whole.borrow_and_update() {
@@ -74,7 +73,7 @@ impl Shared {
         links.entry((from, to)).or_insert_with(fresh).clone()
     }
 
-    /// Whose connection comes from this address. What belongs to no known process is a client's.
+    /// Returns the host that owns a connection. Unknown processes count as clients.
     fn host_of(&self, peer: SocketAddr) -> Host {
         let processes = self.processes.lock().unwrap_or_else(PoisonError::into_inner).clone();
         sockets::owner(peer, &processes).unwrap_or_else(Host::client)
@@ -82,11 +81,11 @@ impl Shared {
 }
 
 impl ProxyNet {
-    /// Listens for every host.
+    /// Starts the proxies for all hosts.
     ///
     /// # Errors
     ///
-    /// When an address is taken: another run has the same subnet.
+    /// An address is in use, because another run has the same subnet.
     pub fn build(subnet: u8, hosts: &[Host]) -> anyhow::Result<Self> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(2).thread_name("jepsen-proxy").enable_all().build();
@@ -124,7 +123,7 @@ impl ProxyNet {
     }
 }
 
-/// Carries one connection to its host, both ways.
+/// Forwards one connection in both directions.
 async fn carry(stream: TcpStream, peer: SocketAddr, to: Host, target: SocketAddr, shared: Arc<Shared>) {
     let known = shared.clone();
     let from = tokio::task::spawn_blocking(move || known.host_of(peer)).await.unwrap_or_else(|_| Host::client());
@@ -134,14 +133,14 @@ async fn carry(stream: TcpStream, peer: SocketAddr, to: Host, target: SocketAddr
     there.pass().await;
     back.pass().await;
     let Ok(onwards) = TcpStream::connect(target).await else { return };
-    // Small messages must not wait for each other.
+    // Disables Nagle's algorithm, which would delay small messages.
     drop(stream.set_nodelay(true).and_then(|()| onwards.set_nodelay(true)));
     let (near_in, near_out) = stream.into_split();
     let (far_in, far_out) = onwards.into_split();
     tokio::join!(copy(near_in, far_out, &there, &back), copy(far_in, near_out, &back, &there));
 }
 
-/// Copies until the end, as far as the links let it: the end itself also has to pass.
+/// Copies until EOF, waiting on cut links. A cut link also delays the EOF.
 async fn copy(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, link: &Link, acknowledgements: &Link) {
     let mut chunk = vec![0; CHUNK];
     let mut window = WINDOW;
@@ -153,7 +152,7 @@ async fn copy(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, link: &Link, ackn
             acknowledgements.pass().await;
         }
         if length == 0 || to.write_all(&chunk[..length]).await.is_err() {
-            // Whoever reads on the other side sees the end, unless it has gone.
+            // Forwards the EOF; the peer may already have disconnected.
             drop(to.shutdown().await);
             return;
         }
@@ -210,7 +209,7 @@ impl Net for ProxyNet {
 
 impl Drop for ProxyNet {
     fn drop(&mut self) {
-        // A runtime must not be dropped by one of its own threads; nobody else has this one.
+        // A runtime must not be dropped by its own threads; this struct is the only owner.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }

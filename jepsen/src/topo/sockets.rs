@@ -1,4 +1,4 @@
-//! Which process a connection belongs to, by `/proc`: both ends are on this machine.
+//! Finds the process that owns a local connection, using `/proc`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,10 +7,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use crate::host::Host;
 use crate::process::procfs;
 
-/// How often the kernel's table is read at most: sockets that come and go meanwhile may hide another one.
+/// Maximum number of reads of the socket table. A read can miss an entry while other sockets open and close.
 const READS_MAX: usize = 5;
 
-/// The host of the process, or of the ancestor that is known, whose socket has this local address.
+/// Returns the host of the process that owns the local address; `None` if neither it nor an ancestor is known.
 #[must_use]
 pub fn owner(socket: SocketAddr, known: &BTreeMap<u32, Host>) -> Option<Host> {
     let inode = (0..READS_MAX).find_map(|_| inode(&fs::read_to_string("/proc/net/tcp").ok()?, socket))?;
@@ -26,7 +26,7 @@ pub fn owner(socket: SocketAddr, known: &BTreeMap<u32, Host>) -> Option<Host> {
 
 fn known_ancestor(id: u32, living: &BTreeMap<u32, procfs::Stat>, known: &BTreeMap<u32, Host>) -> Option<Host> {
     let mut id = id;
-    // An executor's parent is its task manager; nothing lies deeper than a few steps.
+    // The process tree is shallow: an executor's parent is its task manager.
     for _ in 0..4 {
         if let Some(host) = known.get(&id) {
             return Some(*host);
@@ -42,8 +42,8 @@ fn has_socket(id: u32, inode: u64) -> bool {
     entries.flatten().any(|entry| fs::read_link(entry.path()).is_ok_and(|link| link.to_string_lossy() == wanted))
 }
 
-/// The inode of the IPv4 socket with this local address, in the kernel's table. One that was closed lately may have had the
-/// same address: it is in the table as well, without an inode.
+/// Finds the inode of the IPv4 socket with this local address. Skips recently closed sockets with the same address,
+/// which have inode 0.
 fn inode(table: &str, socket: SocketAddr) -> Option<u64> {
     let SocketAddr::V4(socket) = socket else { return None };
     let lines = table.lines().filter(|line| local_address(line) == Some((*socket.ip(), socket.port())));

@@ -1,5 +1,5 @@
-//! A network of the kernel: a namespace for each host, joined by a bridge in a namespace of its own that has no address
-//! and no way out; links are cut by nftables where packets arrive.
+//! A kernel network with one namespace per host. A bridge without an address or uplink joins the hosts from its own
+//! namespace. nftables cuts links at the receiving host.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -11,10 +11,10 @@ use super::command::run;
 use super::{Entrance, Net};
 use crate::host::Host;
 
-/// Where the kernel's named namespaces are.
+/// Folder of named network namespaces.
 const NAMESPACES: &str = "/run/netns";
 
-/// What drops packets: before connection tracking, so that established connections are cut as well.
+/// Rules that drop packets before connection tracking, so that established connections are cut too.
 const RULES: &str = "table inet tmj {
   counter cut { }
   set blocked { type ipv4_addr; }
@@ -37,7 +37,7 @@ impl VethNet {
     ///
     /// # Errors
     ///
-    /// When the kernel refuses; what was built is then taken away again.
+    /// The kernel refuses a step. The partial network is then removed.
     pub fn build(run: &str, subnet: u8, hosts: &[Host]) -> anyhow::Result<Self> {
         let mut net = Self { run: run.to_owned(), subnet, hosts: hosts.to_vec() };
         let built = net.build_all();
@@ -84,16 +84,16 @@ impl VethNet {
     }
 }
 
-/// What the names of a run's objects begin with.
+/// Returns the name prefix of a run's namespaces.
 fn prefix(run: &str) -> String {
     format!("tmj-{run}-")
 }
 
-/// Takes away the namespaces of a run, whoever built them; how many there were.
+/// Removes all namespaces of a run, including a dead run, and returns their number.
 ///
 /// # Errors
 ///
-/// When one stays.
+/// A namespace cannot be removed.
 pub fn remove_all(run_id: &str) -> anyhow::Result<usize> {
     let Ok(entries) = std::fs::read_dir(NAMESPACES) else { return Ok(0) };
     let mut removed = 0;

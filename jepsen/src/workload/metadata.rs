@@ -1,4 +1,4 @@
-//! Jobs that wait for slots which nobody has: submitted, asked for, listed, cancelled. Nothing ever runs of them.
+//! Workload that submits, queries, lists and cancels jobs. The jobs need more slots than exist, so they never run.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -12,14 +12,14 @@ use super::Stage;
 use crate::client::{Client, Request};
 use crate::seed::Stream;
 
-/// How many operations there are on one job before it is left alone.
+/// Number of operations on a job before the workers move to the next.
 const OPS_PER_JOB: u32 = 24;
-/// After so many of them it is cancelled now and then.
+/// Number of operations on a job before random cancellations begin.
 const OPS_BEFORE_CANCEL: u32 = 12;
 /// More slots than any cluster here has.
 const PARALLELISM: u32 = 64;
 
-/// The job that workers share, so that their operations meet.
+/// The current job, shared so that the workers' operations conflict.
 #[derive(Debug, Clone, Default)]
 pub struct Jobs {
     current: Arc<Mutex<Option<Current>>>,
@@ -45,7 +45,7 @@ impl Jobs {
     }
 }
 
-/// One worker: an operation, a pause of about `pace`, and so on until the stage is over.
+/// Runs one worker until the stage is over, pausing about `pace` between operations.
 pub async fn run(mut client: Client, stage: Stage, jobs: Jobs, mut chance: Stream, pace: Duration) {
     while !stage.is_over() {
         let phase = stage.phase();
@@ -64,7 +64,7 @@ pub async fn run(mut client: Client, stage: Stage, jobs: Jobs, mut chance: Strea
     }
 }
 
-/// A job that no cluster of this harness has slots for.
+/// Builds a job that needs more slots than the cluster has.
 fn unplaceable(job: JobId) -> JobSpec {
     let vertex = JobVertex {
         id: JobVertexId(0),

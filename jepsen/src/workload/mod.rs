@@ -1,11 +1,11 @@
-//! What clients do while things break: metadata operations, and registers and lists that go the same way.
+//! Client workloads during faults: job metadata operations, and registers and lists that use the same replication path.
 
 pub mod metadata;
 pub mod registers;
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// What all workers of a run share: the phase that is on, and whether it is over.
+/// The current phase and the stop signal, shared by all workers of a run.
 #[derive(Debug, Clone)]
 pub struct Stage {
     phase: Arc<Mutex<String>>,
@@ -13,7 +13,7 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// A stage before its first phase.
+    /// Creates a stage in the phase `boot`.
     #[must_use]
     pub fn new() -> Self {
         Self { phase: Arc::new(Mutex::new("boot".to_owned())), over: tokio::sync::watch::Sender::new(false) }
@@ -24,18 +24,16 @@ impl Stage {
         phase.clone_into(&mut self.phase.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// The phase that is on.
     #[must_use]
     pub fn phase(&self) -> String {
         self.phase.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Has every worker stop after the call that it is in.
+    /// Stops every worker after its current call.
     pub fn end(&self) {
         self.over.send_replace(true);
     }
 
-    /// Whether it is over.
     #[must_use]
     pub fn is_over(&self) -> bool {
         *self.over.borrow()

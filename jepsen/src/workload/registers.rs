@@ -1,4 +1,4 @@
-//! Registers and lists of the chaos API: reads, writes, swaps, appends, some hundred on each key.
+//! Workload of reads, writes, swaps and appends on the registers and lists of the chaos API.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -8,10 +8,10 @@ use crate::client::{Client, Request};
 use crate::history::CallKind;
 use crate::seed::Stream;
 
-/// How many operations there are on one register, and on the list of the same name: few enough to check quickly.
+/// Operations per key, register and list combined; few enough to check quickly.
 const OPS_PER_KEY: u32 = 100;
 
-/// The keys that workers share, so that their operations meet.
+/// The current key, shared so that the workers' operations conflict.
 #[derive(Debug, Clone, Default)]
 pub struct Keys {
     current: Arc<Mutex<Current>>,
@@ -23,7 +23,7 @@ struct Current {
     key: u32,
     used: u32,
     next_value: i64,
-    /// What was written last, as far as is known: swaps that expect it often succeed.
+    /// Last known value, which swaps expect so that they often succeed; `None`: not written yet.
     last: Option<i64>,
 }
 
@@ -34,7 +34,7 @@ struct Ticket {
 }
 
 impl Keys {
-    /// The key for the next operation, and a value that nobody else writes.
+    /// Returns the key for the next operation and a unique value.
     fn take(&self, phase: &str) -> Ticket {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if current.phase != phase || current.used >= OPS_PER_KEY {
@@ -56,7 +56,7 @@ impl Keys {
     }
 }
 
-/// One worker: an operation, a pause of about `pace`, and so on until the stage is over.
+/// Runs one worker until the stage is over, pausing about `pace` between operations.
 pub async fn run(mut client: Client, stage: Stage, keys: Keys, mut chance: Stream, pace: Duration) {
     while !stage.is_over() {
         let phase = stage.phase();

@@ -1,4 +1,4 @@
-//! A good run of a job over a sequence, as it would be recorded.
+//! Fixture: the record of a valid run of a sequence job.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ pub(crate) fn event(at: u64, role: &str, name: &str, rest: &str) -> EventRecord 
     EventRecord::parse(&line).expect("an event")
 }
 
-/// Applied by two replicas, one a little later.
+/// Logs a command as applied by two replicas, 1 ms apart.
 pub(crate) fn applied(events: &mut Vec<EventRecord>, at: u64, index: u64, kind: &str, rest: &str) {
     for (node, delay) in [(1, 0), (2, 1_000_000)] {
         let rest = format!(
@@ -87,7 +87,7 @@ pub(crate) fn note(at: u64, split: u64, offset: u64, did: Did) -> Note {
 pub(crate) fn look(at: u64, retained: &[u64]) -> CheckpointLook {
     let mut files: Vec<EventFile> =
         retained.iter().map(|id| EventFile { path: format!("{id}/a"), bytes: 100 }).collect();
-    // What is under way is there, too.
+    // A pending checkpoint has a file too.
     files.push(EventFile { path: format!("{}/a", retained.last().map_or(1, |id| id + 1)), bytes: 7 });
     CheckpointLook {
         job: job(),
@@ -99,7 +99,7 @@ pub(crate) fn look(at: u64, retained: &[u64]) -> CheckpointLook {
     }
 }
 
-/// Two attempts: the second one starts from the second checkpoint of the first, which had begun a third.
+/// Builds a run with three attempts. The second restores checkpoint 2, and the third restores checkpoint 66.
 pub(crate) fn good() -> Run {
     let mut run = Run {
         phases: vec![PhaseTimes {
@@ -125,7 +125,7 @@ pub(crate) fn good() -> Run {
     run.sequences[0].notes.extend(opens);
     checkpoint(&mut run, 2 * SECOND, 11, (1, 0), 10);
     checkpoint(&mut run, 3 * SECOND, 12, (2, 0), 20);
-    // The third is begun and not completed.
+    // The third checkpoint starts but does not complete.
     let notes = (0..SPLITS).map(|split| note(4 * SECOND, split, 30, Did::Snapshot));
     run.sequences[0].notes.extend(notes);
     scheduled(&mut run.events, 6 * SECOND, 14, 1, Some(2));
