@@ -151,16 +151,17 @@ fn values_that_grow_in_place_leave_the_memory() {
     let disk = TestStore::of_groups(GROUPS);
     let mut pages: Pages<u64, u32, Vec<u64>> = Tables::OnDisk(&disk, "growing".to_owned()).open_pages();
     let hash = 7u64.key_hash();
-    (0..100).for_each(|entry| pages.put(hash, &7, entry, Vec::new()));
-    // The last page stays small, so the others must go for it.
-    for entry in 0..100 {
-        let length = if entry < 64 { 500 } else { 1 };
-        (0..length).for_each(|_| pages.get_mut(hash, &7, &entry).unwrap().push(u64::MAX));
+    // Empty values all fit into memory, so no look-up misses while they grow.
+    (0..1_000).for_each(|entry| pages.put(hash, &7, entry, Vec::new()));
+    // The cache estimates memory from encoded sizes, and the encoding packs similar numbers.
+    let mut random = fastrand::Rng::with_seed(1);
+    for entry in 0..1_000 {
+        (0..32).for_each(|_| pages.get_mut(hash, &7, &entry).unwrap().push(random.u64(..)));
     }
     pages.settle().unwrap();
     let in_memory = pages
         .table
         .memory_bytes(|_, page| page.entries().into_iter().flatten().map(|(_, values)| 8 * values.len()).sum());
     assert!(in_memory < 100_000, "{in_memory} of 256,000 bytes are in memory");
-    assert_eq!(pages.get(hash, &7, &0).map(Vec::len), Some(500));
+    assert_eq!(pages.get(hash, &7, &0).map(Vec::len), Some(32));
 }
