@@ -19,6 +19,7 @@ pub mod key_selector;
 mod known_bug;
 pub mod operator;
 pub mod pipe;
+mod plan;
 pub mod push;
 pub mod record;
 mod record_text;

@@ -8,9 +8,9 @@ use tidemill_model::execution::Failure;
 use crate::flow::{FlowBuilder, UnkeyedPartitioning, VertexIndex, exchanging};
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, END_OF_TIME};
-use crate::runtime::gate::{ChainIntake, InputTask};
+use crate::runtime::gate::{ChainIntake, InputGate, InputTask};
 use crate::runtime::source::{Begin, PlainReader, PlainSource, Reading};
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::task::{Task, TaskContext, TaskSetup};
 
 /// The description of a chain up to some point; each sub-task fuses a copy of it into one loop.
 pub trait Pipe: Send + Sync + Sized + 'static {
@@ -24,13 +24,13 @@ pub trait Pipe: Send + Sync + Sized + 'static {
     ///
     /// # Errors
     /// An input or output cannot be opened.
-    fn fuse<N: Push<Self::Out> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure>;
+    fn fuse<N: Push<Self::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure>;
 
     /// Whether the chain's operators can go on with the state that the context has for them; nothing is run.
     ///
     /// # Errors
     /// One cannot.
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure>;
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure>;
 
     /// Gives the last operator its own parallelism, which may move it to a vertex of its own.
     fn place(self, placement: &mut Placement<'_>) -> Self::Placed;
@@ -100,17 +100,17 @@ impl<P: Pipe> Pipe for Upstream<P> {
     type Out = P::Out;
     type Placed = Self;
 
-    fn fuse<N: Push<P::Out> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
+    fn fuse<N: Push<P::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         match self {
-            Self::Fused(pipe) => pipe.fuse(next, context),
-            Self::Exchanged(input) => input.fuse(next, context),
+            Self::Fused(pipe) => pipe.fuse(next, setup),
+            Self::Exchanged(input) => input.fuse(next, setup),
         }
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
         match self {
-            Self::Fused(pipe) => pipe.check_state(context),
-            Self::Exchanged(input) => input.check_state(context),
+            Self::Fused(pipe) => pipe.check_state(setup),
+            Self::Exchanged(input) => input.check_state(setup),
         }
     }
 
@@ -143,12 +143,12 @@ impl<T: Data> Pipe for Input<T> {
     type Out = T;
     type Placed = Self;
 
-    fn fuse<N: Push<T> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
-        let gate = context.input_gate(std::any::type_name::<T>())?;
+    fn fuse<N: Push<T> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        let gate = InputGate::open(std::any::type_name::<T>(), setup)?;
         Ok(Box::new(InputTask::new(gate, Box::new(ChainIntake::<T, N>::new(next)))))
     }
 
-    fn check_state(&self, _context: &TaskContext) -> Result<(), Failure> {
+    fn check_state(&self, _setup: &TaskSetup) -> Result<(), Failure> {
         Ok(())
     }
 
@@ -174,20 +174,21 @@ impl<S: PlainSource> Pipe for FromSource<S> {
     type Out = S::Out;
     type Placed = Self;
 
-    fn fuse<N: Push<S::Out> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
+    fn fuse<N: Push<S::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        let context = setup.context();
         let state = context.first_uid().state(POSITION);
-        let begin = match context.other_parallelism(&state) {
-            None => context.restored_values(&state)?.pop().map(Begin::Resumed),
-            Some(_) => Some(context.everybodys_values(&state)?).filter(|all| !all.is_empty()).map(Begin::Rescaled),
+        let begin = match setup.other_parallelism(&state) {
+            None => setup.restored_values(&state)?.pop().map(Begin::Resumed),
+            Some(_) => Some(setup.union_values(&state)?).filter(|all| !all.is_empty()).map(Begin::Rescaled),
         };
         let reader = self.source.open(context, begin.unwrap_or(Begin::New))?;
         let context = context.clone();
         Ok(Box::new(SourceTask { reader, next, context, records: PhantomData }))
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
         type Position<S> = <<S as PlainSource>::Reader as PlainReader<<S as PlainSource>::Out>>::Position;
-        context.restored_values::<Position<S>>(&context.first_uid().state(POSITION)).map(|_| ())
+        setup.restored_values::<Position<S>>(&setup.context().first_uid().state(POSITION)).map(|_| ())
     }
 
     fn place(self, placement: &mut Placement<'_>) -> Self {

@@ -9,12 +9,12 @@ use tidemill_model::job_graph::Partitioning;
 
 use super::factory::ending_in;
 use super::{Error, TaskFactory, WatermarkAlignment};
-use crate::function::SidePortFactory;
 use crate::id::{OperatorIndex, OutputIndex, OutputPort};
 use crate::pipe::Pipe;
 use crate::runtime::counter::Counters;
 use crate::runtime::sink::staged::StagedOutput;
 use crate::runtime::sink::{Committer, FileOutput, RollingOutput, Sink, TransactionSink, TransactionalSink};
+use crate::runtime::task::SideOutput;
 
 /// How many programs this process has begun to read.
 static PROGRAMS: AtomicU64 = AtomicU64::new(0);
@@ -79,15 +79,6 @@ pub(super) enum LinkSource {
     SideOutput { operator: OperatorIndex, port: OutputPort },
 }
 
-/// A side output that somebody asked for.
-pub(super) struct SideOutputPlan {
-    pub(super) operator: OperatorIndex,
-    pub(super) tag: String,
-    pub(super) record_type: &'static str,
-    pub(super) port: OutputPort,
-    pub(super) factory: SidePortFactory,
-}
-
 /// A link between two chains.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Link {
@@ -102,7 +93,7 @@ pub struct FlowBuilder {
     pub(super) operators: Vec<OperatorPlan>,
     pub(super) vertices: Vec<VertexPlan>,
     pub(super) links: Vec<Link>,
-    pub(super) side_outputs: Vec<SideOutputPlan>,
+    pub(super) side_outputs: Vec<SideOutput>,
     pub(super) co_located: Vec<[Neighbour; 2]>,
     pub(super) outputs: Vec<(FileOutput, VertexIndex)>,
     pub(super) inputs: Vec<PathBuf>,

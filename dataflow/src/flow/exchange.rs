@@ -6,7 +6,7 @@ use tidemill_model::execution::Failure;
 use tidemill_model::job::RuntimeMode;
 use tidemill_model::job_graph::Partitioning;
 
-use super::builder::{Link, LinkSource, SideOutputPlan};
+use super::builder::{Link, LinkSource};
 use super::factory::{Ended, TaskFactory, exchanging};
 use super::{FlowBuilder, VertexIndex};
 use crate::ending::Ending;
@@ -18,7 +18,7 @@ use crate::pipe::Pipe;
 use crate::push::Push;
 use crate::record::{self, Data};
 use crate::runtime::partition::{CustomPartitioner, HashPartitioner, PortPartitioner};
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::{SideOutput, TaskSetup};
 
 /// How records find their consumer when no key decides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,8 +77,7 @@ impl FlowBuilder {
                 // The main port is 0, and each side output of the program has a number of its own.
                 let port = OutputPort(u32::try_from(self.side_outputs.len() + 1).expect("fewer than u32::MAX"));
                 let tag = tag.name().to_owned();
-                let factory = open_side_port::<T>();
-                self.side_outputs.push(SideOutputPlan { operator, tag, record_type, port, factory });
+                self.side_outputs.push(SideOutput { operator, tag, record_type, port, open: open_side_port::<T> });
                 port
             }
         };
@@ -91,7 +90,7 @@ impl FlowBuilder {
         from: VertexIndex,
         pipe: P,
         (target, partitioning): (VertexIndex, Partitioning),
-        end: impl Fn(&TaskContext) -> Result<N, Failure> + Send + Sync + 'static,
+        end: impl Fn(&TaskSetup) -> Result<N, Failure> + Send + Sync + 'static,
     ) {
         self.run_to(from, Arc::new(Ended { pipe, end }), (target, partitioning));
     }
@@ -137,15 +136,15 @@ impl FlowBuilder {
     ) where
         F: FnMut(&P::Out, usize) -> usize + Clone + Send + Sync + 'static,
     {
-        let end = move |context: &TaskContext| {
-            CustomPartitioner::new(function.clone(), context.operator_name(operator), context)
+        let end = move |setup: &TaskSetup| {
+            CustomPartitioner::new(function.clone(), setup.context().operator_name(operator), setup)
         };
         self.end_in_exchange(from, pipe, (target, Partitioning::Custom), end);
     }
 
     /// Ends a chain in a port that any number of vertices may be linked to.
     pub fn end_in_port<P: Pipe>(&mut self, from: VertexIndex, pipe: P) {
-        let end = |context: &TaskContext| PortPartitioner::<P::Out>::new(OutputPort::MAIN, context);
+        let end = |setup: &TaskSetup| PortPartitioner::<P::Out>::new(OutputPort::MAIN, setup);
         self.vertex(from).factory = Some(Arc::new(Ended { pipe, end }));
     }
 
@@ -158,8 +157,8 @@ impl FlowBuilder {
     {
         self.check_type::<S::Key>();
         let operator = OperatorIndex(self.operators.len());
-        let end = move |context: &TaskContext| {
-            HashPartitioner::new(selector.clone(), context.operator_name(operator), context)
+        let end = move |setup: &TaskSetup| {
+            HashPartitioner::new(selector.clone(), setup.context().operator_name(operator), setup)
         };
         self.end_in_exchange(from, pipe, (target, Partitioning::Hash), end);
     }
@@ -184,10 +183,10 @@ impl FlowBuilder {
         self.check_type::<S::Key>();
         let target = self.add_vertex(parallelism);
         let operator = OperatorIndex(self.operators.len());
-        let end = move |context: &TaskContext| {
-            let name = context.operator_name(operator);
-            let exchange = HashPartitioner::new(selector.clone(), name.clone(), context)?;
-            Ok(match context.mode() {
+        let end = move |setup: &TaskSetup| {
+            let name = setup.context().operator_name(operator);
+            let exchange = HashPartitioner::new(selector.clone(), name.clone(), setup)?;
+            Ok(match setup.context().mode() {
                 RuntimeMode::Batch => Ending::Usual(Combine::new(selector.clone(), function.clone(), name, exchange)),
                 RuntimeMode::Streaming | RuntimeMode::Automatic => Ending::Other(exchange),
             })

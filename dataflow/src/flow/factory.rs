@@ -11,15 +11,15 @@ use crate::push::Push;
 use crate::record::{self, Data};
 use crate::runtime::partition::UnkeyedPartitioner;
 use crate::runtime::sink::Sink;
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::task::{Task, TaskSetup};
 
 /// Makes the chain of one sub-task, on its thread.
 pub(crate) trait MakeTask: Send + Sync {
     /// The chain of the context's sub-task, with what it starts from.
-    fn open(&self, context: &TaskContext) -> Result<Box<dyn Task>, Failure>;
+    fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure>;
 
     /// Whether the chain could go on with what the context has for it.
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure>;
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure>;
 
     /// Whether the records that leave the chain could come back from another process.
     fn check_records(&self) -> Result<(), record::Error>;
@@ -38,14 +38,14 @@ impl<P, E, N> MakeTask for Ended<P, E>
 where
     P: Pipe,
     N: Push<P::Out> + 'static,
-    E: Fn(&TaskContext) -> Result<N, Failure> + Send + Sync,
+    E: Fn(&TaskSetup) -> Result<N, Failure> + Send + Sync,
 {
-    fn open(&self, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
-        self.pipe.fuse((self.end)(context)?, context)
+    fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        self.pipe.fuse((self.end)(setup)?, setup)
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
-        self.pipe.check_state(context)
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        self.pipe.check_state(setup)
     }
 
     fn check_records(&self) -> Result<(), record::Error> {
@@ -55,7 +55,7 @@ where
 
 /// A chain that ends in an exchange that looks at no record.
 pub(crate) fn exchanging<P: Pipe>(pipe: P, partitioning: UnkeyedPartitioning) -> TaskFactory {
-    let end = move |context: &TaskContext| UnkeyedPartitioner::<P::Out>::new(partitioning, context);
+    let end = move |setup: &TaskSetup| UnkeyedPartitioner::<P::Out>::new(partitioning, setup);
     Arc::new(Ended { pipe, end })
 }
 
@@ -66,20 +66,20 @@ struct WithSink<P, K> {
 }
 
 impl<P: Pipe, K: Sink<P::Out>> MakeTask for WithSink<P, K> {
-    fn open(&self, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
+    fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let (pipe, sink) = &*self.chain;
         // Which of the two it is must not be asked for each record.
         if self.is_parted {
-            pipe.fuse(UnkeyedPartitioner::new(UnkeyedPartitioning::Rebalance, context)?, context)
+            pipe.fuse(UnkeyedPartitioner::new(UnkeyedPartitioning::Rebalance, setup)?, setup)
         } else {
-            pipe.fuse(sink.open(context)?, context)
+            pipe.fuse(sink.open(setup)?, setup)
         }
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
         let (pipe, sink) = &*self.chain;
-        pipe.check_state(context)?;
-        if self.is_parted { Ok(()) } else { sink.check_state(context) }
+        pipe.check_state(setup)?;
+        if self.is_parted { Ok(()) } else { sink.check_state(setup) }
     }
 
     fn check_records(&self) -> Result<(), record::Error> {
@@ -94,12 +94,12 @@ struct SinkAlone<K, T> {
 }
 
 impl<T: Data, K: Sink<T>> MakeTask for SinkAlone<K, T> {
-    fn open(&self, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
-        Input::<T>::new().fuse(self.sink.open(context)?, context)
+    fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        Input::<T>::new().fuse(self.sink.open(setup)?, setup)
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
-        self.sink.check_state(context)
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        self.sink.check_state(setup)
     }
 
     fn check_records(&self) -> Result<(), record::Error> {

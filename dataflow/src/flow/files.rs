@@ -21,6 +21,6 @@ impl Flow {
     /// A file that is read or written and found only from the folder in which the program was started.
     pub(crate) fn relative_path(&self) -> Option<&Path> {
         let inputs = self.inputs.iter().map(PathBuf::as_path);
-        inputs.chain(self.outputs.iter().map(|(output, _)| output.path())).find(|path| path.is_relative())
+        inputs.chain(self.plan.outputs.iter().map(|(output, _)| output.path())).find(|path| path.is_relative())
     }
 }

@@ -1,6 +1,7 @@
 //! Makes the executable flow of what a program said: what is run at all, the graph, identities, and where time flows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use tidemill_model::id::JobVertexId;
 use tidemill_model::job::RuntimeMode;
@@ -10,8 +11,9 @@ use tidemill_model::job_graph::{
 use tidemill_model::key_group::max_parallelism;
 
 use super::builder::{Link, LinkSource, Neighbour};
-use super::{EdgePlan, Error, Flow, FlowBuilder, VertexIndex};
+use super::{Error, Flow, FlowBuilder, VertexIndex};
 use crate::id::{OperatorIndex, OutputPort};
+use crate::plan::{EdgePlan, Plan};
 use crate::runtime::sink::staged::resolve_links;
 
 impl FlowBuilder {
@@ -199,28 +201,31 @@ impl FlowBuilder {
             }
         }
         graph.validate()?;
-        let side_outputs = self.side_outputs;
+        let side_outputs = self.side_outputs.into();
         let outputs = self.outputs.into_iter();
         let outputs = outputs.filter_map(|(output, vertex)| Some((output.placed(), id(vertex)?))).collect();
         let committers = self.committers;
         let operator_names = self.operators.into_iter().map(|operator| operator.name).collect();
         let counters = self.counters;
-        Ok(Flow {
+        let plan = Plan {
             graph,
             edges,
             mode,
-            is_endless,
-            factories,
             operator_names,
             operator_uids: uids,
-            without_uid,
             outputs,
+            counters,
+            ignores_watermarks: false,
+        };
+        Ok(Flow {
+            plan: Arc::new(plan),
+            is_endless,
+            factories,
+            without_uid,
             inputs: self.inputs,
             committers,
             side_outputs,
             aligned,
-            counters,
-            ignores_watermarks: false,
         })
     }
 

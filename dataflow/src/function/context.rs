@@ -11,7 +11,7 @@ use crate::id::OperatorIndex;
 use crate::push::Stopped;
 use crate::record::{Control, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::counter::Counter;
-use crate::runtime::task::{OperatorUid, TaskContext};
+use crate::runtime::task::{OperatorUid, TaskContext, TaskSetup};
 use crate::state::{FrozenTimers, StateStore, decode_entries};
 
 /// What an un-keyed function sees.
@@ -155,19 +155,19 @@ pub(crate) struct KeyedRuntime<K> {
 }
 
 impl<K: Key> KeyedRuntime<K> {
-    pub(crate) fn new(operator: OperatorIndex, task: &TaskContext) -> Result<Self, Failure> {
-        let uid = task.operator_uid(operator);
+    pub(crate) fn new(operator: OperatorIndex, setup: &TaskSetup) -> Result<Self, Failure> {
+        let uid = setup.context().operator_uid(operator);
         Ok(Self {
             event_timers: TimerQueue::default(),
             processing_timers: TimerQueue::default(),
-            states: StateStore::new(task, &uid),
-            sides: SideOutputs::open(operator, task)?,
-            watermark: task.restored_watermark(&uid.state(WATERMARK))?,
+            states: StateStore::new(setup, &uid),
+            sides: SideOutputs::open(operator, setup)?,
+            watermark: setup.restored_watermark(&uid.state(WATERMARK))?,
             ended: false,
             uid,
             timers_kept: 0,
             ignored: None,
-            task: task.clone(),
+            task: setup.context().clone(),
         })
     }
 
@@ -198,7 +198,7 @@ impl<K: Key> KeyedRuntime<K> {
     /// A function wants to be called at a time that never comes.
     #[cold]
     fn ignore_timer(&mut self) {
-        let counters = self.task.flow().counters();
+        let counters = &self.task.plan().counters;
         self.ignored.get_or_insert_with(|| counters.counter(TIMERS_AFTER_END)).add(1);
     }
 
@@ -214,8 +214,8 @@ impl<K: Key> KeyedRuntime<K> {
     }
 
     /// How far event time was in what the task starts from, even if it begins anew.
-    pub(crate) fn stored_watermark(&self) -> Result<Timestamp, Failure> {
-        self.task.stored_watermark(&self.uid.state(WATERMARK))
+    pub(crate) fn stored_watermark(&self, setup: &TaskSetup) -> Result<Timestamp, Failure> {
+        setup.stored_watermark(&self.uid.state(WATERMARK))
     }
 
     /// The name of a state of the operator, among those that the user names.
@@ -232,7 +232,8 @@ impl<K: Key> KeyedRuntime<K> {
         let timers = StateShape::of(StateKind::Timers);
         for (name, queue) in [(EVENT_TIMERS, &mut self.event_timers), (PROCESSING_TIMERS, &mut self.processing_timers)]
         {
-            let frozen = FrozenTimers::new(queue, self.timers_kept, &self.task);
+            let frozen =
+                FrozenTimers::new(queue, self.timers_kept, self.task.key_groups().0, self.task.max_parallelism());
             let of = StateType { types: &timer_types::<K>(), shape: Some(&timers) };
             self.task.keep_keyed(self.uid.state(name), of, Box::new(frozen));
         }
@@ -241,19 +242,19 @@ impl<K: Key> KeyedRuntime<K> {
     }
 
     /// Takes in timers and states of the checkpoint that the task starts from.
-    pub(crate) fn restore(&mut self) -> Result<(), Failure> {
+    pub(crate) fn restore(&mut self, setup: &TaskSetup) -> Result<(), Failure> {
         let timers = StateShape::of(StateKind::Timers);
         for (name, queue) in [(EVENT_TIMERS, &mut self.event_timers), (PROCESSING_TIMERS, &mut self.processing_timers)]
         {
             let of = StateType { types: &timer_types::<K>(), shape: Some(&timers) };
-            self.task.restore_keyed(&self.uid.state(name), of, |section| {
+            setup.restore_keyed(&self.uid.state(name), of, |section| {
                 decode_entries(section, |key: K, time| queue.set(time, key.key_hash(), key))
             })?;
         }
         if let Some(time) = self.processing_timers.next_time() {
             self.task.wake_at(time);
         }
-        self.states.restore(&self.uid, &self.task)
+        self.states.restore(&self.uid, setup)
     }
 
     pub(crate) fn queue(&mut self, domain: TimeDomain) -> &mut TimerQueue<K> {

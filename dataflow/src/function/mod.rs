@@ -23,4 +23,4 @@ pub use window::{ProcessWindowFunction, WindowContext};
 
 pub(crate) use async_call::AsyncOutcome;
 pub(crate) use context::KeyedRuntime;
-pub(crate) use side_output::{SideOutputs, SidePortFactory, open_side_port};
+pub(crate) use side_output::{SideOutputs, open_side_port};

@@ -2,7 +2,6 @@
 
 use std::any::Any;
 use std::marker::PhantomData;
-use std::sync::Arc;
 
 use tidemill_model::execution::{Failure, FailureKind};
 
@@ -10,7 +9,7 @@ use crate::id::{OperatorIndex, OutputPort};
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, Timestamp};
 use crate::runtime::partition::PortPartitioner;
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::{SidePort, TaskContext, TaskSetup};
 
 /// The name and record type of a side output.
 #[derive(Debug)]
@@ -39,13 +38,6 @@ impl<T> Clone for OutputTag<T> {
     }
 }
 
-/// The sending end of a side output, whatever its record type.
-pub(crate) trait SidePort {
-    fn control(&mut self, control: Control) -> Result<(), Stopped>;
-    fn flush(&mut self) -> Result<(), Stopped>;
-    fn as_any(&mut self) -> &mut dyn Any;
-}
-
 impl<T: Data> SidePort for PortPartitioner<T> {
     fn control(&mut self, control: Control) -> Result<(), Stopped> {
         Push::control(self, control)
@@ -60,13 +52,8 @@ impl<T: Data> SidePort for PortPartitioner<T> {
     }
 }
 
-/// Opens the port of a side output, in a sub-task.
-pub(crate) type SidePortFactory =
-    Arc<dyn Fn(OutputPort, &TaskContext) -> Result<Box<dyn SidePort>, Failure> + Send + Sync>;
-
-/// The factory for records of type `T`.
-pub(crate) fn open_side_port<T: Data>() -> SidePortFactory {
-    Arc::new(|port, context| Ok(Box::new(PortPartitioner::<T>::new(port, context)?)))
+pub(crate) fn open_side_port<T: Data>(port: OutputPort, setup: &TaskSetup) -> Result<Box<dyn SidePort>, Failure> {
+    Ok(Box::new(PortPartitioner::<T>::new(port, setup)?))
 }
 
 /// The side outputs of one operator that lead somewhere.
@@ -79,11 +66,10 @@ pub(crate) struct SideOutputs {
 }
 
 impl SideOutputs {
-    pub(crate) fn open(operator: OperatorIndex, context: &TaskContext) -> Result<Self, Failure> {
-        let open =
-            |(tag, port, factory): (&str, OutputPort, &SidePortFactory)| Ok((tag.to_owned(), factory(port, context)?));
-        let ports = context.flow().side_outputs(operator).map(open).collect::<Result<_, Failure>>()?;
-        Ok(Self { ports, operator, stopped: None, context: context.clone() })
+    pub(crate) fn open(operator: OperatorIndex, setup: &TaskSetup) -> Result<Self, Failure> {
+        let ports = setup.side_outputs(operator).map(|side| Ok((side.tag.clone(), (side.open)(side.port, setup)?)));
+        let ports = ports.collect::<Result<_, Failure>>()?;
+        Ok(Self { ports, operator, stopped: None, context: setup.context().clone() })
     }
 
     /// Sends a record to a side output; one that leads nowhere forgets it.

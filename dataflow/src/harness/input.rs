@@ -7,7 +7,7 @@ use super::Error;
 use crate::pipe::{Pipe, Placement};
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, Timestamp};
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::task::{Task, TaskContext, TaskSetup};
 
 /// How many elements may wait: each call feeds at most an element or two and a mark, and waits until they were taken.
 const INBOX_ELEMENTS: usize = 8;
@@ -69,7 +69,8 @@ impl<T: Data> Pipe for FromTest<T> {
     type Out = T;
     type Placed = Self;
 
-    fn fuse<N: Push<T> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
+    fn fuse<N: Push<T> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        let context = setup.context();
         if context.parallelism() != 1 {
             let message = format!(
                 "feed test input: it has {} sub-tasks, but only one can be fed; leave its parallelism at 1",
@@ -80,7 +81,7 @@ impl<T: Data> Pipe for FromTest<T> {
         Ok(Box::new(FedTask { elements: self.elements.clone(), next, context: context.clone() }))
     }
 
-    fn check_state(&self, _context: &TaskContext) -> Result<(), Failure> {
+    fn check_state(&self, _setup: &TaskSetup) -> Result<(), Failure> {
         Ok(())
     }
 

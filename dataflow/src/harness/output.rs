@@ -8,7 +8,7 @@ use tidemill_model::execution::Failure;
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, NO_TIME, Timestamp};
 use crate::runtime::sink::Sink;
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::TaskSetup;
 
 /// What came out of a flow under test.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,8 +102,8 @@ pub struct TestWriter<T> {
 impl<T: Data> Sink<T> for ToTest<T> {
     type Writer = TestWriter<T>;
 
-    fn open(&self, context: &TaskContext) -> Result<TestWriter<T>, Failure> {
-        let place = Place { output: self.output, subtask: context.subtask().0 };
+    fn open(&self, setup: &TaskSetup) -> Result<TestWriter<T>, Failure> {
+        let place = Place { output: self.output, subtask: setup.context().subtask().0 };
         Ok(TestWriter { place, observations: self.observations.clone(), progress: self.progress.clone() })
     }
 }

@@ -17,7 +17,7 @@ use crate::pipe::{Pipe, Placement, Upstream};
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Control, Data, Timestamp};
 use crate::runtime::counter::on_behalf_of;
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::task::{Task, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
 /// A pipe for each of whose records an asynchronous function is called.
@@ -45,7 +45,7 @@ where
     type Out = U;
     type Placed = AsyncFlatMap<Upstream<P>, F, I>;
 
-    fn fuse<N: Push<U> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
+    fn fuse<N: Push<U> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let options = self.call.options();
         let (sender, results) = bounded(options.capacity());
         let operator = AsyncOperator {
@@ -54,15 +54,15 @@ where
             results,
             sender,
             running: Vec::new(),
-            operator: context.operator_name(self.operator),
+            operator: setup.context().operator_name(self.operator),
             next,
-            context: context.clone(),
+            context: setup.context().clone(),
         };
-        self.upstream.fuse(operator, context)
+        self.upstream.fuse(operator, setup)
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
-        self.upstream.check_state(context)
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        self.upstream.check_state(setup)
     }
 
     fn place(self, placement: &mut Placement<'_>) -> Self::Placed {

@@ -12,7 +12,7 @@ use crate::key_selector::KeySelector;
 use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::task::{Task, TaskSetup};
 use crate::state::PREPARED_TOGETHER;
 
 /// A keyed exchange and a broadcast one, followed by a process function.
@@ -40,10 +40,10 @@ where
     type Out = F::Out;
     type Placed = Self;
 
-    fn fuse<N: Push<F::Out> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
-        let host = KeyedHost::open((self.function.clone(), F::open), self.operator, next, context)?;
+    fn fuse<N: Push<F::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        let host = KeyedHost::open((self.function.clone(), F::open), self.operator, next, setup)?;
         // Every sub-task had the same.
-        let restored = context.everybodys_values::<F::State>(&host.runtime.state(BROADCAST))?.pop();
+        let restored = setup.union_values::<F::State>(&host.runtime.state(BROADCAST))?.pop();
         let operator = KeyedBroadcastOperator {
             selector: self.selector.clone(),
             state: restored.unwrap_or_default(),
@@ -51,12 +51,12 @@ where
             keys: Vec::with_capacity(PREPARED_TOGETHER),
             records: PhantomData::<fn(T, R)>,
         };
-        self.input.fuse(operator, context)
+        self.input.fuse(operator, setup)
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
-        check_states((self.function.clone(), F::open), self.operator, context)?;
-        context.everybodys_values::<F::State>(&context.operator_uid(self.operator).state(BROADCAST)).map(|_| ())
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        check_states((self.function.clone(), F::open), self.operator, setup)?;
+        setup.union_values::<F::State>(&setup.context().operator_uid(self.operator).state(BROADCAST)).map(|_| ())
     }
 
     fn place(self, placement: &mut Placement<'_>) -> Self {

@@ -21,7 +21,7 @@ use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame_on};
 use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
 use crate::runtime::counter::Counter;
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::task::{Task, TaskSetup};
 use crate::state::KeyedTable;
 use crate::user_error::UserError;
 
@@ -70,14 +70,14 @@ where
     type Out = O;
     type Placed = Self;
 
-    fn fuse<N: Push<O> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
-        let state = JoinState::open(self.bounds, self.operator, context)?;
+    fn fuse<N: Push<O> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        let state = JoinState::open(self.bounds, self.operator, setup)?;
         let operator = JoinOperator { join: self.clone(), state, hashes: Vec::new(), dropped: None, next };
-        Input::new().fuse(operator, context)
+        Input::new().fuse(operator, setup)
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
-        JoinState::<S::Key, L, R>::open(self.bounds, self.operator, context).map(|_| ())
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        JoinState::<S::Key, L, R>::open(self.bounds, self.operator, setup).map(|_| ())
     }
 
     fn place(self, placement: &mut Placement<'_>) -> Self {
@@ -95,16 +95,16 @@ struct JoinState<K, L, R> {
 }
 
 impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
-    fn open(bounds: Bounds, operator: OperatorIndex, context: &TaskContext) -> Result<Self, Failure> {
-        let runtime = KeyedRuntime::new(operator, context)?;
-        let operator = context.operator_name(operator);
-        let mut table = Self::typed(|of| KeyedTable::<K, Buffers<L, R>>::open(context, &runtime.state(BUFFERS), of))?;
+    fn open(bounds: Bounds, operator: OperatorIndex, setup: &TaskSetup) -> Result<Self, Failure> {
+        let runtime = KeyedRuntime::new(operator, setup)?;
+        let operator = setup.context().operator_name(operator);
+        let mut table = Self::typed(|of| setup.open_table::<K, Buffers<L, R>>(&runtime.state(BUFFERS), of))?;
         let mut timers = TimerWheel::default();
         let Ok(()) = table.revise(|hash, _, buffers| {
             buffers.next_expiry(bounds).into_iter().for_each(|time| timers.set(time, hash));
             Ok::<_, Infallible>(false)
         });
-        table.settle().map_err(|error| user_failure(context, &operator, &error))?;
+        table.settle().map_err(|error| user_failure(setup.context(), &operator, &error))?;
         Ok(Self { table, timers, runtime, operator })
     }
 
@@ -222,9 +222,7 @@ where
         match (record, &self.join.late_left, &self.join.late_right) {
             (Either::Left(left), Some(tag), _) => runtime.sides.emit(tag, left, time),
             (Either::Right(right), _, Some(tag)) => runtime.sides.emit(tag, right, time),
-            _ => {
-                self.dropped.get_or_insert_with(|| runtime.task.flow().counters().counter(LATE_RECORDS_DROPPED)).add(1)
-            }
+            _ => self.dropped.get_or_insert_with(|| runtime.task.plan().counters.counter(LATE_RECORDS_DROPPED)).add(1),
         }
         runtime.sides.check()
     }

@@ -16,7 +16,7 @@ use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame, blame_on, showing};
 use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
 use crate::runtime::sink::UserError;
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::task::{Task, TaskSetup};
 use crate::state::{PREFETCH_DISTANCE, PREPARED_TOGETHER, StateRegistry};
 
 /// A keyed exchange followed by a process function.
@@ -38,18 +38,18 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>> Pipe for Ke
     type Out = F::Out;
     type Placed = Self;
 
-    fn fuse<N: Push<F::Out> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
+    fn fuse<N: Push<F::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let operator = KeyedProcessOperator {
             selector: self.selector.clone(),
-            host: KeyedHost::open((self.function.clone(), F::open), self.operator, next, context)?,
+            host: KeyedHost::open((self.function.clone(), F::open), self.operator, next, setup)?,
             keys: Vec::with_capacity(PREPARED_TOGETHER),
             records: PhantomData::<fn(T)>,
         };
-        self.input.fuse(operator, context)
+        self.input.fuse(operator, setup)
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
-        check_states((self.function.clone(), F::open), self.operator, context)
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        check_states((self.function.clone(), F::open), self.operator, setup)
     }
 
     fn place(self, placement: &mut Placement<'_>) -> Self {
@@ -65,12 +65,12 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>> Pipe for Ke
 pub(super) fn check_states<K: Key, F>(
     (mut function, open): (F, impl FnOnce(&mut F, &mut StateRegistry<'_, K>) -> Result<(), UserError>),
     operator: OperatorIndex,
-    context: &TaskContext,
+    setup: &TaskSetup,
 ) -> Result<(), Failure> {
-    let mut runtime = KeyedRuntime::new(operator, context)?;
-    let operator = context.operator_name(operator);
+    let mut runtime = KeyedRuntime::new(operator, setup)?;
+    let operator = setup.context().operator_name(operator);
     match blame(&operator, || open(&mut function, &mut StateRegistry::new(&mut runtime.states))) {
-        Ok(()) => runtime.restore(),
+        Ok(()) => runtime.restore(setup),
         // What else it opens may be there where the job is to run, and nowhere else.
         Err(_) => Ok(()),
     }
@@ -91,13 +91,13 @@ impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
         (mut function, open): (F, impl FnOnce(&mut F, &mut StateRegistry<'_, K>) -> Result<(), UserError>),
         operator: OperatorIndex,
         next: N,
-        context: &TaskContext,
+        setup: &TaskSetup,
     ) -> Result<Self, Failure> {
-        let mut runtime = KeyedRuntime::new(operator, context)?;
-        let operator = context.operator_name(operator);
+        let mut runtime = KeyedRuntime::new(operator, setup)?;
+        let operator = setup.context().operator_name(operator);
         blame(&operator, || open(&mut function, &mut StateRegistry::new(&mut runtime.states)))
-            .map_err(|error| user_failure(context, &operator, &error))?;
-        runtime.restore()?;
+            .map_err(|error| user_failure(setup.context(), &operator, &error))?;
+        runtime.restore(setup)?;
         Ok(Self { function, operator, runtime, out: Collector::default(), next })
     }
 

@@ -8,7 +8,7 @@ use crate::id::OperatorIndex;
 use crate::pipe::{Pipe, Placement, Upstream};
 use crate::push::{Push, Stopped, blame, showing};
 use crate::record::{Control, Data, Timestamp};
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::task::{Task, TaskSetup};
 
 /// A pipe followed by a function.
 pub struct Map<P, F> {
@@ -31,13 +31,13 @@ where
     type Out = U;
     type Placed = Map<Upstream<P>, F>;
 
-    fn fuse<N: Push<U> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
-        let operator = context.operator_name(self.operator);
-        self.upstream.fuse(MapOperator { function: self.function.clone(), operator, next }, context)
+    fn fuse<N: Push<U> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        let operator = setup.context().operator_name(self.operator);
+        self.upstream.fuse(MapOperator { function: self.function.clone(), operator, next }, setup)
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
-        self.upstream.check_state(context)
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        self.upstream.check_state(setup)
     }
 
     fn place(self, placement: &mut Placement<'_>) -> Self::Placed {

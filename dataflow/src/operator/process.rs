@@ -12,7 +12,7 @@ use crate::id::{OperatorIndex, Subtask};
 use crate::pipe::{Pipe, Placement, Upstream};
 use crate::push::{Push, Stopped, blame, showing};
 use crate::record::{Control, Data, NO_TIME, Timestamp};
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::task::{Task, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
 /// A pipe followed by a process function.
@@ -33,13 +33,14 @@ impl<P: Pipe, F: ProcessFunction<P::Out>> Pipe for Process<P, F> {
     type Out = F::Out;
     type Placed = Process<Upstream<P>, F>;
 
-    fn fuse<N: Push<F::Out> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
+    fn fuse<N: Push<F::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        let context = setup.context();
         let mut function = self.function.clone();
         let operator = context.operator_name(self.operator);
         let subtask = Subtask { index: context.subtask().0, parallelism: context.parallelism() };
         blame(&operator, || function.open(subtask)).map_err(|error| user_failure(context, &operator, &error))?;
         let state = context.operator_uid(self.operator).state(FUNCTION);
-        let kept: Vec<Vec<u8>> = context.everybodys_values::<Bytes>(&state)?.into_iter().map(Vec::from).collect();
+        let kept: Vec<Vec<u8>> = setup.union_values::<Bytes>(&state)?.into_iter().map(Vec::from).collect();
         if !kept.is_empty() {
             blame(&operator, || function.restore(kept)).map_err(|error| user_failure(context, &operator, &error))?;
         }
@@ -49,16 +50,16 @@ impl<P: Pipe, F: ProcessFunction<P::Out>> Pipe for Process<P, F> {
             state,
             watermark: Timestamp::MIN,
             out: Collector::default(),
-            sides: SideOutputs::open(self.operator, context)?,
+            sides: SideOutputs::open(self.operator, setup)?,
             next,
             context: context.clone(),
             records: PhantomData::<fn(P::Out)>,
         };
-        self.upstream.fuse(operator, context)
+        self.upstream.fuse(operator, setup)
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
-        self.upstream.check_state(context)
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        self.upstream.check_state(setup)
     }
 
     fn place(self, placement: &mut Placement<'_>) -> Self::Placed {

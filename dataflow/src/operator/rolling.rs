@@ -17,7 +17,7 @@ use crate::operator::process::user_failure;
 use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame, blame_on, showing};
 use crate::record::{Batch, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::task::{Task, TaskContext, TaskSetup};
 use crate::state::{KeyedTable, NO_GUESS};
 
 /// How many results are emitted between two looks into the mailbox.
@@ -172,9 +172,9 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>> Rolling<T, S, R>
         context.operator_uid(self.operator).state(VALUES)
     }
 
-    fn open_table(&self, context: &TaskContext) -> Result<KeyedTable<S::Key, R::Value>, Failure> {
+    fn open_table(&self, setup: &TaskSetup) -> Result<KeyedTable<S::Key, R::Value>, Failure> {
         let of = StateType { types: &value_types::<S::Key, R::Value>(), shape: Some(&StateShape::of(R::KIND)) };
-        KeyedTable::open(context, &self.state(context), of)
+        setup.open_table(&self.state(setup.context()), of)
     }
 }
 
@@ -182,9 +182,10 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>> Pipe for Rolling
     type Out = R::Out;
     type Placed = Self;
 
-    fn fuse<N: Push<R::Out> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
+    fn fuse<N: Push<R::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        let context = setup.context();
         let operator = RollingOperator {
-            table: self.open_table(context)?,
+            table: self.open_table(setup)?,
             state: self.state(context),
             selector: self.selector.clone(),
             function: self.function.clone(),
@@ -196,11 +197,11 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>> Pipe for Rolling
             context: context.clone(),
             records: PhantomData::<fn(T)>,
         };
-        self.input.fuse(operator, context)
+        self.input.fuse(operator, setup)
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
-        self.open_table(context).map(|_| ())
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        self.open_table(setup).map(|_| ())
     }
 
     fn place(self, placement: &mut Placement<'_>) -> Self {

@@ -12,7 +12,7 @@ use crate::id::OperatorIndex;
 use crate::pipe::{Pipe, Placement, Upstream};
 use crate::push::{Push, Stopped, blame, blame_on};
 use crate::record::{Control, Data, END_OF_TIME, NO_TIME, Timestamp};
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::task::{Task, TaskContext, TaskSetup};
 
 /// Says from the times of the records so far up to which time no more will come.
 pub trait WatermarkGenerator<T>: Clone + Send + Sync + 'static {
@@ -83,7 +83,8 @@ where
     type Out = P::Out;
     type Placed = AssignTimestamps<Upstream<P>, F, G>;
 
-    fn fuse<N: Push<P::Out> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
+    fn fuse<N: Push<P::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        let context = setup.context();
         let state = context.operator_uid(self.operator).state(LATEST_TIME);
         let mut operator = AssignTimestampsOperator {
             assigner: self.assigner.clone(),
@@ -92,7 +93,7 @@ where
             clock: self.clock,
             awaits_splits: self.awaits_splits,
             splits_wait: false,
-            latest: context.restored_watermark(&state)?,
+            latest: setup.restored_watermark(&state)?,
             state,
             sent: Timestamp::MIN,
             seen: false,
@@ -110,11 +111,11 @@ where
         if operator.timed {
             operator.sleep();
         }
-        self.upstream.fuse(operator, context)
+        self.upstream.fuse(operator, setup)
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
-        self.upstream.check_state(context)
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        self.upstream.check_state(setup)
     }
 
     fn place(self, placement: &mut Placement<'_>) -> Self::Placed {

@@ -30,7 +30,7 @@ use crate::runtime::network::Network;
 pub use crate::runtime::progress::{Progress, ProgressWatch};
 use crate::runtime::source::{AlignedSubtask, SharedGroup};
 use crate::runtime::spawn::{TaskKind, spawn};
-use crate::runtime::task::TaskEnvironment;
+use crate::runtime::task::{TaskEnvironment, TaskResources};
 use crate::runtime::wiring::Wiring;
 
 pub use crate::runtime::event::{CollectedRecords, ExecutorEvent};
@@ -250,11 +250,16 @@ impl Executor {
             let schedule = deployment.schedule.clone();
             Arc::new(Wiring::new(self.task_manager, schedule, Arc::clone(&self.network)))
         });
+        let resources = TaskResources {
+            wiring: Arc::clone(wiring),
+            side_outputs: self.flow.side_outputs(),
+            state: self.state_place(attempt, &deployment.schedule),
+            restore,
+        };
         let environment = TaskEnvironment {
             attempt,
-            flow: Arc::clone(&self.flow),
+            plan: Arc::clone(self.flow.plan()),
             mailbox: mails,
-            wiring: Arc::clone(wiring),
             progress: self.progress.add_task(),
             clock: self.clock.clone(),
             waker,
@@ -263,13 +268,13 @@ impl Executor {
             key_groups: KeyGroupRange::of(attempt.vertex.subtask, vertex.parallelism, vertex.max_parallelism),
             notices,
             checkpoints,
-            state: self.state_place(attempt, &deployment.schedule),
         };
         let name = format!("{} #{}", vertex.name(), attempt.vertex.subtask);
         let subtask_reporter = Arc::clone(&reporter);
+        let flow = Arc::clone(&self.flow);
         let thread = self.threads.clone();
         let body = move || {
-            on_behalf_of(attempt, || run_subtask(environment, restore, &subtask_reporter));
+            on_behalf_of(attempt, || run_subtask(&flow, environment, resources, &subtask_reporter));
             drop(thread);
         };
         if let Err(error) = spawn(TaskKind::Subtask, &name, body) {

@@ -11,10 +11,10 @@ mod intake;
 mod overtaking;
 
 use crossbeam_channel::Select;
-use tidemill_model::checkpoint::CheckpointingMode;
-use tidemill_model::execution::FailureKind;
+use tidemill_model::execution::{Failure, FailureKind};
+use tidemill_model::id::SubtaskIndex;
 
-pub(crate) use self::channel::InputChannel;
+use self::channel::InputChannel;
 use self::element::{Element, Lost, Taken, Turn};
 pub(crate) use self::intake::{ChainIntake, Intake};
 use self::overtaking::Overtaking;
@@ -25,8 +25,12 @@ use crate::record::Control;
 use crate::runtime::any_batch::{AnyBatch, StreamElement};
 use crate::runtime::clock::Stopwatch;
 use crate::runtime::network::{ChannelId, WireElement};
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::task::{Task, TaskContext, TaskSetup};
 use crate::runtime::wiring::ReceivingHalf;
+
+/// The name of the state that says how far event time came on any channel, in the operator that begins the chain: a
+/// producer that had ended before a restart says it no more.
+const LATEST_TIME: &str = "$latest-time-of-input";
 
 /// The input channels of one sub-task.
 pub struct InputGate {
@@ -44,15 +48,24 @@ pub struct InputGate {
 }
 
 impl InputGate {
-    pub(crate) fn new(
-        channels: Vec<InputChannel>,
-        record_type: &'static str,
-        mode: CheckpointingMode,
-        context: TaskContext,
-    ) -> Self {
-        let alignment = Alignment::new(channels.len(), mode);
+    /// Opens the channels from all producers. Elements that were in flight at the restored checkpoint come first.
+    pub(crate) fn open(record_type: &'static str, setup: &TaskSetup) -> Result<Self, Failure> {
+        let context = setup.context().clone();
+        let mut channels = Vec::new();
+        for edge in context.plan().input_edges(context.attempt().vertex.vertex) {
+            let mut restored = setup.restored_in_flight(edge, record_type)?;
+            for from in context.plan().producers(edge, context.subtask()) {
+                let id = ChannelId { edge, from: SubtaskIndex(from), to: context.subtask() };
+                channels.push(InputChannel::new(id, setup.receiver(id)?, restored.remove(&from).unwrap_or_default()));
+            }
+            if let Some(from) = restored.keys().next() {
+                return Err(setup.gone_producer(edge, *from));
+            }
+        }
+        let mut alignment = Alignment::new(channels.len(), context.checkpointing_mode());
+        alignment.reach_time(setup.restored_watermark(&context.first_uid().state(LATEST_TIME))?);
         let pieces = context.takes_unaligned_checkpoints().then(Pieces::default);
-        Self { channels, record_type, alignment, overtaking: None, pieces, next: 0, context }
+        Ok(Self { channels, record_type, alignment, overtaking: None, pieces, next: 0, context })
     }
 
     /// An element that is there already.

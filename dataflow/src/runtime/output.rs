@@ -14,17 +14,8 @@ use crate::runtime::any_batch::StreamElement;
 use crate::runtime::clock::Stopwatch;
 use crate::runtime::network::{ChannelId, WireElement};
 use crate::runtime::sending::{send_local, send_remote, travels};
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::{OutputEdge, TaskContext, TaskSetup};
 use crate::runtime::wiring::SendingHalf;
-
-/// Where records leave on one edge.
-pub(crate) struct OutputEdge {
-    pub(crate) halves: Vec<(ChannelId, SendingHalf)>,
-    /// Whether something behind the edge needs the records' event times.
-    pub(crate) timed: bool,
-    /// How many key groups the consuming vertex has.
-    pub(crate) max_parallelism: u32,
-}
 
 /// The ways to the consumers on one edge.
 pub(crate) struct Consumers<T> {
@@ -40,10 +31,10 @@ impl<T> Consumers<T> {
     }
 
     /// Those on the only edge behind the main port, and how many key groups their vertex has.
-    pub(crate) fn of_only_edge(context: &TaskContext) -> Result<(Self, u32), Failure> {
-        let edge = context.outputs(OutputPort::MAIN)?.pop().expect("the builder makes an edge with each exchange");
+    pub(crate) fn of_only_edge(setup: &TaskSetup) -> Result<(Self, u32), Failure> {
+        let edge = setup.outputs(OutputPort::MAIN)?.pop().expect("the builder makes an edge with each exchange");
         let max_parallelism = edge.max_parallelism;
-        Ok((Self::new(edge, context), max_parallelism))
+        Ok((Self::new(edge, setup.context()), max_parallelism))
     }
 
     #[inline(always)]

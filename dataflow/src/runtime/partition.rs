@@ -13,7 +13,7 @@ use crate::key_selector::KeySelector;
 use crate::push::{Push, Stopped, blame_on};
 use crate::record::{Control, Data, Timestamp};
 use crate::runtime::output::Consumers;
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::{TaskContext, TaskSetup};
 
 /// The end of a chain whose records are distributed by their keys' groups.
 pub(crate) struct HashPartitioner<T, S> {
@@ -33,8 +33,8 @@ fn routes(consumers: usize, max_parallelism: u32) -> Vec<u32> {
 
 impl<T: Data, S: KeySelector<T>> HashPartitioner<T, S> {
     /// `operator` is blamed when the selector panics.
-    pub(crate) fn new(selector: S, operator: Rc<str>, context: &TaskContext) -> Result<Self, Failure> {
-        let (consumers, max_parallelism) = Consumers::of_only_edge(context)?;
+    pub(crate) fn new(selector: S, operator: Rc<str>, setup: &TaskSetup) -> Result<Self, Failure> {
+        let (consumers, max_parallelism) = Consumers::of_only_edge(setup)?;
         Ok(Self { routes: routes(consumers.count(), max_parallelism), max_parallelism, consumers, selector, operator })
     }
 
@@ -125,16 +125,16 @@ pub(crate) struct UnkeyedPartitioner<T> {
 }
 
 impl<T: Data> UnkeyedPartitioner<T> {
-    pub(crate) fn new(partitioning: UnkeyedPartitioning, context: &TaskContext) -> Result<Self, Failure> {
+    pub(crate) fn new(partitioning: UnkeyedPartitioning, setup: &TaskSetup) -> Result<Self, Failure> {
         let route = match partitioning {
             UnkeyedPartitioning::Forward | UnkeyedPartitioning::Rebalance | UnkeyedPartitioning::Rescale => {
-                Route::RoundRobin(RoundRobin::new(context))
+                Route::RoundRobin(RoundRobin::new(setup.context()))
             }
-            UnkeyedPartitioning::Shuffle => Route::Shuffle(Shuffle::new(context)),
+            UnkeyedPartitioning::Shuffle => Route::Shuffle(Shuffle::new(setup.context())),
             UnkeyedPartitioning::Global => Route::First,
             UnkeyedPartitioning::Broadcast => Route::All,
         };
-        Ok(Self { consumers: Consumers::of_only_edge(context)?.0, route })
+        Ok(Self { consumers: Consumers::of_only_edge(setup)?.0, route })
     }
 }
 
@@ -168,8 +168,8 @@ pub(crate) struct CustomPartitioner<T, F> {
 }
 
 impl<T: Data, F: FnMut(&T, usize) -> usize> CustomPartitioner<T, F> {
-    pub(crate) fn new(function: F, operator: Rc<str>, context: &TaskContext) -> Result<Self, Failure> {
-        Ok(Self { consumers: Consumers::of_only_edge(context)?.0, function, operator })
+    pub(crate) fn new(function: F, operator: Rc<str>, setup: &TaskSetup) -> Result<Self, Failure> {
+        Ok(Self { consumers: Consumers::of_only_edge(setup)?.0, function, operator })
     }
 }
 
@@ -203,9 +203,13 @@ pub(crate) struct PortPartitioner<T> {
 }
 
 impl<T: Data> PortPartitioner<T> {
-    pub(crate) fn new(port: OutputPort, context: &TaskContext) -> Result<Self, Failure> {
-        let edges = context.outputs(port)?.into_iter();
-        Ok(Self { edges: edges.map(|edge| (Consumers::new(edge, context), RoundRobin::new(context))).collect() })
+    pub(crate) fn new(port: OutputPort, setup: &TaskSetup) -> Result<Self, Failure> {
+        let edges = setup.outputs(port)?.into_iter();
+        Ok(Self {
+            edges: edges
+                .map(|edge| (Consumers::new(edge, setup.context()), RoundRobin::new(setup.context())))
+                .collect(),
+        })
     }
 }
 

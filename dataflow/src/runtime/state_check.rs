@@ -17,7 +17,7 @@ use crate::runtime::clock::ProcessingClock;
 use crate::runtime::executor::checkpoint_failure;
 use crate::runtime::mailbox::TaskWaker;
 use crate::runtime::network::NoNetwork;
-use crate::runtime::task::{RestoreSource, StatePlace, TaskContext, TaskEnvironment};
+use crate::runtime::task::{RestoreSource, StatePlace, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
 use crate::runtime::wiring::Wiring;
 
 /// Asks every operator whether it can read the state that a savepoint has for it, of which a sample is decoded: one key
@@ -36,25 +36,27 @@ pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<(
         if earlier.is_empty() {
             continue;
         }
-        let context = context(flow, vertex);
-        context.begin_restore(RestoreSource { earlier, storage: source.storage.clone(), origin: Origin::Sample })?;
+        let resources = TaskResources {
+            wiring: Arc::new(Wiring::new(TaskManagerId(Uuid::nil()), Schedule::default(), Arc::new(NoNetwork))),
+            side_outputs: flow.side_outputs(),
+            state: StatePlace::Heap,
+            restore: Some(RestoreSource { earlier, storage: source.storage.clone(), origin: Origin::Sample }),
+        };
+        let setup = TaskSetup::open(&context(flow, vertex), resources)?;
         // A function that panics here may want what is there only where the job is to run.
-        catch_unwind(AssertUnwindSafe(|| flow.check_state(&context))).unwrap_or(Ok(()))?;
+        catch_unwind(AssertUnwindSafe(|| flow.check_state(&setup))).unwrap_or(Ok(()))?;
     }
     Ok(())
 }
 
 /// The first sub-task of a vertex, alone, with all key groups, so that it takes any sample.
 fn context(flow: &Arc<Flow>, vertex: &JobVertex) -> TaskContext {
-    let nobody = JobId(Uuid::nil());
-    let nowhere = TaskManagerId(Uuid::nil());
     let first = ExecutionVertexId { vertex: vertex.id, subtask: SubtaskIndex(0) };
     let (mailbox, mails) = bounded(1);
     TaskContext::new(TaskEnvironment {
-        attempt: ExecutionAttemptId { job: nobody, vertex: first, attempt: AttemptNumber(0) },
-        flow: Arc::clone(flow),
+        attempt: ExecutionAttemptId { job: JobId(Uuid::nil()), vertex: first, attempt: AttemptNumber(0) },
+        plan: Arc::clone(flow.plan()),
         mailbox: mails,
-        wiring: Arc::new(Wiring::new(nowhere, Schedule::default(), Arc::new(NoNetwork))),
         progress: Arc::default(),
         clock: ProcessingClock::System,
         waker: TaskWaker::new(&Arc::new(mailbox)),
@@ -63,6 +65,5 @@ fn context(flow: &Arc<Flow>, vertex: &JobVertex) -> TaskContext {
         key_groups: KeyGroupRange(0..vertex.max_parallelism),
         notices: Arc::default(),
         checkpoints: None,
-        state: StatePlace::Heap,
     })
 }

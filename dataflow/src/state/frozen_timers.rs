@@ -12,7 +12,6 @@ use super::frozen::{FrozenState, encode_entries};
 use crate::engine::snapshot::Form;
 use crate::engine::timers::{SetTimer, TimerQueue};
 use crate::record;
-use crate::runtime::task::TaskContext;
 
 /// Keys with the times of their timers, shared with the queue until it changes them.
 ///
@@ -29,9 +28,7 @@ pub(crate) struct FrozenTimers<K> {
 
 impl<K: Key> FrozenTimers<K> {
     /// The timers of a queue; no other snapshot of it may have this version.
-    pub(crate) fn new(queue: &mut TimerQueue<K>, version: u64, task: &TaskContext) -> Self {
-        let range = task.key_groups().0;
-        let max_parallelism = task.max_parallelism();
+    pub(crate) fn new(queue: &mut TimerQueue<K>, version: u64, range: Range<u32>, max_parallelism: u32) -> Self {
         Self { range, max_parallelism, version, runs: queue.share(), by_group: OnceCell::new() }
     }
 

@@ -5,7 +5,6 @@
 //!
 //! With a [`TableCache`] the tables hold only what is in use, and the rest is on disk.
 
-use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroupRange;
 
@@ -16,10 +15,8 @@ use super::prefetch::CACHED_BYTES;
 use super::table::{NO_GUESS, Table};
 use super::table_cache::TableCache;
 use super::{FrozenState, Section};
-use crate::engine::snapshot::{StateId, StateType};
 use crate::record::{self, Data};
 use crate::runtime::sink::UserError;
-use crate::runtime::task::TaskContext;
 
 /// Values by key, in the key groups that one sub-task owns.
 pub(crate) struct KeyedTable<K, V> {
@@ -32,26 +29,6 @@ pub(crate) struct KeyedTable<K, V> {
     /// None: memory holds all. Else the groups hold what is in use, and change only behind the cache's back where it
     /// was told before.
     cache: Option<Box<dyn TableCache<K, V>>>,
-}
-
-impl<K: Key, V: Data> KeyedTable<K, V> {
-    /// The table of a state in the sub-task of this context, with what it starts from.
-    ///
-    /// # Errors
-    /// The checkpoint cannot be read, or has the state of other types.
-    pub(crate) fn open(context: &TaskContext, id: &StateId, wanted: StateType<'_>) -> Result<Self, Failure> {
-        let checked = record::check::<K>().and_then(|()| record::check::<V>());
-        checked.map_err(|error| context.failure(FailureKind::InvalidInput, None, error.to_string()))?;
-        let mut table = Self::empty(context, id);
-        context.restore_keyed(id, wanted, |section| table.restore_section(section))?;
-        Ok(table)
-    }
-
-    /// The table of a state before it is restored.
-    pub(super) fn empty(context: &TaskContext, id: &StateId) -> Self {
-        let table = Self::of(&context.key_groups(), context.max_parallelism());
-        Self { cache: context.state_on_disk(id), ..table }
-    }
 }
 
 impl<K: Key, V: Data> KeyedTable<K, V> {
@@ -77,7 +54,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
     }
 
     /// An empty one with a disk.
-    #[cfg(all(test, feature = "rocksdb"))]
+    #[cfg(feature = "rocksdb")]
     pub(super) fn with_cache(range: &KeyGroupRange, max_parallelism: u32, cache: super::Cache<K, V>) -> Self {
         Self { cache: Some(Box::new(cache)), ..Self::of(range, max_parallelism) }
     }

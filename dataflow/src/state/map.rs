@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use tidemill_model::key::{Key, KeyHash};
 
-use super::backend::MapTable;
 use super::frozen::entries_of;
 use super::paged_map::PagedMaps;
+use super::state_table::MapTable;
 use super::store::{AnyState, Tables};
 use super::time_to_live::{Expiry, Timed};
 use super::{FrozenState, Section};

@@ -25,6 +25,7 @@ mod prefetch;
 #[cfg(feature = "rocksdb")]
 pub(crate) mod rocks;
 mod session_tables;
+mod state_table;
 mod store;
 mod stored;
 mod table;
@@ -32,6 +33,7 @@ mod table_cache;
 mod time_to_live;
 mod value;
 
+pub(crate) use backend::StateBackend;
 #[cfg(feature = "rocksdb")]
 pub(crate) use cache::{Cache, CacheMemory};
 pub(crate) use keyed_table::KeyedTable;
@@ -41,10 +43,8 @@ pub(crate) use prefetch::{PREFETCH_DISTANCE, prefetch};
 pub(crate) use rocks::{RocksStore, StoreFolder};
 pub(crate) use session_tables::SessionTables;
 pub(crate) use table::{NO_GUESS, Table};
-pub(crate) use table_cache::TableCache;
 
 pub use crate::engine::state_shape::StateKind;
-pub use backend::{MapTable, StateTable};
 pub use descriptor::{StateDescriptor, StateSchema};
 pub use frozen::FrozenState;
 pub(crate) use frozen::decode_entries;
@@ -54,6 +54,7 @@ pub use kept::Section;
 #[cfg(test)]
 pub(crate) use kept::tests::{FORMS, sections};
 pub(crate) use kept::{Frozen, FrozenValue, KeptValue};
+pub use state_table::{MapTable, StateTable};
 pub use store::{Error, StateRegistry};
 pub(crate) use store::{PREPARED_TOGETHER, StateStore};
 pub use stored::{LaterFiles, PassedBarrier, StoreFiles, StoredState};

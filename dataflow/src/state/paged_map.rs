@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use tidemill_model::key::{Key, KeyHash};
 
-use super::backend::MapTable;
 use super::frozen::entries_of;
 use super::pages::Pages;
+use super::state_table::MapTable;
 use super::{FrozenState, KeyedTable, Section};
 use crate::record::{self, Data};
 use crate::user_error::UserError;

@@ -18,14 +18,14 @@ use super::pages::Pages;
 use super::rocks::tests::TestStore;
 use super::time_to_live::Expiry;
 use super::value::ValueTable;
-use super::{FrozenState, Section};
+use super::{FrozenState, Section, StateBackend};
 use crate::engine::snapshot::{StateId, StateType};
 use crate::engine::state_shape::{StateKind, StateShape, StoredTimeToLive};
 use crate::function::Aggregate;
 use crate::record::{self, Data};
 use crate::runtime::clock::ProcessingClock;
 use crate::runtime::sink::UserError;
-use crate::runtime::task::{OperatorUid, TaskContext};
+use crate::runtime::task::{OperatorUid, TaskContext, TaskSetup};
 
 /// How many keys are announced to the states together: their slots fit into the nearest cache, and their cache misses
 /// overlap.
@@ -60,7 +60,7 @@ pub(super) trait AnyState<K>: Any {
 /// Makes the table of a state, on whichever back-end.
 pub(super) enum Tables<'a> {
     /// The back-end of a task, for a state of this name.
-    Of(&'a TaskContext, StateId),
+    Of(&'a StateBackend, StateId),
     /// Memory, whatever the back-end.
     #[cfg(test)]
     InMemory(&'a KeyGroupRange, u32),
@@ -72,7 +72,7 @@ pub(super) enum Tables<'a> {
 impl Tables<'_> {
     pub(super) fn open<K: Key, V: Data>(&self) -> KeyedTable<K, V> {
         match self {
-            Self::Of(task, id) => KeyedTable::empty(task, id),
+            Self::Of(backend, id) => backend.table(id),
             #[cfg(test)]
             Self::InMemory(range, max_parallelism) => KeyedTable::of(range, *max_parallelism),
             #[cfg(all(test, feature = "rocksdb"))]
@@ -83,7 +83,7 @@ impl Tables<'_> {
     /// Opens the second table of a map or list state on disk.
     pub(super) fn open_pages<K: Key, U: Ord + Data, V: Data>(&self) -> Pages<K, U, V> {
         Pages::new(match self {
-            Self::Of(task, id) => KeyedTable::empty(task, &id.pages()),
+            Self::Of(backend, id) => backend.table(&id.pages()),
             #[cfg(test)]
             Self::InMemory(..) => self.open(),
             #[cfg(all(test, feature = "rocksdb"))]
@@ -109,7 +109,7 @@ pub(crate) struct StateStore<K> {
 /// Whose states they are.
 enum Owner {
     /// An operator's in a task.
-    Operator(TaskContext, OperatorUid),
+    Operator(StateBackend, OperatorUid),
     /// A test's.
     #[cfg(test)]
     Test(KeyGroupRange, u32),
@@ -133,8 +133,12 @@ pub enum Error {
 }
 
 impl<K: Key> StateStore<K> {
-    pub(crate) fn new(task: &TaskContext, uid: &OperatorUid) -> Self {
-        Self { states: Vec::new(), owner: Owner::Operator(task.clone(), uid.clone()), clock: task.clock() }
+    pub(crate) fn new(setup: &TaskSetup, uid: &OperatorUid) -> Self {
+        Self {
+            states: Vec::new(),
+            owner: Owner::Operator(setup.backend().clone(), uid.clone()),
+            clock: setup.context().clock(),
+        }
     }
 
     #[cfg(test)]
@@ -149,7 +153,7 @@ impl<K: Key> StateStore<K> {
 
     fn tables(&self, name: &str) -> Tables<'_> {
         match &self.owner {
-            Owner::Operator(task, uid) => Tables::Of(task, uid.state(name)),
+            Owner::Operator(backend, uid) => Tables::Of(backend, uid.state(name)),
             #[cfg(test)]
             Owner::Test(range, max_parallelism) => Tables::InMemory(range, *max_parallelism),
             #[cfg(all(test, feature = "rocksdb"))]
@@ -223,15 +227,15 @@ impl<K: Key> StateStore<K> {
     ///
     /// # Errors
     /// The checkpoint cannot be read, or has something else.
-    pub(crate) fn restore(&mut self, uid: &OperatorUid, task: &TaskContext) -> Result<(), Failure> {
+    pub(crate) fn restore(&mut self, uid: &OperatorUid, setup: &TaskSetup) -> Result<(), Failure> {
         self.states.iter_mut().try_for_each(|NamedState { schema, expiry, state }| {
             let id = uid.state(&schema.name);
-            let was = task.stored_shape(&id).and_then(|shape| shape.time_to_live);
+            let was = setup.stored_shape(&id).and_then(|shape| shape.time_to_live);
             if let (Some(expiry), Some(was)) = (&expiry, was) {
                 expiry.go_on(was);
             }
             typed::<K, _>(schema, expiry.as_ref(), |of| {
-                task.restore_keyed(&id, of, |section| state.restore(section, was))
+                setup.restore_keyed(&id, of, |section| state.restore(section, was))
             })
         })
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tidemill_model::key::KeyHash;
 
-use super::backend::StateTable;
+use super::state_table::StateTable;
 use super::{FrozenState, Section};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data, Timestamp};

@@ -2,8 +2,8 @@
 
 use tidemill_model::key::{Key, KeyHash};
 
-use super::backend::StateTable;
 use super::frozen::entries_of;
+use super::state_table::StateTable;
 use super::store::AnyState;
 use super::time_to_live::{Expiry, Timed, TtlTable};
 use super::{FrozenState, KeyedTable, Section};

@@ -24,7 +24,7 @@ use crate::pipe::{Input, Pipe, Placement};
 use crate::push::Push;
 use crate::record::{Data, Timestamp};
 use crate::runtime::sink::{Subtask, UserError};
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::task::{Task, TaskSetup};
 
 pub use aggregate::{AggregateWindow, Folding, Incremental, NoMerge, Reducing, Typed};
 pub use elements::ProcessWindow;
@@ -146,12 +146,12 @@ where
     type Out = F::Out;
     type Placed = Self;
 
-    fn fuse<N: Push<F::Out> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
-        self.input.fuse(WindowOperator::new(self, next, context)?, context)
+    fn fuse<N: Push<F::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        self.input.fuse(WindowOperator::new(self, next, setup)?, setup)
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
-        WindowState::<S::Key, F::Contents>::open(self, context, None).map(|_| ())
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        WindowState::<S::Key, F::Contents>::open(self, setup, None).map(|_| ())
     }
 
     fn place(self, placement: &mut Placement<'_>) -> Self {

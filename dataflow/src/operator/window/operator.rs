@@ -18,7 +18,7 @@ use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::counter::Counter;
 use crate::runtime::sink::Subtask;
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::TaskSetup;
 use crate::state::{KeyedTable, PREFETCH_DISTANCE};
 
 pub(super) struct WindowOperator<T, S: KeySelector<T>, G, F: WindowFunction<S::Key, T>, N> {
@@ -46,13 +46,14 @@ where
     F: WindowFunction<S::Key, T>,
     N: Push<F::Out>,
 {
-    pub(super) fn new(window: &Window<T, S, G, F>, next: N, context: &TaskContext) -> Result<Self, Failure> {
+    pub(super) fn new(window: &Window<T, S, G, F>, next: N, setup: &TaskSetup) -> Result<Self, Failure> {
+        let context = setup.context();
         let mut function = window.function.clone();
         let operator = context.operator_name(window.operator);
         let subtask = Subtask { index: context.subtask().0, parallelism: context.parallelism() };
         blame(&operator, || function.open(subtask)).map_err(|error| user_failure(context, &operator, &error))?;
         let mut merge = |into: &mut F::Contents, from| function.merge(into, from);
-        let WindowState { table, state, runtime, path } = WindowState::open(window, context, Some(&mut merge))?;
+        let WindowState { table, state, runtime, path } = WindowState::open(window, setup, Some(&mut merge))?;
         Ok(Self {
             table,
             path,
@@ -150,7 +151,7 @@ where
             runtime.sides.emit(tag, record, time);
             return runtime.sides.check();
         }
-        let counter = || runtime.task.flow().counters().counter(LATE_RECORDS_DROPPED);
+        let counter = || runtime.task.plan().counters.counter(LATE_RECORDS_DROPPED);
         self.dropped.get_or_insert_with(counter).add(1);
         Ok(())
     }

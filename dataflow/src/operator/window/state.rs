@@ -15,7 +15,7 @@ use crate::engine::window::{KeyWindows, Now, TimeDomain, Windowing};
 use crate::function::KeyedRuntime;
 use crate::record::Data;
 use crate::runtime::checkpoint::{Error, StateName};
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::TaskSetup;
 use crate::state::KeyedTable;
 
 /// The name of the state in which each key's windows are.
@@ -73,25 +73,25 @@ impl<K: Key, A: Data> WindowState<K, A> {
     /// With what the sub-task starts from; without a way to merge contents it is only looked at.
     pub(super) fn open<T, S, G, F>(
         window: &Window<T, S, G, F>,
-        context: &TaskContext,
+        setup: &TaskSetup,
         merge: Option<Merge<'_, A>>,
     ) -> Result<Self, Failure>
     where
         T: Data,
         F: WindowFunction<K, T, Contents = A>,
     {
-        let runtime = KeyedRuntime::new(window.operator, context)?;
+        let runtime = KeyedRuntime::new(window.operator, setup)?;
         let state = runtime.state(WINDOWS);
-        let table = typed::<K, T, F, _>(&window.windowing, |of| KeyedTable::open(context, &state, of))?;
+        let table = typed::<K, T, F, _>(&window.windowing, |of| setup.open_table(&state, of))?;
         let chooses_path = merge.is_some() && !table.is_on_disk();
         let mut opened = Self { table, state, runtime, path: Path::General };
-        opened.go_on(&window.windowing, merge, !chooses_path)?;
+        opened.go_on(&window.windowing, merge, !chooses_path, setup)?;
         if chooses_path {
             opened.path = Path::choose(&window.windowing, F::BY_PANE, &mut opened.table, &opened.runtime);
             arm(&window.windowing, &mut opened.table, &mut opened.runtime);
         }
         if let Some(time) = opened.runtime.queue(TimeDomain::Processing).next_time() {
-            context.wake_at(time);
+            setup.context().wake_at(time);
         }
         Ok(opened)
     }
@@ -102,14 +102,15 @@ impl<K: Key, A: Data> WindowState<K, A> {
         windowing: &Windowing<T>,
         mut merge: Option<Merge<'_, A>>,
         has_timers: bool,
+        setup: &TaskSetup,
     ) -> Result<(), Failure> {
         let Self { table, state, runtime, .. } = self;
-        let task = runtime.task.clone();
-        let before = task.stored_shape(state).and_then(|shape| shape.windows);
+        let task = setup.context();
+        let before = setup.stored_shape(state).and_then(|shape| shape.windows);
         let layout = windowing.layout();
         let other = before.as_ref().filter(|before| **before != layout);
-        let begins_anew = task.ignores_watermarks();
-        let reached = runtime.stored_watermark()?;
+        let begins_anew = setup.ignores_watermarks();
+        let reached = runtime.stored_watermark(setup)?;
         let now = Now { watermark: reached, processing_time: task.processing_time() };
         let mut ended = Vec::new();
         let gone_on = table.revise(|hash, key, windows| {

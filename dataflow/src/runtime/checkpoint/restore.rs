@@ -287,7 +287,7 @@ impl Restored {
     ///
     /// # Errors
     /// They cannot be read, or the state was of another kind.
-    pub(crate) fn everybodys_values(&self, id: &StateId, types: &[&str]) -> Result<Vec<KeptValue>, Error> {
+    pub(crate) fn union_values(&self, id: &StateId, types: &[&str]) -> Result<Vec<KeptValue>, Error> {
         self.check_values(id, types)?;
         self.values_of(id, self.snapshots.iter())
     }

@@ -1,29 +1,23 @@
 //! One sub-task on its thread, from its start to the report of its end.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 
 use tidemill_model::execution::{ExecutionState, FailureKind, TerminalState};
 
 use super::Reporter;
+use crate::flow::Flow;
 use crate::push::{Stopped, take_blamed};
-use crate::runtime::task::{RestoreSource, StopReason, Task, TaskContext, TaskEnvironment};
+use crate::runtime::task::{StopReason, Task, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
 use crate::user_error::panic_message;
 
 /// The life of a sub-task on its thread.
-pub(super) fn run_subtask(environment: TaskEnvironment, restore: Option<RestoreSource>, reporter: &Reporter) {
+pub(super) fn run_subtask(flow: &Flow, environment: TaskEnvironment, resources: TaskResources, reporter: &Reporter) {
     reporter.report(ExecutionState::Initializing, Vec::new());
-    let flow = Arc::clone(&environment.flow);
     let context = TaskContext::new(environment);
     let mut task: Option<Box<dyn Task>> = None;
     let run = || {
-        if let Some(source) = restore {
-            context.begin_restore(source).map_err(|failure| context.fail(failure))?;
-        }
-        context.open_store().map_err(|failure| context.fail(failure))?;
-        let built = flow.task(&context).map_err(|failure| context.fail(failure))?;
-        context.end_restore();
-        let task = task.insert(built);
+        let opened = TaskSetup::open(&context, resources).and_then(|setup| flow.task(&setup));
+        let task = task.insert(opened.map_err(|failure| context.fail(failure))?);
         reporter.report(ExecutionState::Running, Vec::new());
         task.run()
     };

@@ -20,7 +20,7 @@ use crate::runtime::counter::Counters;
 use crate::runtime::network::NoNetwork;
 use crate::runtime::sink::{DiscardSink, FileSink, TextFormat, staged::StagedOutput};
 use crate::runtime::source::SequenceSource;
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::{TaskContext, TaskSetup};
 
 fn job() -> JobId {
     "0190f3a1b2c37d4e8f00112233445566".parse().unwrap()

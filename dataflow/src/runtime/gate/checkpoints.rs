@@ -1,25 +1,13 @@
 //! What a sub-task with an input does about checkpoints, beside aligning barriers: what it starts from, what it is told,
 //! and when its snapshot overtakes.
 
-use tidemill_model::execution::Failure;
-
 use super::element::Element;
 use super::overtaking::Overtaking;
-use super::{InputGate, InputTask, Turn};
+use super::{InputGate, InputTask, LATEST_TIME, Turn};
 use crate::push::Stopped;
 use crate::record::{Control, END_OF_TIME};
 
-/// The name of the state that says how far event time came on any channel, in the operator that begins the chain: a
-/// producer that had ended before a restart says it no more.
-const LATEST_TIME: &str = "$latest-time-of-input";
-
 impl InputGate {
-    /// The same, knowing how far event time was at the checkpoint that it starts from.
-    pub(crate) fn with_restored_time(mut self) -> Result<Self, Failure> {
-        self.alignment.reach_time(self.context.restored_watermark(&self.context.first_uid().state(LATEST_TIME))?);
-        Ok(self)
-    }
-
     /// Leaves it for the snapshot of a barrier that is about to pass.
     #[cold]
     pub(super) fn keep_time(&self) {

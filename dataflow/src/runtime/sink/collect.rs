@@ -13,7 +13,7 @@ use crate::id::OperatorIndex;
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, Timestamp, batch_capacity, decode, encode};
 use crate::runtime::event::CollectedRecords;
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::{TaskContext, TaskSetup};
 
 /// The most encoded bytes of one sub-task: they travel in one message and are held in memory.
 const COLLECTED_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -76,9 +76,10 @@ pub struct CollectWriter<T> {
 impl<T: Data> Sink<T> for CollectSink<T> {
     type Writer = CollectWriter<T>;
 
-    fn open(&self, context: &TaskContext) -> Result<CollectWriter<T>, Failure> {
+    fn open(&self, setup: &TaskSetup) -> Result<CollectWriter<T>, Failure> {
+        let context = setup.context();
         let state = context.operator_uid(self.operator).state(COLLECTED);
-        let restored = context.restored_values::<Collected>(&state)?;
+        let restored = setup.restored_values::<Collected>(&state)?;
         Ok(CollectWriter {
             collect_index: self.collect_index,
             state,

@@ -5,7 +5,7 @@ use tidemill_model::execution::Failure;
 use super::Sink;
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Timestamp};
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::{TaskContext, TaskSetup};
 
 /// Forgets every record.
 #[derive(Debug, Clone, Copy, Default)]
@@ -20,8 +20,8 @@ pub struct DiscardWriter {
 impl<T> Sink<T> for DiscardSink {
     type Writer = DiscardWriter;
 
-    fn open(&self, context: &TaskContext) -> Result<DiscardWriter, Failure> {
-        Ok(DiscardWriter { taken: 0, context: context.clone() })
+    fn open(&self, setup: &TaskSetup) -> Result<DiscardWriter, Failure> {
+        Ok(DiscardWriter { taken: 0, context: setup.context().clone() })
     }
 }
 

@@ -10,15 +10,15 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::mutant::{self, Mutant};
 
 use super::Sink;
-use super::output::FileOutput;
 use super::rolling::{PartsState, RollingParts};
 use super::staged::{self, StagedPart, StagedPosition};
 use crate::engine::snapshot::StateId;
 use crate::id::{OperatorIndex, OutputIndex};
+use crate::plan::FileOutput;
 use crate::push::{Push, Stopped, blame_on};
 use crate::record::{Control, Data, Timestamp};
 use crate::runtime::checkpoint::{EarlierFile, FileText};
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::{TaskContext, TaskSetup};
 
 /// How much text is held back before it is written.
 const TEXT_BYTES: usize = 128 * 1024;
@@ -57,7 +57,8 @@ impl<T: Display> Format<T> for TextFormat {
 
 impl FileOutput {
     /// Opens the files of one sub-task, which may each begin with a heading.
-    fn open(&self, state: &StateId, has_heading: bool, context: &TaskContext) -> Result<Files, Failure> {
+    fn open(&self, state: &StateId, has_heading: bool, setup: &TaskSetup) -> Result<Files, Failure> {
+        let context = setup.context();
         let id = (context.attempt().job, context.attempt_number(), context.subtask());
         let failed = |error| failure(context, error);
         match self {
@@ -67,11 +68,11 @@ impl FileOutput {
                 }
                 let mut part = output.open_part(id).map_err(failed)?;
                 part.has_heading = has_heading;
-                context.restore_files(state, |position, earlier| go_on(&mut part, &position, earlier, context))?;
+                setup.restore_files(state, |position, earlier| go_on(&mut part, &position, earlier, context))?;
                 Ok(Files::Staged(part))
             }
             Self::Rolling(output) if context.takes_checkpoints() => {
-                let restored = context.restored_values::<PartsState>(state)?;
+                let restored = setup.restored_values::<PartsState>(state)?;
                 let parts = RollingParts::open_transactional(output, id, restored).map_err(failed)?;
                 Ok(Files::Rolling(Box::new(parts)))
             }
@@ -214,10 +215,11 @@ pub struct FileWriter<T, F> {
 impl<T: Data, F: Format<T>> Sink<T> for FileSink<T, F> {
     type Writer = FileWriter<T, F>;
 
-    fn open(&self, context: &TaskContext) -> Result<FileWriter<T, F>, Failure> {
+    fn open(&self, setup: &TaskSetup) -> Result<FileWriter<T, F>, Failure> {
+        let context = setup.context();
         let operator = context.operator_name(self.operator);
         let state = context.operator_uid(self.operator).state(FILES);
-        let opened = context.flow().output(self.output).open(&state, self.format.has_heading(), context);
+        let opened = context.plan().output(self.output).open(&state, self.format.has_heading(), setup);
         let mut files = opened.map_err(|failure| Failure { operator: Some(operator.to_string()), ..failure })?;
         // A part is to end soon after it has its size.
         let part_bytes = files.rolling().and_then(|parts| usize::try_from(parts.bytes()).ok());

@@ -8,7 +8,7 @@ use super::Sink;
 use crate::id::{OperatorIndex, Subtask};
 use crate::push::{Push, Stopped, blame, showing};
 use crate::record::{Control, Data, Timestamp};
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::{TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
 /// Takes records out of the job; each sub-task has a clone of its own.
@@ -73,7 +73,8 @@ pub struct FunctionWriter<F> {
 impl<T: Data, F: SinkFunction<T>> Sink<T> for FunctionSink<F> {
     type Writer = FunctionWriter<F>;
 
-    fn open(&self, context: &TaskContext) -> Result<FunctionWriter<F>, Failure> {
+    fn open(&self, setup: &TaskSetup) -> Result<FunctionWriter<F>, Failure> {
+        let context = setup.context();
         let mut function = self.function.clone();
         let operator = context.operator_name(self.operator);
         let subtask = Subtask { index: context.subtask().0, parallelism: context.parallelism() };

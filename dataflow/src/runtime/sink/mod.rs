@@ -17,9 +17,10 @@ mod transactional;
 use tidemill_model::execution::Failure;
 
 use crate::push::Push;
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::TaskSetup;
 
 pub use crate::id::Subtask;
+pub use crate::plan::{FileOutput, RollingOutput};
 pub use crate::user_error::UserError;
 pub use collect::{CollectSink, Error as CollectError, read_collected};
 pub use csv::{CsvFormat, CsvRows, CsvStyle};
@@ -27,11 +28,9 @@ pub use discard::DiscardSink;
 pub(crate) use file::FILES;
 pub use file::{FileSink, Format, TextFormat};
 pub use function::{FunctionSink, SinkFunction};
-pub use output::FileOutput;
 pub use owner::Claim;
 pub use pending::{PendingTransaction, pending_transactions};
 pub use print::{OUTPUT_CLOSED, PrintSink};
-pub use rolling::RollingOutput;
 pub(crate) use transactional::{Committer, TRANSACTIONS};
 pub use transactional::{SinkAttempt, TransactionSink, TransactionWriter, TransactionalSink};
 
@@ -44,13 +43,13 @@ pub trait Sink<T>: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     /// The output is not usable.
-    fn open(&self, context: &TaskContext) -> Result<Self::Writer, Failure>;
+    fn open(&self, setup: &TaskSetup) -> Result<Self::Writer, Failure>;
 
     /// Whether it can go on with the state that the context has for it; nothing is opened.
     ///
     /// # Errors
     /// It cannot.
-    fn check_state(&self, _context: &TaskContext) -> Result<(), Failure> {
+    fn check_state(&self, _setup: &TaskSetup) -> Result<(), Failure> {
         Ok(())
     }
 }

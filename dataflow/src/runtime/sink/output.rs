@@ -6,19 +6,11 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::JobId;
 
 use super::owner::Claim;
-use super::rolling::{Occasion, PartsState, RollingOutput};
-use super::staged::{StagedOutput, written_through};
+use super::rolling::{Occasion, PartsState};
+use super::staged::written_through;
 use crate::engine::snapshot::StateId;
+use crate::plan::FileOutput;
 use crate::runtime::checkpoint::Restored;
-
-/// What becomes of a sink's files.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum FileOutput {
-    /// A file a sub-task; all appear at once when the job has finished.
-    Staged(StagedOutput),
-    /// Any number of files, each of which appears when it is complete.
-    Rolling(RollingOutput),
-}
 
 impl FileOutput {
     /// The file or folder that it appears as, or in.

@@ -12,7 +12,7 @@ use crate::id::OperatorIndex;
 use crate::push::{Push, Stopped, blame_on};
 use crate::record::{Control, Data, Timestamp};
 use crate::runtime::process::is_executor;
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::{TaskContext, TaskSetup};
 
 /// How much text is held back at most.
 const TEXT_BYTES: usize = 32 * 1024;
@@ -52,7 +52,8 @@ pub struct PrintWriter {
 impl<T: Data + Debug> Sink<T> for PrintSink<T> {
     type Writer = PrintWriter;
 
-    fn open(&self, context: &TaskContext) -> Result<PrintWriter, Failure> {
+    fn open(&self, setup: &TaskSetup) -> Result<PrintWriter, Failure> {
+        let context = setup.context();
         let several = context.parallelism() > 1;
         let prefix = if several { format!("{}> ", context.subtask().0 + 1) } else { String::new() };
         let operator = context.operator_name(self.operator);

@@ -16,7 +16,6 @@ mod prepared;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use rustix::fs::RenameFlags;
 use rustix::io::Errno;
@@ -27,23 +26,10 @@ use tidemill_model::id::{AttemptNumber, JobId, SubtaskIndex};
 use super::durable::{create_folder, rename, sync_file, sync_folder as sync_names};
 use super::staged::Error;
 use crate::engine::transactions::Transactions;
-use crate::id::OutputIndex;
+use crate::plan::RollingOutput;
 use crate::record::Timestamp;
 
 pub(crate) use prepared::{Occasion, PreparedPart};
-
-/// A folder that fills with parts.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RollingOutput {
-    /// Which of the program's outputs it is: hidden names say it, so that several can share a folder.
-    pub output: OutputIndex,
-    /// The folder; others may write into it, too.
-    pub folder: PathBuf,
-    /// The size at which a part is complete.
-    pub bytes: u64,
-    /// The age at which a part is complete.
-    pub interval: Duration,
-}
 
 impl RollingOutput {
     /// Removes what attempts of this job began for this output and did not complete, and in the end the folder's mark.

@@ -28,6 +28,7 @@ use tidemill_model::id::{AttemptNumber, JobId, SubtaskIndex};
 
 use super::durable;
 use super::owner::Claim;
+pub use crate::plan::StagedOutput;
 
 mod error;
 mod part;
@@ -43,15 +44,6 @@ pub(crate) use places::{resolve_links, written_through};
 
 /// The extended attribute that names the job of a published output.
 const JOB_ATTRIBUTE: &str = "user.tidemill.job";
-
-/// An output and whether it may replace what is there.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StagedOutput {
-    /// Where it appears.
-    pub path: PathBuf,
-    /// Whether it replaces an earlier output.
-    pub overwrite: bool,
-}
 
 impl StagedOutput {
     fn places(&self) -> Result<Places, Error> {

@@ -14,7 +14,7 @@ use crate::engine::transactions::Transactions;
 use crate::id::OperatorIndex;
 use crate::push::{Push, Stopped, blame, showing};
 use crate::record::{Control, Data, Timestamp};
-use crate::runtime::task::TaskContext;
+use crate::runtime::task::{TaskContext, TaskSetup};
 use crate::state::KeptValue;
 use crate::user_error::UserError;
 
@@ -150,16 +150,17 @@ pub struct TransactionWriter<T, F: TransactionalSink<T>> {
 impl<T: Data, F: TransactionalSink<T>> Sink<T> for TransactionSink<F> {
     type Writer = TransactionWriter<T, F>;
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
-        let state = context.operator_uid(self.operator).state(TRANSACTIONS);
-        context.restored_values::<Transactions<F::Transaction>>(&state).map(|_| ())
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        let state = setup.context().operator_uid(self.operator).state(TRANSACTIONS);
+        setup.restored_values::<Transactions<F::Transaction>>(&state).map(|_| ())
     }
 
-    fn open(&self, context: &TaskContext) -> Result<Self::Writer, Failure> {
+    fn open(&self, setup: &TaskSetup) -> Result<Self::Writer, Failure> {
+        let context = setup.context();
         let mut function = self.function.clone();
         let operator = context.operator_name(self.operator);
         let state = context.operator_uid(self.operator).state(TRANSACTIONS);
-        let restored = context.restored_values::<Transactions<F::Transaction>>(&state)?;
+        let restored = setup.restored_values::<Transactions<F::Transaction>>(&state)?;
         let attempt = SinkAttempt {
             job: context.attempt().job,
             subtask: context.subtask().0,

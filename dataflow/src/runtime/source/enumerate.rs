@@ -15,7 +15,7 @@ use crate::push::{Stopped, blame};
 use crate::record::{self, Control, Data, END_OF_TIME, NO_TIME};
 use crate::runtime::clock::Stopwatch;
 use crate::runtime::output::Consumers;
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::task::{Task, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
 /// The most splits that wait for one reader, beside those that it reads: enough that it always finds one, few enough that
@@ -57,13 +57,13 @@ struct Enumerating<S> {
 }
 
 impl<S: Source> MakeTask for Enumerating<S> {
-    fn open(&self, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
+    fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let make = |readers, restored| self.source.enumerator(readers, restored);
-        Ok(Box::new(EnumeratorTask::open(&make, self.operator, context)?))
+        Ok(Box::new(EnumeratorTask::open(&make, self.operator, setup)?))
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
-        EnumeratorTask::<S::Enumerator>::restored(context).map(|_| ())
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        EnumeratorTask::<S::Enumerator>::restored(setup).map(|_| ())
     }
 
     fn check_records(&self) -> Result<(), record::Error> {
@@ -97,8 +97,8 @@ struct EnumeratorTask<E: SplitEnumerator> {
 
 /// How many sub-tasks get the splits that are found here.
 fn reader_count(context: &TaskContext) -> u32 {
-    let edges = context.flow().output_edges(context.attempt().vertex.vertex, OutputPort::MAIN);
-    edges.map(|edge| context.flow().consumers(edge, context.subtask()).len()).sum::<usize>().try_into().unwrap_or(1)
+    let edges = context.plan().output_edges(context.attempt().vertex.vertex, OutputPort::MAIN);
+    edges.map(|edge| context.plan().consumers(edge, context.subtask()).len()).sum::<usize>().try_into().unwrap_or(1)
 }
 
 #[cold]
@@ -112,14 +112,15 @@ type MakeEnumerator<'a, E> = &'a dyn Fn(u32, Option<<E as SplitEnumerator>::Stat
 
 impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
     /// Where the sub-task starts from.
-    fn restored(context: &TaskContext) -> Result<Option<Position<E>>, Failure> {
-        Ok(context.restored_values(&context.first_uid().state(POSITION))?.pop())
+    fn restored(setup: &TaskSetup) -> Result<Option<Position<E>>, Failure> {
+        Ok(setup.restored_values(&setup.context().first_uid().state(POSITION))?.pop())
     }
 
-    fn open(make: MakeEnumerator<'_, E>, operator: OperatorIndex, context: &TaskContext) -> Result<Self, Failure> {
+    fn open(make: MakeEnumerator<'_, E>, operator: OperatorIndex, setup: &TaskSetup) -> Result<Self, Failure> {
+        let context = setup.context();
         let operator = context.operator_name(operator);
         let readers = reader_count(context);
-        let (state, found, done) = match Self::restored(context)? {
+        let (state, found, done) = match Self::restored(setup)? {
             Some((state, found, done)) => (Some(state), found, done),
             None => (None, Vec::new(), false),
         };
@@ -130,7 +131,7 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
             found: found.into(),
             done,
             settled: false,
-            consumers: Consumers::of_only_edge(context)?.0,
+            consumers: Consumers::of_only_edge(setup)?.0,
             next: 0,
             operator,
             context: context.clone(),

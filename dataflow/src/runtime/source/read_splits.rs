@@ -23,8 +23,8 @@ use crate::id::OperatorIndex;
 use crate::pipe::{Pipe, Placement};
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Control, Timestamp};
-use crate::runtime::gate::{ChainIntake, InputTask};
-use crate::runtime::task::{Task, TaskContext};
+use crate::runtime::gate::{ChainIntake, InputGate, InputTask};
+use crate::runtime::task::{Task, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
 /// The records of a source whose splits arrive over an exchange.
@@ -44,10 +44,11 @@ impl<S: Source, W: Times<S::Out>> Pipe for FromSplits<S, W> {
     type Out = S::Out;
     type Placed = Self;
 
-    fn fuse<N: Push<S::Out> + 'static>(&self, next: N, context: &TaskContext) -> Result<Box<dyn Task>, Failure> {
-        let splits = context.restored_values::<Vec<S::Split>>(&context.first_uid().state(SPLITS))?;
+    fn fuse<N: Push<S::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        let context = setup.context();
+        let splits = setup.restored_values::<Vec<S::Split>>(&context.first_uid().state(SPLITS))?;
         let waiting = Rc::new(RefCell::new(Waiting::new(splits.into_iter().flatten().collect())));
-        let gate = context.input_gate(std::any::type_name::<S::Split>())?;
+        let gate = InputGate::open(std::any::type_name::<S::Split>(), setup)?;
         let input = InputTask::new(gate, Box::new(ChainIntake::new(Rc::clone(&waiting))));
         Ok(Box::new(SplitTask {
             source: self.source.clone(),
@@ -64,16 +65,16 @@ impl<S: Source, W: Times<S::Out>> Pipe for FromSplits<S, W> {
             next_interval: Timestamp::MIN,
             target: Target {
                 watermarks: SplitWatermarks::default(),
-                latest: context.restored_watermark(&context.first_uid().state(LATEST_TIME))?,
-                sides: SideOutputs::open(self.operator, context)?,
+                latest: setup.restored_watermark(&context.first_uid().state(LATEST_TIME))?,
+                sides: SideOutputs::open(self.operator, setup)?,
                 next,
             },
             context: context.clone(),
         }))
     }
 
-    fn check_state(&self, context: &TaskContext) -> Result<(), Failure> {
-        context.restored_values::<Vec<S::Split>>(&context.first_uid().state(SPLITS)).map(|_| ())
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        setup.restored_values::<Vec<S::Split>>(&setup.context().first_uid().state(SPLITS)).map(|_| ())
     }
 
     fn place(self, placement: &mut Placement<'_>) -> Self {

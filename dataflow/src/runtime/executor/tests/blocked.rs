@@ -29,8 +29,8 @@ struct MailReader {
 impl Sink<u64> for ReadsMail {
     type Writer = MailReader;
 
-    fn open(&self, context: &TaskContext) -> Result<MailReader, Failure> {
-        Ok(MailReader { permits: Some(Arc::clone(&self.0)), context: context.clone() })
+    fn open(&self, setup: &TaskSetup) -> Result<MailReader, Failure> {
+        Ok(MailReader { permits: Some(Arc::clone(&self.0)), context: setup.context().clone() })
     }
 }
 

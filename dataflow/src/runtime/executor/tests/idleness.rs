@@ -46,8 +46,8 @@ impl SeenWriter {
 impl Sink<u64> for Seen {
     type Writer = SeenWriter;
 
-    fn open(&self, context: &TaskContext) -> Result<SeenWriter, Failure> {
-        Ok(SeenWriter(self.clone(), context.clock()))
+    fn open(&self, setup: &TaskSetup) -> Result<SeenWriter, Failure> {
+        Ok(SeenWriter(self.clone(), setup.context().clock()))
     }
 }
 

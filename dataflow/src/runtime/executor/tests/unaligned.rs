@@ -43,7 +43,7 @@ struct StuckWriter {
 impl Sink<u64> for Stuck {
     type Writer = StuckWriter;
 
-    fn open(&self, _context: &TaskContext) -> Result<StuckWriter, Failure> {
+    fn open(&self, _setup: &TaskSetup) -> Result<StuckWriter, Failure> {
         Ok(StuckWriter { sink: self.clone(), count: 0 })
     }
 }

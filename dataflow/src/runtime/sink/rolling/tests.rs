@@ -1,8 +1,11 @@
 //! When parts appear, what is left of them, and in which order they get on the disk.
 
+use std::time::Duration;
+
 use expect_test::expect;
 
 use super::*;
+use crate::id::OutputIndex;
 use crate::known_bug;
 use crate::runtime::sink::durable::record;
 use crate::runtime::sink::owner::{Claim, Hidden};

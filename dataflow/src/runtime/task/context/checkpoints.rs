@@ -2,27 +2,24 @@
 
 use std::cell::{Cell, RefCell};
 
-use tidemill_failpoint::FailPoint;
 use tidemill_model::checkpoint::{CheckpointOutcome, CheckpointReport, CheckpointingMode, SubtaskState};
-use tidemill_model::execution::{Accumulators, Failure};
+use tidemill_model::execution::Failure;
 use tidemill_model::id::CheckpointId;
-use tidemill_storage::JobStorage;
 
 use super::TaskContext;
 use crate::engine::snapshot::{StateId, StateType};
-use crate::engine::state_shape::StateShape;
 use crate::id::OperatorIndex;
 use crate::push::Stopped;
-use crate::record::{Data, END_OF_TIME, Timestamp};
-use crate::runtime::checkpoint::{
-    Content, EarlierFile, EarlierState, Error, FileText, Message, Notices, Origin, Restored, StateName, StatePart,
-    TaskCheckpoints,
-};
-use crate::state::{Frozen, FrozenState, KeptValue, Section};
+use crate::record::{Data, Timestamp};
+use crate::runtime::checkpoint::{Content, Error, FileText, Message, Notices, StatePart, TaskCheckpoints};
+use crate::state::{Frozen, FrozenState, StateBackend};
 
 /// The name of the state that says what a sub-task has counted, in the operator that begins its chain. Another job counts
 /// anew.
-const COUNTERS: &str = "$counters";
+pub(in crate::runtime::task) const COUNTERS: &str = "$counters";
+
+/// How the names of states begin that are what was in flight on an edge.
+pub(in crate::runtime::task) const IN_FLIGHT: &str = "in flight from ";
 
 /// By what an operator's state is found again: its uid.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,13 +29,6 @@ impl OperatorUid {
     pub(crate) fn state(&self, name: &str) -> StateId {
         StateId { operator: self.0.clone(), name: name.to_owned() }
     }
-}
-
-/// What a sub-task starts from, and where its files are.
-pub(crate) struct RestoreSource {
-    pub(crate) earlier: Vec<EarlierState>,
-    pub(crate) storage: JobStorage,
-    pub(crate) origin: Origin,
 }
 
 /// How far a sub-task is with the checkpoints that it has been told of.
@@ -89,12 +79,12 @@ impl TaskContext {
 
     /// The uid of an operator.
     pub(crate) fn operator_uid(&self, operator: OperatorIndex) -> OperatorUid {
-        OperatorUid(self.flow().operator_uid(operator).to_owned())
+        OperatorUid(self.plan().operator_uid(operator).to_owned())
     }
 
     /// The uid of the operator that begins this sub-task's chain.
     pub(crate) fn first_uid(&self) -> OperatorUid {
-        let vertex = self.flow().graph().vertex(self.attempt().vertex.vertex);
+        let vertex = self.plan().graph.vertex(self.attempt().vertex.vertex);
         let first = vertex.and_then(|vertex| vertex.operators.first());
         OperatorUid(first.map(|operator| operator.uid.clone()).unwrap_or_default())
     }
@@ -185,7 +175,7 @@ impl TaskContext {
     /// Leaves what the sub-task has counted, behind what its operators have left.
     fn keep_counters(&self) {
         if self.takes_checkpoints() {
-            let counted = self.flow().counters().so_far(self.attempt());
+            let counted = self.plan().counters.so_far(self.attempt());
             if !counted.is_empty() {
                 self.keep_value(self.first_uid().state(COUNTERS), counted);
             }
@@ -196,7 +186,9 @@ impl TaskContext {
     pub(crate) fn begin_snapshot(&self, checkpoint: u64) -> Vec<StatePart> {
         self.inner.checkpoints.passed.set(checkpoint);
         self.keep_counters();
-        self.set_store_aside();
+        if let Some(backend) = self.inner.backend.get() {
+            backend.set_aside();
+        }
         self.inner.checkpoints.parts.take()
     }
 
@@ -236,32 +228,23 @@ impl TaskContext {
         }
     }
 
-    /// Opens what the sub-task starts from.
-    pub(crate) fn begin_restore(&self, from: RestoreSource) -> Result<(), Failure> {
-        let RestoreSource { earlier, storage, origin } = from;
-        FailPoint::RestorePre.hit();
-        let place = (self.subtask().0, self.parallelism());
-        let restored =
-            Restored::open(earlier, &storage, place, origin).map_err(|error| self.restore_failure(&error))?;
-        self.check_in_flight(&restored).map_err(|error| self.restore_failure(&error))?;
-        self.inner.checkpoints.had_finished.set(restored.finished());
-        *self.inner.restored.borrow_mut() = Some(restored);
-        if origin == Origin::Checkpoint {
-            for counted in self.restored_values::<Accumulators>(&self.first_uid().state(COUNTERS))? {
-                self.flow().counters().go_on(self.attempt(), counted);
-            }
-        }
-        Ok(())
+    /// The name of what is in flight on an edge to this sub-task: it says where the edge comes from, which outlives
+    /// changes of the program elsewhere.
+    pub(crate) fn in_flight_state(&self, edge: u32) -> StateId {
+        let plan = self.plan();
+        let origin = |index: u32| (plan.edge(index).source, plan.port(index));
+        let before = plan.input_edges(self.attempt().vertex.vertex).take_while(|index| *index < edge);
+        let number = before.filter(|index| origin(*index) == origin(edge)).count();
+        let (source, port) = origin(edge);
+        let last = plan.graph.vertex(source).and_then(|vertex| vertex.operators.last());
+        let uid = last.map(|operator| operator.uid.as_str()).unwrap_or_default();
+        self.first_uid().state(&format!("{IN_FLIGHT}{uid:?}, output {}, edge {number}", port.0))
     }
 
-    /// How many sub-tasks left a state that this one starts from, if not as many as there are now.
-    pub(crate) fn other_parallelism(&self, id: &StateId) -> Option<u32> {
-        self.inner.restored.borrow().as_ref().and_then(|restored| restored.other_parallelism(id))
-    }
-
-    /// Every operator has what it wanted of it.
-    pub(crate) fn end_restore(&self) {
-        self.inner.restored.take();
+    /// Records what snapshots need to know of the setup.
+    pub(in crate::runtime::task) fn start(&self, backend: &StateBackend, had_finished: bool) {
+        self.inner.backend.get_or_init(|| backend.clone());
+        self.inner.checkpoints.had_finished.set(had_finished);
     }
 
     /// Whether the sub-task had come to the end of its input in the checkpoint that it starts from.
@@ -269,98 +252,9 @@ impl TaskContext {
         self.inner.checkpoints.had_finished.get()
     }
 
-    /// Shows each section of a keyed state in this sub-task's key groups, of what it starts from, to what takes it in.
-    pub(crate) fn restore_keyed(
-        &self,
-        id: &StateId,
-        wanted: StateType<'_>,
-        mut take: impl FnMut(&Section) -> Result<(), crate::record::Error>,
-    ) -> Result<(), Failure> {
-        let restored = self.inner.restored.borrow();
-        let Some(restored) = restored.as_ref() else { return Ok(()) };
-        let place = (&self.key_groups(), self.max_parallelism());
-        restored.sections(id, wanted, place, &mut take).map_err(|error| self.restore_failure(&error))
-    }
-
-    /// What a state was when what this sub-task starts from was stored; none: there is nothing, or nobody said.
-    pub(crate) fn stored_shape(&self, id: &StateId) -> Option<StateShape> {
-        self.inner.restored.borrow().as_ref().and_then(|restored| restored.shape(id)).cloned()
-    }
-
-    /// The values of a state of the whole sub-task, one from each sub-task whose work this one goes on with.
-    pub(crate) fn restored_values<T: Data>(&self, id: &StateId) -> Result<Vec<T>, Failure> {
-        self.decode_all(id, &self.kept_values(id, std::any::type_name::<T>())?)
-    }
-
-    /// Shows the file that each sub-task was writing whose work this one goes on with, by what names it.
-    pub(crate) fn restore_files<T: Data>(
-        &self,
-        id: &StateId,
-        mut take: impl FnMut(T, &EarlierFile<'_>) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        let restored = self.inner.restored.borrow();
-        let Some(restored) = restored.as_ref() else { return Ok(()) };
-        let types = [std::any::type_name::<T>()];
-        for file in restored.files(id, &types).map_err(|error| self.restore_failure(&error))? {
-            take(file.value.decode().map_err(|source| self.unreadable(id, &types, source))?, &file)?;
-        }
-        Ok(())
-    }
-
-    /// Whether event time begins anew, though there is a savepoint that says how far it was: the program reads earlier
-    /// records on purpose.
-    pub(crate) fn ignores_watermarks(&self) -> bool {
-        let of_savepoint = |restored: &Restored| restored.origin() != Origin::Checkpoint;
-        self.flow().ignores_watermarks() && self.inner.restored.borrow().as_ref().is_some_and(of_savepoint)
-    }
-
-    /// How far event time was for an operator in what the task starts from. It goes on from there, so that what was late is
-    /// late.
-    pub(crate) fn restored_watermark(&self, id: &StateId) -> Result<Timestamp, Failure> {
-        if self.ignores_watermarks() { Ok(Timestamp::MIN) } else { self.stored_watermark(id) }
-    }
-
-    /// How far event time was for an operator in what the task starts from, whether it goes on from there or not: how far it
-    /// was for all of the earlier sub-tasks whose work this one takes over.
-    pub(crate) fn stored_watermark(&self, id: &StateId) -> Result<Timestamp, Failure> {
-        // Where nothing more was to come, there may be something now.
-        let watermarks = self.everybodys_values(id)?.into_iter().filter(|time| *time != END_OF_TIME);
-        Ok(watermarks.min().unwrap_or(Timestamp::MIN))
-    }
-
-    /// The values that earlier sub-tasks had, for each of those that there are now: its own, or with another parallelism all.
-    pub(crate) fn everybodys_values<T: Data>(&self, id: &StateId) -> Result<Vec<T>, Failure> {
-        let restored = self.inner.restored.borrow();
-        let Some(restored) = restored.as_ref() else { return Ok(Vec::new()) };
-        let values = restored.everybodys_values(id, &[std::any::type_name::<T>()]);
-        self.decode_all(id, &values.map_err(|error| self.restore_failure(&error))?)
-    }
-
-    fn decode_all<T: Data>(&self, id: &StateId, values: &[KeptValue]) -> Result<Vec<T>, Failure> {
-        let types = [std::any::type_name::<T>()];
-        values.iter().map(|value| value.decode().map_err(|source| self.unreadable(id, &types, source))).collect()
-    }
-
-    /// What was kept of whole sub-tasks that is this one's now, still encoded.
-    pub(super) fn kept_values(&self, id: &StateId, value_type: &str) -> Result<Vec<KeptValue>, Failure> {
-        let restored = self.inner.restored.borrow();
-        let Some(restored) = restored.as_ref() else { return Ok(Vec::new()) };
-        restored.values(id, &[value_type]).map_err(|error| self.restore_failure(&error))
-    }
-
     #[cold]
     pub(crate) fn restore_failure(&self, error: &Error) -> Failure {
         self.failure(error.kind(), None, format!("restore from checkpoint: {error}"))
-    }
-
-    #[cold]
-    fn unreadable(&self, id: &StateId, types: &[&str], source: crate::record::Error) -> Failure {
-        let restored = self.inner.restored.borrow();
-        let error = match restored.as_ref() {
-            Some(restored) => restored.unreadable(id, types, source),
-            None => Error::Record { state: StateName(id.clone()), source },
-        };
-        self.restore_failure(&error)
     }
 }
 

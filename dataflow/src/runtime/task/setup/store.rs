@@ -1,23 +1,15 @@
-//! The keyed state of a sub-task: its key groups, and its store on disk, which is opened before its operators are, with
-//! what it starts from.
+//! Opens the RocksDB store of a sub-task, with the files of the snapshot that it is restored from.
 
 use std::path::PathBuf;
-#[cfg(feature = "rocksdb")]
-use std::rc::Rc;
 
 use tidemill_model::execution::Failure;
 #[cfg(feature = "rocksdb")]
 use tidemill_model::execution::FailureKind;
 use tidemill_model::job_graph::Partitioning;
-use tidemill_model::key::Key;
-use tidemill_model::key_group::KeyGroupRange;
 
-use super::TaskContext;
-use crate::engine::snapshot::StateId;
-use crate::record::Data;
+use super::TaskSetup;
 #[cfg(not(feature = "rocksdb"))]
 use crate::runtime::checkpoint::Error;
-use crate::state::TableCache;
 #[cfg(feature = "rocksdb")]
 use crate::state::{RocksStore, StoreFolder};
 
@@ -30,21 +22,11 @@ pub(crate) enum StatePlace {
     RocksDb { folder: PathBuf, memory_bytes: usize },
 }
 
-impl TaskContext {
-    /// The key groups that this sub-task owns.
-    pub(crate) fn key_groups(&self) -> KeyGroupRange {
-        self.inner.environment.key_groups.clone()
-    }
-
-    /// Among how many key groups the keys of this vertex are distributed.
-    pub(crate) fn max_parallelism(&self) -> u32 {
-        self.flow().max_parallelism(self.attempt().vertex.vertex)
-    }
-
+impl TaskSetup {
     /// Whether the sub-task's chain begins with what is distributed by key.
     fn is_keyed(&self) -> bool {
-        let mut edges = self.flow().input_edges(self.attempt().vertex.vertex);
-        edges.any(|index| self.flow().edge(index).partitioning == Partitioning::Hash)
+        let mut edges = self.context.plan().input_edges(self.context.attempt().vertex.vertex);
+        edges.any(|index| self.context.plan().edge(index).partitioning == Partitioning::Hash)
     }
 
     /// Opens the store of keyed state, if that is to be on disk.
@@ -52,19 +34,19 @@ impl TaskContext {
     /// # Errors
     /// It cannot be opened, or what it starts from cannot be had.
     #[cfg(feature = "rocksdb")]
-    pub(crate) fn open_store(&self) -> Result<(), Failure> {
-        let StatePlace::RocksDb { folder, memory_bytes } = &self.inner.environment.state else { return Ok(()) };
+    pub(super) fn open_store(&mut self, place: &StatePlace) -> Result<(), Failure> {
+        let StatePlace::RocksDb { folder, memory_bytes } = place else { return Ok(()) };
         if !self.is_keyed() {
             return Ok(());
         }
         let folder = StoreFolder::make(folder.clone()).map_err(|error| self.store_failure("open", &error))?;
-        let restored = self.inner.restored.borrow();
-        let range = self.key_groups();
-        let max_parallelism = self.max_parallelism();
+        let restored = &self.restored;
+        let range = self.context.key_groups();
+        let max_parallelism = self.context.max_parallelism();
         let earlier = restored.as_ref().map(|restored| restored.stores(&range, max_parallelism)).unwrap_or_default();
         let fetch = |store, folder: &std::path::Path| {
             let fetched = restored.as_ref().map_or(Ok(()), |restored| restored.fetch(store, folder));
-            fetched.map_err(|error| self.restore_failure(&error))
+            fetched.map_err(|error| self.context.restore_failure(&error))
         };
         // The one store of the same key groups is gone on with; of others, what belongs here is copied.
         let begin = match earlier.as_slice() {
@@ -83,8 +65,7 @@ impl TaskContext {
             store.take_over(&folder, &part.states).map_err(|error| self.store_failure("restore", &error))?;
             std::fs::remove_dir_all(&folder).map_err(|error| self.store_failure("restore", &error))?;
         }
-        drop(restored);
-        *self.inner.store.borrow_mut() = Some(store);
+        self.backend.store_in(store);
         Ok(())
     }
 
@@ -93,36 +74,16 @@ impl TaskContext {
     /// # Errors
     /// The job wants another one.
     #[cfg(not(feature = "rocksdb"))]
-    pub(crate) fn open_store(&self) -> Result<(), Failure> {
-        match &self.inner.environment.state {
-            StatePlace::RocksDb { .. } if self.is_keyed() => Err(self.restore_failure(&Error::NoRocksDb)),
+    pub(super) fn open_store(&mut self, place: &StatePlace) -> Result<(), Failure> {
+        match place {
+            StatePlace::RocksDb { .. } if self.is_keyed() => Err(self.context.restore_failure(&Error::NoRocksDb)),
             StatePlace::RocksDb { .. } | StatePlace::Heap => Ok(()),
-        }
-    }
-
-    /// What is in memory of a state that is on disk; none: all of it is in memory.
-    #[cfg(feature = "rocksdb")]
-    pub(crate) fn state_on_disk<K: Key, V: Data>(&self, id: &StateId) -> Option<Box<dyn TableCache<K, V>>> {
-        let cache = |store: &Rc<RocksStore>| -> Box<dyn TableCache<K, V>> { Box::new(store.table(id)) };
-        self.inner.store.borrow().as_ref().map(cache)
-    }
-
-    #[cfg(not(feature = "rocksdb"))]
-    pub(crate) fn state_on_disk<K: Key, V: Data>(&self, _id: &StateId) -> Option<Box<dyn TableCache<K, V>>> {
-        None
-    }
-
-    /// The barrier has gone through the chain: the files of the store are set aside for the snapshot.
-    pub(super) fn set_store_aside(&self) {
-        #[cfg(feature = "rocksdb")]
-        if let Some(store) = &*self.inner.store.borrow() {
-            store.set_aside();
         }
     }
 
     #[cfg(feature = "rocksdb")]
     #[cold]
     fn store_failure(&self, action: &str, error: &dyn std::fmt::Display) -> Failure {
-        self.failure(FailureKind::Io, None, format!("{action} state: {error}"))
+        self.context.failure(FailureKind::Io, None, format!("{action} state: {error}"))
     }
 }

@@ -1,55 +1,35 @@
 //! What a running sub-task knows of itself, how it learns that it must stop, and how it says why it did.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvError, RecvTimeoutError, TryRecvError};
 use tidemill_model::execution::{Failure, FailureKind};
-use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, ExecutionVertexId, SubtaskIndex};
+use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, SubtaskIndex};
 use tidemill_model::job::RuntimeMode;
 use tidemill_model::job_graph::{JobEdge, JobVertex};
 use tidemill_model::key_group::KeyGroupRange;
 
-use crate::flow::Flow;
-use crate::id::{OperatorIndex, OutputPort};
+use crate::id::OperatorIndex;
+use crate::plan::Plan;
 use crate::push::Stopped;
 use crate::record::Timestamp;
 use crate::runtime::async_pool::AsyncPool;
-use crate::runtime::checkpoint::{Notices, Restored, TaskCheckpoints};
+use crate::runtime::checkpoint::{Notices, TaskCheckpoints};
 use crate::runtime::clock::ProcessingClock;
 use crate::runtime::event::CollectedRecords;
-use crate::runtime::gate::{InputChannel, InputGate};
 use crate::runtime::mailbox::{Mail, TaskWaker};
 use crate::runtime::network::{ChannelId, ConnectionLost};
-use crate::runtime::output::OutputEdge;
 use crate::runtime::progress::ProgressCounters;
 use crate::runtime::source::AlignedSubtask;
-use crate::runtime::wiring::Wiring;
-#[cfg(feature = "rocksdb")]
-use crate::state::RocksStore;
+use crate::state::StateBackend;
 
-mod in_flight;
-mod keyed;
-mod state;
+mod checkpoints;
 
-pub(crate) use keyed::StatePlace;
-pub(crate) use state::{OperatorUid, RestoreSource};
-
-/// One sub-task's chain, ready to run.
-pub trait Task {
-    /// Runs until the end of input.
-    ///
-    /// # Errors
-    /// The task was stopped; its context has the reason.
-    fn run(&mut self) -> Result<(), Stopped>;
-
-    /// Where its source is, for people, when a record has ended it by a panic.
-    fn place(&self) -> Option<String> {
-        None
-    }
-}
+pub(crate) use checkpoints::OperatorUid;
+pub(super) use checkpoints::{COUNTERS, IN_FLIGHT};
 
 /// Why a task stopped before the end of its input.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,9 +41,8 @@ pub(crate) enum StopReason {
 /// What a sub-task needs from the outside; shared with every thread that it may start.
 pub(crate) struct TaskEnvironment {
     pub(crate) attempt: ExecutionAttemptId,
-    pub(crate) flow: Arc<Flow>,
+    pub(crate) plan: Arc<Plan>,
     pub(crate) mailbox: Receiver<Mail>,
-    pub(crate) wiring: Arc<Wiring>,
     pub(crate) progress: Arc<ProgressCounters>,
     pub(crate) clock: ProcessingClock,
     pub(crate) waker: TaskWaker,
@@ -76,8 +55,6 @@ pub(crate) struct TaskEnvironment {
     pub(crate) notices: Arc<Notices>,
     /// None: the job takes no checkpoints.
     pub(crate) checkpoints: Option<TaskCheckpoints>,
-    /// Where its keyed state is.
-    pub(crate) state: StatePlace,
 }
 
 /// A sub-task's view of its job; a handle, cheap to clone, that stays on the sub-task's thread.
@@ -92,30 +69,20 @@ struct Inner {
     collected: RefCell<Vec<CollectedRecords>>,
     /// The earliest time by the clock at which an operator of the chain wants to be called.
     wake_at: Cell<Option<Timestamp>>,
-    checkpoints: state::Progress,
-    /// What the sub-task starts from, while it is being opened.
-    restored: RefCell<Option<Restored>>,
-    /// The store of keyed state, if it is on disk.
-    #[cfg(feature = "rocksdb")]
-    store: RefCell<Option<Rc<RocksStore>>>,
+    checkpoints: checkpoints::Progress,
+    /// Unset until the sub-task is set up.
+    backend: OnceCell<StateBackend>,
 }
 
 impl TaskContext {
     pub(crate) fn new(environment: TaskEnvironment) -> Self {
-        let stop = RefCell::default();
-        let collected = RefCell::default();
-        let wake_at = Cell::new(None);
-        let checkpoints = state::Progress::default();
-        let restored = RefCell::default();
         let inner = Inner {
             environment,
-            stop,
-            collected,
-            wake_at,
-            checkpoints,
-            restored,
-            #[cfg(feature = "rocksdb")]
-            store: RefCell::default(),
+            stop: RefCell::default(),
+            collected: RefCell::default(),
+            wake_at: Cell::new(None),
+            checkpoints: checkpoints::Progress::default(),
+            backend: OnceCell::new(),
         };
         Self { inner: Rc::new(inner) }
     }
@@ -136,20 +103,30 @@ impl TaskContext {
 
     /// How many sub-tasks this one's vertex has.
     pub(crate) fn parallelism(&self) -> u32 {
-        let vertex = self.flow().graph().vertex(self.attempt().vertex.vertex);
+        let vertex = self.plan().graph.vertex(self.attempt().vertex.vertex);
         vertex.map_or(1, |vertex| vertex.parallelism)
     }
 
-    pub(crate) fn flow(&self) -> &Flow {
-        &self.inner.environment.flow
+    /// The key groups that this sub-task owns.
+    pub(crate) fn key_groups(&self) -> KeyGroupRange {
+        self.inner.environment.key_groups.clone()
+    }
+
+    /// Among how many key groups the keys of this vertex are distributed.
+    pub(crate) fn max_parallelism(&self) -> u32 {
+        self.plan().max_parallelism(self.attempt().vertex.vertex)
+    }
+
+    pub(crate) fn plan(&self) -> &Plan {
+        &self.inner.environment.plan
     }
 
     pub(crate) fn mode(&self) -> RuntimeMode {
-        self.flow().mode()
+        self.plan().mode
     }
 
     pub(crate) fn operator_name(&self, operator: OperatorIndex) -> Rc<str> {
-        self.flow().operator_name(operator).into()
+        self.plan().operator_name(operator).into()
     }
 
     pub(crate) fn mailbox(&self) -> &Receiver<Mail> {
@@ -244,8 +221,8 @@ impl TaskContext {
     /// A channel for people: its edge by the vertices' names, and both sub-tasks.
     #[cold]
     pub(crate) fn describe(&self, channel: ChannelId) -> String {
-        let name = |vertex| self.flow().graph().vertex(vertex).map(JobVertex::name).unwrap_or_default();
-        let JobEdge { source, target, .. } = self.flow().edge(channel.edge);
+        let name = |vertex| self.plan().graph.vertex(vertex).map(JobVertex::name).unwrap_or_default();
+        let JobEdge { source, target, .. } = self.plan().edge(channel.edge);
         format!("{channel}, from {:?} #{} to {:?} #{}", name(source), channel.from, name(target), channel.to)
     }
 
@@ -317,45 +294,5 @@ impl TaskContext {
     /// How long the task may sleep; none: until there is input.
     pub(crate) fn until_due(&self) -> Option<Duration> {
         self.inner.environment.clock.until(self.inner.wake_at.get()?)
-    }
-
-    /// The channels to the sub-tasks that consume what leaves by this port, edge by edge.
-    pub(crate) fn outputs(&self, port: OutputPort) -> Result<Vec<OutputEdge>, Failure> {
-        let vertex = self.attempt().vertex.vertex;
-        self.flow().output_edges(vertex, port).map(|index| self.output_edge(index)).collect()
-    }
-
-    fn output_edge(&self, index: u32) -> Result<OutputEdge, Failure> {
-        let edge = self.flow().edge(index);
-        let half = |to| {
-            let channel = ChannelId { edge: index, from: self.subtask(), to };
-            let consumer = ExecutionVertexId { vertex: edge.target, subtask: to };
-            self.inner.environment.wiring.sender(channel, consumer).map(|half| (channel, half))
-        };
-        let halves = self.flow().consumers(index, self.subtask()).map(|to| half(SubtaskIndex(to)));
-        let halves = halves.collect::<Result<_, _>>().map_err(|lost| self.connection_failure(&lost))?;
-        let timed = self.flow().is_timed(index);
-        let max_parallelism = self.flow().max_parallelism(edge.target);
-        Ok(OutputEdge { halves, timed, max_parallelism })
-    }
-
-    /// The channels from every sub-task that this one consumes, with records of this type.
-    pub(crate) fn input_gate(&self, record_type: &'static str) -> Result<InputGate, Failure> {
-        let mut channels = Vec::new();
-        for index in self.flow().input_edges(self.attempt().vertex.vertex) {
-            let source = self.flow().edge(index).source;
-            let mut restored = self.restored_in_flight(index, record_type)?;
-            for from in self.flow().producers(index, self.subtask()).map(SubtaskIndex) {
-                let channel = ChannelId { edge: index, from, to: self.subtask() };
-                let producer = ExecutionVertexId { vertex: source, subtask: from };
-                let half = self.inner.environment.wiring.receiver(channel, producer);
-                let half = half.map_err(|lost| self.connection_failure(&lost))?;
-                channels.push(InputChannel::new(channel, half, restored.remove(&from.0).unwrap_or_default()));
-            }
-            if let Some(from) = restored.keys().next() {
-                return Err(self.gone_producer(index, *from));
-            }
-        }
-        InputGate::new(channels, record_type, self.checkpointing_mode(), self.clone()).with_restored_time()
     }
 }

@@ -1,0 +1,102 @@
+//! The flow as plain data: what a running sub-task may ask about its job.
+
+mod output;
+
+use std::ops::Range;
+
+use tidemill_model::id::{JobVertexId, SubtaskIndex};
+use tidemill_model::job::RuntimeMode;
+use tidemill_model::job_graph::{JobEdge, JobGraph};
+
+pub use self::output::{FileOutput, RollingOutput, StagedOutput};
+use crate::id::{OperatorIndex, OutputIndex, OutputPort};
+use crate::runtime::counter::Counters;
+
+/// A job without its code. Every process that runs the program builds the same plan.
+#[derive(Clone)]
+pub(crate) struct Plan {
+    pub(crate) graph: JobGraph,
+    /// By the index of the graph's edge.
+    pub(crate) edges: Vec<EdgePlan>,
+    /// `Batch` or `Streaming`.
+    pub(crate) mode: RuntimeMode,
+    pub(crate) operator_names: Vec<String>,
+    pub(crate) operator_uids: Vec<String>,
+    /// File outputs, each with the vertex of its sink.
+    pub(crate) outputs: Vec<(FileOutput, JobVertexId)>,
+    pub(crate) counters: Counters,
+    /// Whether event time starts again when the job is restored from a savepoint.
+    pub(crate) ignores_watermarks: bool,
+}
+
+/// What the runtime knows of an edge beyond the graph.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct EdgePlan {
+    pub(crate) port: OutputPort,
+    /// Whether a producer gives records event times that something behind the edge needs.
+    pub(crate) timed: bool,
+}
+
+impl Plan {
+    pub(crate) fn output(&self, index: OutputIndex) -> &FileOutput {
+        &self.outputs[index.0].0
+    }
+
+    pub(crate) fn operator_name(&self, operator: OperatorIndex) -> &str {
+        &self.operator_names[operator.0]
+    }
+
+    pub(crate) fn operator_uid(&self, operator: OperatorIndex) -> &str {
+        &self.operator_uids[operator.0]
+    }
+
+    /// The graph's edge of this index.
+    ///
+    /// # Panics
+    /// There is none: indices come from this plan.
+    pub(crate) fn edge(&self, index: u32) -> JobEdge {
+        self.graph.edges[usize::try_from(index).expect("a u32 fits")]
+    }
+
+    /// Whether records carry their event times over this edge.
+    pub(crate) fn is_timed(&self, index: u32) -> bool {
+        self.edges[usize::try_from(index).expect("a u32 fits")].timed
+    }
+
+    /// By which output of its source records come to this edge.
+    pub(crate) fn port(&self, index: u32) -> OutputPort {
+        self.edges[usize::try_from(index).expect("a u32 fits")].port
+    }
+
+    /// The edges on which records leave a vertex by this port.
+    pub(crate) fn output_edges(&self, vertex: JobVertexId, port: OutputPort) -> impl Iterator<Item = u32> {
+        let edges = (0u32..).zip(self.graph.edges.iter().zip(&self.edges));
+        edges.filter(move |(_, (edge, plan))| edge.source == vertex && plan.port == port).map(|(index, _)| index)
+    }
+
+    /// The edges on which records arrive at a vertex.
+    pub(crate) fn input_edges(&self, vertex: JobVertexId) -> impl Iterator<Item = u32> {
+        (0u32..).zip(&self.graph.edges).filter(move |(_, edge)| edge.target == vertex).map(|(index, _)| index)
+    }
+
+    /// The consumers on this edge of what a producer sends.
+    pub(crate) fn consumers(&self, index: u32, from: SubtaskIndex) -> Range<u32> {
+        let edge = self.edge(index);
+        edge.partitioning.consumers(from, self.parallelism(edge.source), self.parallelism(edge.target))
+    }
+
+    /// The producers on this edge of what a consumer gets.
+    pub(crate) fn producers(&self, index: u32, to: SubtaskIndex) -> Range<u32> {
+        let edge = self.edge(index);
+        edge.partitioning.producers(to, self.parallelism(edge.source), self.parallelism(edge.target))
+    }
+
+    fn parallelism(&self, vertex: JobVertexId) -> u32 {
+        self.graph.vertex(vertex).map_or(1, |vertex| vertex.parallelism)
+    }
+
+    /// How many key groups a vertex has.
+    pub(crate) fn max_parallelism(&self, vertex: JobVertexId) -> u32 {
+        self.graph.vertex(vertex).map_or(1, |vertex| vertex.max_parallelism)
+    }
+}

@@ -1,0 +1,24 @@
+//! A sub-task's two phases: its chain is opened from a [`TaskSetup`], and then runs with a [`TaskContext`].
+
+mod context;
+mod setup;
+
+pub use self::context::TaskContext;
+pub(crate) use self::context::{OperatorUid, StopReason, TaskEnvironment};
+pub use self::setup::TaskSetup;
+pub(crate) use self::setup::{OutputEdge, RestoreSource, SideOutput, SidePort, StatePlace, TaskResources};
+use crate::push::Stopped;
+
+/// One sub-task's chain, ready to run.
+pub trait Task {
+    /// Runs until the end of input.
+    ///
+    /// # Errors
+    /// The task was stopped; its context has the reason.
+    fn run(&mut self) -> Result<(), Stopped>;
+
+    /// Where its source is, for people, when a record has ended it by a panic.
+    fn place(&self) -> Option<String> {
+        None
+    }
+}

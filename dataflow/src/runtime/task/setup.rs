@@ -1,0 +1,163 @@
+//! What a sub-task needs only while its chain is opened: restored state, channels, tables and side outputs.
+
+mod in_flight;
+mod restored;
+mod store;
+
+use std::any::Any;
+use std::sync::Arc;
+
+use tidemill_failpoint::FailPoint;
+use tidemill_model::execution::{Accumulators, Failure, FailureKind};
+use tidemill_model::id::{ExecutionVertexId, SubtaskIndex};
+use tidemill_model::key::Key;
+use tidemill_storage::JobStorage;
+
+pub(crate) use self::store::StatePlace;
+use super::context::{COUNTERS, TaskContext};
+use crate::engine::snapshot::{StateId, StateType};
+use crate::id::{OperatorIndex, OutputPort};
+use crate::push::Stopped;
+use crate::record::{self, Control, Data};
+use crate::runtime::checkpoint::{EarlierState, Origin, Restored};
+use crate::runtime::network::ChannelId;
+use crate::runtime::wiring::{ReceivingHalf, SendingHalf, Wiring};
+use crate::state::{KeyedTable, StateBackend};
+
+/// Opens the parts of one sub-task's chain. It is dropped before the first record, and the restored snapshot with it.
+pub struct TaskSetup {
+    context: TaskContext,
+    wiring: Arc<Wiring>,
+    side_outputs: Arc<[SideOutput]>,
+    backend: StateBackend,
+    /// `None`: the sub-task starts without state.
+    restored: Option<Restored>,
+}
+
+/// What the executor provides for a [`TaskSetup`].
+pub(crate) struct TaskResources {
+    pub(crate) wiring: Arc<Wiring>,
+    pub(crate) side_outputs: Arc<[SideOutput]>,
+    pub(crate) state: StatePlace,
+    /// `None`: the sub-task starts without state.
+    pub(crate) restore: Option<RestoreSource>,
+}
+
+/// What a sub-task starts from, and where its files are.
+pub(crate) struct RestoreSource {
+    pub(crate) earlier: Vec<EarlierState>,
+    pub(crate) storage: JobStorage,
+    pub(crate) origin: Origin,
+}
+
+/// Where records leave on one edge.
+pub(crate) struct OutputEdge {
+    pub(crate) halves: Vec<(ChannelId, SendingHalf)>,
+    /// Whether something behind the edge needs the records' event times.
+    pub(crate) timed: bool,
+    /// How many key groups the consuming vertex has.
+    pub(crate) max_parallelism: u32,
+}
+
+/// A side output that the program reads.
+pub(crate) struct SideOutput {
+    pub(crate) operator: OperatorIndex,
+    pub(crate) tag: String,
+    pub(crate) record_type: &'static str,
+    pub(crate) port: OutputPort,
+    pub(crate) open: OpenSidePort,
+}
+
+type OpenSidePort = fn(OutputPort, &TaskSetup) -> Result<Box<dyn SidePort>, Failure>;
+
+/// The sending end of a side output, whatever its record type.
+pub(crate) trait SidePort {
+    fn control(&mut self, control: Control) -> Result<(), Stopped>;
+    fn flush(&mut self) -> Result<(), Stopped>;
+    fn as_any(&mut self) -> &mut dyn Any;
+}
+
+impl TaskSetup {
+    /// Opens the snapshot to restore and the store of keyed state.
+    pub(crate) fn open(context: &TaskContext, resources: TaskResources) -> Result<Self, Failure> {
+        let TaskResources { wiring, side_outputs, state, restore } = resources;
+        let backend = StateBackend::heap(context.key_groups(), context.max_parallelism());
+        let mut setup = Self { context: context.clone(), wiring, side_outputs, backend, restored: None };
+        if let Some(source) = restore {
+            setup.open_snapshot(source)?;
+        }
+        setup.open_store(&state)?;
+        context.start(&setup.backend, setup.restored.as_ref().is_some_and(Restored::finished));
+        Ok(setup)
+    }
+
+    fn open_snapshot(&mut self, RestoreSource { earlier, storage, origin }: RestoreSource) -> Result<(), Failure> {
+        FailPoint::RestorePre.hit();
+        let context = &self.context;
+        let place = (context.subtask().0, context.parallelism());
+        let restored =
+            Restored::open(earlier, &storage, place, origin).map_err(|error| context.restore_failure(&error))?;
+        self.check_in_flight(&restored).map_err(|error| context.restore_failure(&error))?;
+        self.restored = Some(restored);
+        if origin == Origin::Checkpoint {
+            for counted in self.restored_values::<Accumulators>(&context.first_uid().state(COUNTERS))? {
+                context.plan().counters.go_on(context.attempt(), counted);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the context that the chain keeps while it runs.
+    #[must_use]
+    pub fn context(&self) -> &TaskContext {
+        &self.context
+    }
+
+    pub(crate) fn backend(&self) -> &StateBackend {
+        &self.backend
+    }
+
+    /// Opens the table of a keyed state and restores it.
+    pub(crate) fn open_table<K: Key, V: Data>(
+        &self,
+        id: &StateId,
+        wanted: StateType<'_>,
+    ) -> Result<KeyedTable<K, V>, Failure> {
+        let checked = record::check::<K>().and_then(|()| record::check::<V>());
+        checked.map_err(|error| self.context.failure(FailureKind::InvalidInput, None, error.to_string()))?;
+        let mut table = self.backend.table(id);
+        self.restore_keyed(id, wanted, |section| table.restore_section(section))?;
+        Ok(table)
+    }
+
+    pub(crate) fn side_outputs(&self, operator: OperatorIndex) -> impl Iterator<Item = &SideOutput> {
+        self.side_outputs.iter().filter(move |side| side.operator == operator)
+    }
+
+    /// Opens the receiving half of an input channel.
+    pub(crate) fn receiver(&self, channel: ChannelId) -> Result<ReceivingHalf, Failure> {
+        let producer =
+            ExecutionVertexId { vertex: self.context.plan().edge(channel.edge).source, subtask: channel.from };
+        self.wiring.receiver(channel, producer).map_err(|lost| self.context.connection_failure(&lost))
+    }
+
+    /// The channels to the sub-tasks that consume what leaves by this port, edge by edge.
+    pub(crate) fn outputs(&self, port: OutputPort) -> Result<Vec<OutputEdge>, Failure> {
+        let vertex = self.context.attempt().vertex.vertex;
+        self.context.plan().output_edges(vertex, port).map(|index| self.output_edge(index)).collect()
+    }
+
+    fn output_edge(&self, index: u32) -> Result<OutputEdge, Failure> {
+        let edge = self.context.plan().edge(index);
+        let half = |to| {
+            let channel = ChannelId { edge: index, from: self.context.subtask(), to };
+            let consumer = ExecutionVertexId { vertex: edge.target, subtask: to };
+            self.wiring.sender(channel, consumer).map(|half| (channel, half))
+        };
+        let halves = self.context.plan().consumers(index, self.context.subtask()).map(|to| half(SubtaskIndex(to)));
+        let halves = halves.collect::<Result<_, _>>().map_err(|lost| self.context.connection_failure(&lost))?;
+        let timed = self.context.plan().is_timed(index);
+        let max_parallelism = self.context.plan().max_parallelism(edge.target);
+        Ok(OutputEdge { halves, timed, max_parallelism })
+    }
+}
