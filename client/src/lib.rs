@@ -65,9 +65,8 @@ pub use tidemill_dataflow::format::BadRecord;
 pub use tidemill_dataflow::function::{
     Aggregate, AsyncOptions, BroadcastProcessFunction, CoProcessFunction, Collector, KeyedBroadcastProcessFunction,
     KeyedCoProcessFunction, KeyedContext, KeyedProcessFunction, OutputTag, ProcessContext, ProcessFunction,
-    ProcessWindowFunction, TimeDomain, Timer, WindowContext,
+    ProcessWindowFunction, TimeDomain, Timer, WatermarkGenerator, WindowContext,
 };
-pub use tidemill_dataflow::operator::WatermarkGenerator;
 pub use tidemill_dataflow::pipe::Pipe;
 pub use tidemill_dataflow::record::Data;
 pub use tidemill_dataflow::runtime::counter::Counter;

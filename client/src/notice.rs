@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use tidemill_dataflow::flow::Flow;
-use tidemill_dataflow::operator::window::LATE_RECORDS_DROPPED;
+use tidemill_dataflow::function::LATE_RECORDS_DROPPED;
 use tidemill_dataflow::runtime::source::LINES_NOT_UTF_8;
 use tidemill_model::execution::Accumulators;
 use tidemill_model::id::JobId;
@@ -94,11 +94,11 @@ pub(crate) fn unseen_output(name: &str, flow: &Flow) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use tidemill_dataflow::flow::FlowBuilder;
-    use tidemill_dataflow::pipe::FromSource;
+    use tidemill_dataflow::format::TextFormat;
     use tidemill_dataflow::runtime::counter::Counters;
+    use tidemill_dataflow::runtime::sink::FileSink;
     use tidemill_dataflow::runtime::sink::staged::StagedOutput;
-    use tidemill_dataflow::runtime::sink::{FileSink, TextFormat};
-    use tidemill_dataflow::runtime::source::SequenceSource;
+    use tidemill_dataflow::runtime::source::{FromSource, SequenceSource};
     use tidemill_model::config::{Configuration, Scope};
     use tidemill_model::job::RuntimeMode;
 

@@ -88,6 +88,7 @@
 //! A [`TimeToLive`] uses the machine's clock. Expired values are never returned. They are removed on access, and
 //! incrementally: each batch of records cleans up a few table slots.
 
-pub use tidemill_dataflow::state::{
-    AggregatingState, ListState, MapState, ReducingState, StateDescriptor, StateRegistry, TimeToLive, ValueState,
+pub use tidemill_dataflow::function::{
+    AggregatingState, ListState, MapState, ReducingState, StateRegistry, ValueState,
 };
+pub use tidemill_dataflow::state::{StateDescriptor, TimeToLive};

@@ -1,8 +1,7 @@
 //! `from_collection`: a source of in-memory records.
 
-use tidemill_dataflow::pipe::FromSource;
 use tidemill_dataflow::record::Data;
-use tidemill_dataflow::runtime::source::CollectionSource;
+use tidemill_dataflow::runtime::source::{CollectionSource, FromSource};
 
 use super::DataStream;
 use crate::environment::Environment;

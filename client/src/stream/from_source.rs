@@ -1,6 +1,6 @@
 //! `from_source`: user-defined sources.
 
-use tidemill_dataflow::operator::WatermarkGenerator;
+use tidemill_dataflow::function::WatermarkGenerator;
 use tidemill_dataflow::runtime::source::{FromSplits, NoTimes, Source, WithTimes};
 
 use super::{DataStream, WatermarkStrategy};

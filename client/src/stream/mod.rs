@@ -35,10 +35,10 @@ mod time;
 mod union;
 mod window;
 
-use tidemill_dataflow::flow::{OperatorIndex, VertexIndex};
-use tidemill_dataflow::pipe::{FromSource, Input, Pipe};
+use tidemill_dataflow::flow::{OperatorIndex, VertexIndex, add_source};
+use tidemill_dataflow::pipe::{Input, Pipe};
 use tidemill_dataflow::record::Data;
-use tidemill_dataflow::runtime::source::{FromSplits, PlainSource, Source, Times, add_source};
+use tidemill_dataflow::runtime::source::{FromSource, FromSplits, PlainSource, Source, Times};
 
 use crate::environment::Environment;
 

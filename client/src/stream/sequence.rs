@@ -2,8 +2,7 @@
 
 use std::ops::{Range, RangeFrom};
 
-use tidemill_dataflow::pipe::FromSource;
-use tidemill_dataflow::runtime::source::SequenceSource;
+use tidemill_dataflow::runtime::source::{FromSource, SequenceSource};
 
 use super::DataStream;
 use crate::environment::Environment;

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use tidemill_dataflow::flow::{OperatorIndex, OutputIndex, VertexIndex};
+use tidemill_dataflow::format::Format;
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_dataflow::runtime::sink::staged::StagedOutput;
-use tidemill_dataflow::runtime::sink::{FileSink as FileOutput, Format, Sink};
+use tidemill_dataflow::runtime::sink::{FileSink as FileOutput, Sink};
 
 use super::DataStream;
 use crate::environment::Environment;

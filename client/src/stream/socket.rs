@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use tidemill_dataflow::pipe::FromSource;
-use tidemill_dataflow::runtime::source::{Reconnect, SocketTextSource};
+use tidemill_dataflow::runtime::source::{FromSource, Reconnect, SocketTextSource};
 
 use super::DataStream;
 use crate::environment::Environment;

@@ -3,8 +3,8 @@
 use std::fmt::Display;
 use std::path::Path;
 
+use tidemill_dataflow::format::TextFormat;
 use tidemill_dataflow::pipe::Pipe;
-use tidemill_dataflow::runtime::sink::TextFormat;
 
 use super::{DataStream, FileSink};
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tidemill_dataflow::engine::watermark_clock::WatermarkClock;
 use tidemill_dataflow::flow::{self, WatermarkAlignment};
-use tidemill_dataflow::operator::{AssignTimestamps, BoundedOutOfOrderness, WatermarkGenerator};
+use tidemill_dataflow::function::{BoundedOutOfOrderness, WatermarkGenerator};
+use tidemill_dataflow::operator::AssignTimestamps;
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_dataflow::runtime::source::WithTimes;
 

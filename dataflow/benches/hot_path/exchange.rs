@@ -7,10 +7,10 @@ use crossbeam_channel::Receiver;
 use tidemill_dataflow::flow::{Flow, FlowBuilder, UnkeyedPartitioning};
 use tidemill_dataflow::key_selector::ComputedKey;
 use tidemill_dataflow::operator::Map;
-use tidemill_dataflow::pipe::{FromSource, Input};
+use tidemill_dataflow::pipe::Input;
 use tidemill_dataflow::runtime::counter::Counters;
 use tidemill_dataflow::runtime::sink::FunctionSink;
-use tidemill_dataflow::runtime::source::SequenceSource;
+use tidemill_dataflow::runtime::source::{FromSource, SequenceSource};
 use tidemill_model::job::RuntimeMode;
 
 use crate::job::Job;

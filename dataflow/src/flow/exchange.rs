@@ -17,25 +17,8 @@ use crate::operator::Combine;
 use crate::pipe::Pipe;
 use crate::push::Push;
 use crate::record::{self, Data};
-use crate::runtime::partition::{CustomPartitioner, HashPartitioner, PortPartitioner};
+use crate::runtime::exchange::partition::{CustomPartitioner, HashPartitioner, PortPartitioner, UnkeyedPartitioning};
 use crate::runtime::task::{SideOutput, TaskSetup};
-
-/// How records find their consumer when no key decides.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum UnkeyedPartitioning {
-    /// The consumer of the same number.
-    Forward,
-    /// Round robin among all.
-    Rebalance,
-    /// Round robin among a share of the consumers.
-    Rescale,
-    /// By chance.
-    Shuffle,
-    /// The first.
-    Global,
-    /// All.
-    Broadcast,
-}
 
 impl FlowBuilder {
     /// Leads what leaves the chain `source` to `target`.

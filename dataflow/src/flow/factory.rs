@@ -9,7 +9,7 @@ use super::UnkeyedPartitioning;
 use crate::pipe::{Input, Pipe};
 use crate::push::Push;
 use crate::record::{self, Data};
-use crate::runtime::partition::UnkeyedPartitioner;
+use crate::runtime::exchange::partition::UnkeyedPartitioner;
 use crate::runtime::sink::Sink;
 use crate::runtime::task::{Task, TaskSetup};
 

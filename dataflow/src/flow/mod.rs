@@ -6,6 +6,7 @@ mod exchange;
 mod factory;
 mod files;
 mod resolve;
+mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -24,10 +25,11 @@ use crate::runtime::sink::{Claim, Committer, FileOutput};
 use crate::runtime::task::{SideOutput, Task, TaskSetup};
 
 pub use crate::id::{OperatorIndex, OutputIndex, OutputPort};
+pub use crate::runtime::exchange::partition::UnkeyedPartitioning;
 pub use builder::{FlowBuilder, VertexIndex};
 pub use error::Error;
-pub use exchange::UnkeyedPartitioning;
 pub(crate) use factory::{MakeTask, TaskFactory, exchanging};
+pub use source::add_source;
 
 /// How far a source may be ahead of others.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::*;
-use crate::pipe::FromSource;
+use crate::format::TextFormat;
 use crate::runtime::sink::staged::StagedOutput;
-use crate::runtime::sink::{DiscardSink, FileSink, TextFormat};
-use crate::runtime::source::SequenceSource;
+use crate::runtime::sink::{DiscardSink, FileSink};
+use crate::runtime::source::{FromSource, SequenceSource};
 
 /// Sinks on files, each with its path and whether it is rolling; the sources of those on "/endless..." have no end.
 fn files(sinks: &[(&str, bool)]) -> Result<Flow, Error> {

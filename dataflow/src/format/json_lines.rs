@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{BadLine, LineDecoder, LineFormat, text};
-use crate::runtime::sink::Format;
+use crate::format::Format;
 
 /// Maximum length of invalid JSON in error messages.
 const SHOWN_CHARS: usize = 20;

@@ -3,11 +3,13 @@
 mod bad_record;
 mod csv;
 mod json_lines;
+mod output;
 mod shape;
 
 pub use bad_record::{BadLine, BadRecord};
 pub use csv::{CsvDecoder, CsvLines, Extent, Quoting, Values};
 pub use json_lines::JsonLines;
+pub use output::{Format, TextFormat};
 
 /// A format that decodes lines into records.
 pub trait LineFormat<T>: Clone + Send + Sync + 'static {

@@ -6,10 +6,10 @@ use tidemill_model::key::Key;
 
 use super::{Collector, Either, KeyedContext, ProcessContext, ProcessFunction, Timer};
 use crate::engine::snapshot::Form;
+use crate::function::StateRegistry;
 use crate::id::Subtask;
 use crate::key_selector::KeySelector;
 use crate::record::Data;
-use crate::state::StateRegistry;
 use crate::user_error::UserError;
 
 /// Makes any number of records of each record of a stream, by a state that a broadcast stream changes.

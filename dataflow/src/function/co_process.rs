@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 use tidemill_model::key::Key;
 
 use super::{Collector, KeyedContext, KeyedProcessFunction, ProcessContext, ProcessFunction, Timer};
+use crate::function::StateRegistry;
 use crate::id::Subtask;
 use crate::key_selector::KeySelector;
 use crate::record::Data;
-use crate::state::StateRegistry;
 use crate::user_error::UserError;
 
 /// A record of one of two streams.

@@ -7,12 +7,16 @@ use super::{OutputTag, SideOutputs};
 use crate::engine::snapshot::{StateId, StateType};
 use crate::engine::state_shape::{StateKind, StateShape};
 use crate::engine::timers::{TimeDomain, TimerQueue};
+use crate::function::StateStore;
 use crate::id::OperatorIndex;
 use crate::push::Stopped;
 use crate::record::{Control, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::counter::Counter;
 use crate::runtime::task::{OperatorUid, TaskContext, TaskSetup};
-use crate::state::{FrozenTimers, StateStore, decode_entries};
+use crate::state::{FrozenTimers, decode_entries};
+
+/// The counter of records that came too late for all their windows and were dropped.
+pub const LATE_RECORDS_DROPPED: &str = "late-records-dropped";
 
 /// What an un-keyed function sees.
 pub struct ProcessContext<'a> {
@@ -151,6 +155,8 @@ pub(crate) struct KeyedRuntime<K> {
     timers_kept: u64,
     /// Counts timers that were set too late to come due.
     ignored: Option<Counter>,
+    /// `None` until the first late record is dropped.
+    dropped: Option<Counter>,
     pub(crate) task: TaskContext,
 }
 
@@ -167,6 +173,7 @@ impl<K: Key> KeyedRuntime<K> {
             uid,
             timers_kept: 0,
             ignored: None,
+            dropped: None,
             task: setup.context().clone(),
         })
     }
@@ -200,6 +207,20 @@ impl<K: Key> KeyedRuntime<K> {
     fn ignore_timer(&mut self) {
         let counters = &self.task.plan().counters;
         self.ignored.get_or_insert_with(|| counters.counter(TIMERS_AFTER_END)).add(1);
+    }
+
+    /// Sends a late record to its side output. Without one, drops and counts it.
+    pub(crate) fn divert_late<T: Data>(
+        &mut self,
+        tag: Option<&OutputTag<T>>,
+        record: T,
+        time: Timestamp,
+    ) -> Result<(), Stopped> {
+        match tag {
+            Some(tag) => self.sides.emit(tag, record, time),
+            None => self.dropped.get_or_insert_with(|| self.task.plan().counters.counter(LATE_RECORDS_DROPPED)).add(1),
+        }
+        self.sides.check()
     }
 
     /// A watermark has come; answers how far event time is. After a restart sources begin anew to say how far they are.

@@ -8,6 +8,8 @@ mod collector;
 mod context;
 mod process;
 mod side_output;
+mod state;
+mod watermarks;
 mod window;
 
 pub use crate::engine::timers::TimeDomain;
@@ -16,11 +18,14 @@ pub use async_call::{AsyncCall, AsyncOptions};
 pub use broadcast::{BroadcastProcess, BroadcastProcessFunction, KeyedBroadcastProcessFunction, LeftKey};
 pub use co_process::{CoProcess, CoProcessFunction, Either, EitherKey, KeyedCoProcessFunction};
 pub use collector::Collector;
-pub use context::{KeyedContext, ProcessContext, Timer};
+pub use context::{KeyedContext, LATE_RECORDS_DROPPED, ProcessContext, Timer};
 pub use process::{KeyedProcessFunction, ProcessFunction};
 pub use side_output::OutputTag;
+pub use state::{AggregatingState, Error as StateError, ListState, MapState, ReducingState, StateRegistry, ValueState};
+pub use watermarks::{BoundedOutOfOrderness, WatermarkGenerator};
 pub use window::{ProcessWindowFunction, WindowContext};
 
 pub(crate) use async_call::AsyncOutcome;
 pub(crate) use context::KeyedRuntime;
 pub(crate) use side_output::{SideOutputs, open_side_port};
+pub(crate) use state::{PREPARED_TOGETHER, StateStore};

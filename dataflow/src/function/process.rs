@@ -3,9 +3,9 @@
 use tidemill_model::key::Key;
 
 use super::{Collector, KeyedContext, ProcessContext, Timer};
+use crate::function::StateRegistry;
 use crate::id::Subtask;
 use crate::record::Data;
-use crate::state::StateRegistry;
 use crate::user_error::UserError;
 
 /// Makes any number of records of each record, with a view of time and with side outputs.

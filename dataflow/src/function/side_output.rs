@@ -8,7 +8,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, Timestamp};
-use crate::runtime::partition::PortPartitioner;
+use crate::runtime::exchange::partition::PortPartitioner;
 use crate::runtime::task::{SidePort, TaskContext, TaskSetup};
 
 /// The name and record type of a side output.

@@ -6,14 +6,13 @@ use tidemill_model::execution::Failure;
 use tidemill_model::key::KeyHash;
 
 use super::keyed_process::{KeyedHost, check_states, hashed_key};
-use crate::function::{Either, KeyedBroadcastProcessFunction};
+use crate::function::{Either, KeyedBroadcastProcessFunction, PREPARED_TOGETHER};
 use crate::id::OperatorIndex;
 use crate::key_selector::KeySelector;
 use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
 use crate::runtime::task::{Task, TaskSetup};
-use crate::state::PREPARED_TOGETHER;
 
 /// A keyed exchange and a broadcast one, followed by a process function.
 pub struct KeyedBroadcastProcess<T, R, S, F> {

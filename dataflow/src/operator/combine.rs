@@ -8,7 +8,7 @@ use tidemill_model::key::Key;
 use crate::key_selector::KeySelector;
 use crate::push::{Push, Stopped, blame, blame_on, showing};
 use crate::record::{Control, Data, NO_TIME, Timestamp};
-use crate::runtime::partition::HashPartitioner;
+use crate::runtime::exchange::partition::HashPartitioner;
 use crate::state::Table;
 
 /// The most keys that are held back. In one process 4, 8 and 32 Ki cost the same; between processes more means less to

@@ -9,7 +9,6 @@ use tidemill_model::execution::Failure;
 use tidemill_model::key::{Key, KeyHash};
 
 use super::process::user_failure;
-use super::window::LATE_RECORDS_DROPPED;
 use crate::engine::interval_join::{Bounds, Buffers};
 use crate::engine::snapshot::StateType;
 use crate::engine::state_shape::{StateKind, StateShape};
@@ -20,7 +19,6 @@ use crate::key_selector::KeySelector;
 use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame_on};
 use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
-use crate::runtime::counter::Counter;
 use crate::runtime::task::{Task, TaskSetup};
 use crate::state::KeyedTable;
 use crate::user_error::UserError;
@@ -72,7 +70,7 @@ where
 
     fn fuse<N: Push<O> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let state = JoinState::open(self.bounds, self.operator, setup)?;
-        let operator = JoinOperator { join: self.clone(), state, hashes: Vec::new(), dropped: None, next };
+        let operator = JoinOperator { join: self.clone(), state, hashes: Vec::new(), next };
         Input::new().fuse(operator, setup)
     }
 
@@ -159,8 +157,6 @@ struct JoinOperator<L, R, S: KeySelector<Either<L, R>>, F, N> {
     join: IntervalJoin<L, R, S, F>,
     state: JoinState<S::Key, L, R>,
     hashes: Vec<KeyHash>,
-    /// `None` until the first late record is discarded.
-    dropped: Option<Counter>,
     next: N,
 }
 
@@ -219,12 +215,10 @@ where
             return Err(self.state.fail(&reason.into()));
         }
         let runtime = &mut self.state.runtime;
-        match (record, &self.join.late_left, &self.join.late_right) {
-            (Either::Left(left), Some(tag), _) => runtime.sides.emit(tag, left, time),
-            (Either::Right(right), _, Some(tag)) => runtime.sides.emit(tag, right, time),
-            _ => self.dropped.get_or_insert_with(|| runtime.task.plan().counters.counter(LATE_RECORDS_DROPPED)).add(1),
+        match record {
+            Either::Left(left) => runtime.divert_late(self.join.late_left.as_ref(), left, time),
+            Either::Right(right) => runtime.divert_late(self.join.late_right.as_ref(), right, time),
         }
-        runtime.sides.check()
     }
 }
 

@@ -10,14 +10,17 @@ use tidemill_model::key::{Key, KeyHash};
 use super::process::user_failure;
 use crate::engine::timers::TimeDomain;
 use crate::flow::OperatorIndex;
-use crate::function::{Collector, KeyedContext, KeyedProcessFunction, KeyedRuntime, ProcessContext, Timer};
+use crate::function::{
+    Collector, KeyedContext, KeyedProcessFunction, KeyedRuntime, PREPARED_TOGETHER, ProcessContext, StateRegistry,
+    Timer,
+};
 use crate::key_selector::KeySelector;
 use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame, blame_on, showing};
 use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
-use crate::runtime::sink::UserError;
 use crate::runtime::task::{Task, TaskSetup};
-use crate::state::{PREFETCH_DISTANCE, PREPARED_TOGETHER, StateRegistry};
+use crate::state::PREFETCH_DISTANCE;
+use crate::user_error::UserError;
 
 /// A keyed exchange followed by a process function.
 pub struct KeyedProcess<T, S, F> {

@@ -22,6 +22,6 @@ pub use keyed_process::KeyedProcess;
 pub use map::Map;
 pub use process::Process;
 pub use rolling::{AggregateFunction, FoldFunction, ReduceFunction, Rolling, RollingFunction};
-pub use watermarks::{AssignTimestamps, BoundedOutOfOrderness, WatermarkGenerator};
+pub use watermarks::AssignTimestamps;
 
 pub(crate) use combine::Combine;

@@ -1,56 +1,18 @@
 //! Event time: gives records their times, and tells downstream how far time has come.
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::job::RuntimeMode;
 
 use crate::engine::snapshot::StateId;
 use crate::engine::watermark_clock::WatermarkClock;
+use crate::function::WatermarkGenerator;
 use crate::id::OperatorIndex;
 use crate::pipe::{Pipe, Placement, Upstream};
 use crate::push::{Push, Stopped, blame, blame_on};
 use crate::record::{Control, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::task::{Task, TaskContext, TaskSetup};
-
-/// Says from the times of the records so far up to which time no more will come.
-pub trait WatermarkGenerator<T>: Clone + Send + Sync + 'static {
-    /// Takes a record with its time; an answer is sent at once, except in batch mode.
-    fn on_record(&mut self, record: &T, time: Timestamp) -> Option<Timestamp>;
-
-    /// The watermark that is sent now and then; none while nothing is known.
-    fn on_interval(&mut self) -> Option<Timestamp>;
-}
-
-/// Records are at most this much out of order.
-#[derive(Debug, Clone, Copy)]
-pub struct BoundedOutOfOrderness {
-    bound_ms: Timestamp,
-    /// [`NO_TIME`] before the first record.
-    latest: Timestamp,
-}
-
-impl BoundedOutOfOrderness {
-    /// A record comes at most `bound` (whole milliseconds) after one with a later time.
-    #[must_use]
-    pub fn new(bound: Duration) -> Self {
-        Self { bound_ms: Timestamp::try_from(bound.as_millis()).unwrap_or(Timestamp::MAX), latest: NO_TIME }
-    }
-}
-
-impl<T> WatermarkGenerator<T> for BoundedOutOfOrderness {
-    #[inline(always)]
-    fn on_record(&mut self, _record: &T, time: Timestamp) -> Option<Timestamp> {
-        self.latest = self.latest.max(time);
-        None
-    }
-
-    fn on_interval(&mut self) -> Option<Timestamp> {
-        // Another record of the latest time may come.
-        (self.latest != NO_TIME).then(|| self.latest.saturating_sub(self.bound_ms).saturating_sub(1))
-    }
-}
 
 /// A pipe whose records are given event times, and watermarks.
 pub struct AssignTimestamps<P, F, G> {

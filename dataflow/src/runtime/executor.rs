@@ -27,11 +27,11 @@ use crate::runtime::clock::ProcessingClock;
 use crate::runtime::counter::on_behalf_of;
 use crate::runtime::mailbox::{Mail, TaskWaker};
 use crate::runtime::network::Network;
+use crate::runtime::network::wiring::Wiring;
 pub use crate::runtime::progress::{Progress, ProgressWatch};
-use crate::runtime::source::{AlignedSubtask, SharedGroup};
 use crate::runtime::spawn::{TaskKind, spawn};
 use crate::runtime::task::{TaskEnvironment, TaskResources};
-use crate::runtime::wiring::Wiring;
+use crate::runtime::watermark_group::{AlignedSubtask, SharedGroup};
 
 pub use crate::runtime::event::{CollectedRecords, ExecutorEvent};
 

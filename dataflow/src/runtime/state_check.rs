@@ -17,8 +17,8 @@ use crate::runtime::clock::ProcessingClock;
 use crate::runtime::executor::checkpoint_failure;
 use crate::runtime::mailbox::TaskWaker;
 use crate::runtime::network::NoNetwork;
+use crate::runtime::network::wiring::Wiring;
 use crate::runtime::task::{RestoreSource, StatePlace, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
-use crate::runtime::wiring::Wiring;
 
 /// Asks every operator whether it can read the state that a savepoint has for it, of which a sample is decoded: one key
 /// group of each state, and some of the values of whole sub-tasks.

@@ -16,7 +16,7 @@ use super::handed_over::{HandedOver, Sizes};
 use super::table::Table;
 use super::table_cache::{Each, Revise, TableCache};
 use crate::record::Data;
-use crate::runtime::sink::UserError;
+use crate::user_error::UserError;
 
 mod disk;
 mod eviction;

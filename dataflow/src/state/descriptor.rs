@@ -8,8 +8,8 @@ use crate::engine::state_shape::StateKind;
 /// A plain name is one: `states.value("count")`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateDescriptor {
-    pub(super) name: String,
-    pub(super) time_to_live: Option<TimeToLive>,
+    pub(crate) name: String,
+    pub(crate) time_to_live: Option<TimeToLive>,
 }
 
 impl StateDescriptor {

@@ -16,7 +16,7 @@ use super::table::{NO_GUESS, Table};
 use super::table_cache::TableCache;
 use super::{FrozenState, Section};
 use crate::record::{self, Data};
-use crate::runtime::sink::UserError;
+use crate::user_error::UserError;
 
 /// Values by key, in the key groups that one sub-task owns.
 pub(crate) struct KeyedTable<K, V> {

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use tidemill_model::key::{Key, KeyHash};
 
+use super::any_state::{AnyState, Tables};
 use super::frozen::entries_of;
 use super::pages::Pages;
-use super::store::{AnyState, Tables};
 use super::time_to_live::Expiry;
 use super::{FrozenState, KeyedTable, Section};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data, Timestamp};
-use crate::runtime::sink::UserError;
+use crate::user_error::UserError;
 
 /// The elements of one key.
 ///
@@ -69,7 +69,7 @@ impl<T: Data> List<T> {
 /// The lists of one state.
 ///
 /// On disk, a large list moves into pages when it grows, and comes back whole when it is read.
-pub(super) struct ListTable<K, T> {
+pub(crate) struct ListTable<K, T> {
     /// An empty list marks a key that has pages.
     lists: KeyedTable<K, List<T>>,
     /// `None` on the heap.
@@ -81,7 +81,7 @@ pub(super) struct ListTable<K, T> {
 }
 
 impl<K: Key, T: Data> ListTable<K, T> {
-    pub(super) fn new(tables: &Tables<'_>, expiry: Option<Expiry>) -> Self {
+    pub(crate) fn new(tables: &Tables<'_>, expiry: Option<Expiry>) -> Self {
         let lists = tables.open();
         Self { pages: lists.is_on_disk().then(|| tables.open_pages()), lists, appends_owed: 0, expiry }
     }
@@ -114,12 +114,12 @@ impl<K: Key, T: Data> ListTable<K, T> {
         }
     }
 
-    pub(super) fn get(&mut self, hash: KeyHash, key: &K) -> &[T] {
+    pub(crate) fn get(&mut self, hash: KeyHash, key: &K) -> &[T] {
         self.load(hash, key, true);
         self.lists.get(hash, |other| other == key).map_or(&[], |list| &list.elements)
     }
 
-    pub(super) fn extend(&mut self, hash: KeyHash, key: &K, elements: impl IntoIterator<Item = T>) {
+    pub(crate) fn extend(&mut self, hash: KeyHash, key: &K, elements: impl IntoIterator<Item = T>) {
         let mut elements = elements.into_iter().peekable();
         if elements.peek().is_none() {
             return;
@@ -146,7 +146,7 @@ impl<K: Key, T: Data> ListTable<K, T> {
         }
     }
 
-    pub(super) fn set(&mut self, hash: KeyHash, key: &K, elements: Vec<T>) {
+    pub(crate) fn set(&mut self, hash: KeyHash, key: &K, elements: Vec<T>) {
         if let Some(pages) = self.pages_of(hash, key) {
             pages.drain(hash, key, drop);
         }
@@ -154,7 +154,7 @@ impl<K: Key, T: Data> ListTable<K, T> {
         self.extend(hash, key, elements);
     }
 
-    pub(super) fn clear(&mut self, hash: KeyHash, key: &K) -> Vec<T> {
+    pub(crate) fn clear(&mut self, hash: KeyHash, key: &K) -> Vec<T> {
         self.load(hash, key, false);
         self.lists.remove(hash, |other| other == key).map_or_else(Vec::new, |list| list.elements)
     }

@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 
 use tidemill_model::key::{Key, KeyHash};
 
+use super::any_state::{AnyState, Tables};
 use super::frozen::entries_of;
 use super::paged_map::PagedMaps;
 use super::state_table::MapTable;
-use super::store::{AnyState, Tables};
 use super::time_to_live::{Expiry, Timed};
 use super::{FrozenState, Section};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data};
-use crate::runtime::sink::UserError;
+use crate::user_error::UserError;
 
 /// The entries of one map state.
-pub(super) struct Maps<K, U, V>(pub(super) Box<dyn MapTable<K, U, V>>);
+pub(crate) struct Maps<K, U, V>(pub(crate) Box<dyn MapTable<K, U, V>>);
 
 impl<K: Key, U: Ord + Data, V: Data> Maps<K, U, V> {
-    pub(super) fn new(tables: &Tables<'_>, expiry: Option<Expiry>) -> Self {
+    pub(crate) fn new(tables: &Tables<'_>, expiry: Option<Expiry>) -> Self {
         match expiry {
             None => Self(open(tables)),
             Some(expiry) => Self(Box::new(TtlMap { entries: open(tables), expiry })),

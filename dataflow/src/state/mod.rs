@@ -1,5 +1,6 @@
 //! Keyed state: what operators remember for each key.
 
+mod any_state;
 mod backend;
 #[cfg(feature = "rocksdb")]
 mod cache;
@@ -10,14 +11,12 @@ mod frozen_timers;
 mod groups;
 #[cfg(feature = "rocksdb")]
 mod handed_over;
-mod handles;
 mod huge_pages;
 mod kept;
 mod keyed_table;
 mod list;
 mod look_ahead;
 mod map;
-mod merging;
 mod paged_map;
 mod pages;
 mod pane_tables;
@@ -26,7 +25,6 @@ mod prefetch;
 pub(crate) mod rocks;
 mod session_tables;
 mod state_table;
-mod store;
 mod stored;
 mod table;
 mod table_cache;
@@ -45,17 +43,19 @@ pub(crate) use session_tables::SessionTables;
 pub(crate) use table::{NO_GUESS, Table};
 
 pub use crate::engine::state_shape::StateKind;
+pub(crate) use any_state::{AnyState, Tables};
 pub use descriptor::{StateDescriptor, StateSchema};
 pub use frozen::FrozenState;
 pub(crate) use frozen::decode_entries;
 pub(crate) use frozen_timers::FrozenTimers;
-pub use handles::{AggregatingState, ListState, MapState, ReducingState, ValueState};
 pub use kept::Section;
 #[cfg(test)]
 pub(crate) use kept::tests::{FORMS, sections};
 pub(crate) use kept::{Frozen, FrozenValue, KeptValue};
+pub(crate) use list::ListTable;
+pub(crate) use map::Maps;
 pub use state_table::{MapTable, StateTable};
-pub use store::{Error, StateRegistry};
-pub(crate) use store::{PREPARED_TOGETHER, StateStore};
 pub use stored::{LaterFiles, PassedBarrier, StoreFiles, StoredState};
+pub(crate) use time_to_live::Expiry;
 pub use time_to_live::TimeToLive;
+pub(crate) use value::ValueTable;

@@ -6,7 +6,7 @@ use tidemill_model::key::{Key, KeyHash};
 
 use super::{FrozenState, KeyedTable, Section};
 use crate::record::{self, Data};
-use crate::runtime::sink::UserError;
+use crate::user_error::UserError;
 
 /// The values of one state in one sub-task, by key.
 ///

@@ -4,7 +4,7 @@ use tidemill_model::key::KeyHash;
 
 use super::FrozenState;
 use super::groups::Groups;
-use crate::runtime::sink::UserError;
+use crate::user_error::UserError;
 
 /// Shows a key with its value; answers whether to go on.
 pub(super) type Each<'a, K, V> = &'a mut dyn FnMut(KeyHash, K, V) -> bool;

@@ -12,7 +12,7 @@ use super::{FrozenState, Section};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data, Timestamp};
 use crate::runtime::clock::ProcessingClock;
-use crate::runtime::sink::UserError;
+use crate::user_error::UserError;
 
 /// For how long a state keeps a value, by the clock, after it was last written.
 ///
@@ -41,7 +41,7 @@ impl TimeToLive {
 
 /// A time to live with the clock that it goes by.
 #[derive(Debug, Clone)]
-pub(super) struct Expiry {
+pub(crate) struct Expiry {
     time_to_live: TimeToLive,
     clock: ProcessingClock,
     /// What was last used then or before had ended when the state was stored, perhaps by a shorter time to live.
@@ -49,58 +49,58 @@ pub(super) struct Expiry {
 }
 
 impl Expiry {
-    pub(super) fn new(time_to_live: TimeToLive, clock: ProcessingClock) -> Self {
+    pub(crate) fn new(time_to_live: TimeToLive, clock: ProcessingClock) -> Self {
         Self { time_to_live, clock, ended: Rc::new(Cell::new(Timestamp::MIN)) }
     }
 
     /// The time to live, to be stored with the state.
-    pub(super) fn stored(&self) -> StoredTimeToLive {
+    pub(crate) fn stored(&self) -> StoredTimeToLive {
         let TimeToLive { milliseconds, reads_count } = self.time_to_live;
         let ended = self.now().saturating_sub(milliseconds).max(self.ended.get());
         StoredTimeToLive { milliseconds: Some(milliseconds), reads_count, ended }
     }
 
     /// Goes on from what was stored.
-    pub(super) fn go_on(&self, from: StoredTimeToLive) {
+    pub(crate) fn go_on(&self, from: StoredTimeToLive) {
         self.ended.set(from.ended);
     }
 
-    pub(super) fn now(&self) -> Timestamp {
+    pub(crate) fn now(&self) -> Timestamp {
         self.clock.now()
     }
 
     /// Whether what was last used at `time` has ended.
-    pub(super) fn is_over(&self, time: Timestamp, now: Timestamp) -> bool {
+    pub(crate) fn is_over(&self, time: Timestamp, now: Timestamp) -> bool {
         time.saturating_add(self.time_to_live.milliseconds) <= now || time <= self.ended.get()
     }
 
-    pub(super) fn reads_count(&self) -> bool {
+    pub(crate) fn reads_count(&self) -> bool {
         self.time_to_live.reads_count
     }
 }
 
 /// A value with the time at which it was last used.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Timed<V> {
-    pub(super) value: V,
-    pub(super) time: Timestamp,
+pub(crate) struct Timed<V> {
+    pub(crate) value: V,
+    pub(crate) time: Timestamp,
 }
 
 impl<V> Timed<V> {
     /// The value, for a state that keeps it for ever now, unless it had ended.
-    pub(super) fn for_ever(self, was: StoredTimeToLive) -> Option<V> {
+    pub(crate) fn for_ever(self, was: StoredTimeToLive) -> Option<V> {
         (self.time > was.ended).then_some(self.value)
     }
 }
 
 /// A table whose values end; `B` keeps them, with their times.
-pub(super) struct TtlTable<B> {
+pub(crate) struct TtlTable<B> {
     table: B,
     expiry: Expiry,
 }
 
 impl<B> TtlTable<B> {
-    pub(super) fn new(table: B, expiry: Expiry) -> Self {
+    pub(crate) fn new(table: B, expiry: Expiry) -> Self {
         Self { table, expiry }
     }
 

@@ -2,24 +2,24 @@
 
 use tidemill_model::key::{Key, KeyHash};
 
+use super::any_state::AnyState;
 use super::frozen::entries_of;
 use super::state_table::StateTable;
-use super::store::AnyState;
 use super::time_to_live::{Expiry, Timed, TtlTable};
 use super::{FrozenState, KeyedTable, Section};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data};
-use crate::runtime::sink::UserError;
+use crate::user_error::UserError;
 
 /// Values by key. The plain table is apart from the others, so that no access to it is a virtual call.
-pub(super) enum ValueTable<K, V> {
+pub(crate) enum ValueTable<K, V> {
     Plain(KeyedTable<K, V>),
     Other(Box<dyn StateTable<K, V>>),
 }
 
 impl<K: Key, V: Data> ValueTable<K, V> {
     /// A table whose values end when there is an `expiry`; `tables` makes the one below.
-    pub(super) fn new(tables: &super::store::Tables<'_>, expiry: Option<Expiry>) -> Self {
+    pub(crate) fn new(tables: &super::any_state::Tables<'_>, expiry: Option<Expiry>) -> Self {
         match expiry {
             None => Self::Plain(tables.open()),
             Some(expiry) => Self::Other(Box::new(TtlTable::new(tables.open::<K, _>(), expiry))),
@@ -27,7 +27,7 @@ impl<K: Key, V: Data> ValueTable<K, V> {
     }
 
     #[inline]
-    pub(super) fn get(&mut self, hash: KeyHash, key: &K) -> Option<&V> {
+    pub(crate) fn get(&mut self, hash: KeyHash, key: &K) -> Option<&V> {
         match self {
             Self::Plain(table) => table.get(hash, |other| other == key),
             Self::Other(table) => table.get(hash, key),
@@ -35,7 +35,7 @@ impl<K: Key, V: Data> ValueTable<K, V> {
     }
 
     #[inline]
-    pub(super) fn get_mut(&mut self, hash: KeyHash, key: &K) -> Option<&mut V> {
+    pub(crate) fn get_mut(&mut self, hash: KeyHash, key: &K) -> Option<&mut V> {
         match self {
             Self::Plain(table) => table.get_mut(hash, |other| other == key),
             Self::Other(table) => table.get_mut(hash, key),
@@ -43,7 +43,7 @@ impl<K: Key, V: Data> ValueTable<K, V> {
     }
 
     #[inline]
-    pub(super) fn get_or_insert_with(&mut self, hash: KeyHash, key: &K, make: impl FnOnce() -> V) -> &mut V {
+    pub(crate) fn get_or_insert_with(&mut self, hash: KeyHash, key: &K, make: impl FnOnce() -> V) -> &mut V {
         match self {
             Self::Plain(table) => table.get_or_insert_with(hash, key, make),
             Self::Other(table) => {
@@ -54,7 +54,7 @@ impl<K: Key, V: Data> ValueTable<K, V> {
     }
 
     #[inline]
-    pub(super) fn put(&mut self, hash: KeyHash, key: &K, value: V) {
+    pub(crate) fn put(&mut self, hash: KeyHash, key: &K, value: V) {
         match self {
             Self::Plain(table) => table.put(hash, key, value),
             Self::Other(table) => table.put(hash, key, value),
@@ -62,7 +62,7 @@ impl<K: Key, V: Data> ValueTable<K, V> {
     }
 
     #[inline]
-    pub(super) fn remove(&mut self, hash: KeyHash, key: &K) -> Option<V> {
+    pub(crate) fn remove(&mut self, hash: KeyHash, key: &K) -> Option<V> {
         match self {
             Self::Plain(table) => table.remove(hash, |other| other == key),
             Self::Other(table) => table.remove(hash, key),

@@ -30,25 +30,22 @@ const ROWS: [&[&str]; 12] = [
         "runtime/event.rs",
         "runtime/mailbox.rs",
         "runtime/progress.rs",
-        "runtime/spawn.rs",
+        "runtime/role.rs", "runtime/spawn.rs", "runtime/watermark_group.rs",
     ],
-    &["plan.rs"],
+    &["plan.rs", "plan/"],
     &["state/"],
     &["runtime/checkpoint/"],
-    &["runtime/local_channel.rs", "runtime/network/", "runtime/wiring.rs"],
-    &["runtime/task.rs", "runtime/task/"],
-    &["runtime/gate.rs", "runtime/gate/", "runtime/output.rs", "runtime/partition.rs", "runtime/sending.rs"],
+    &["runtime/network/"],
+    &["runtime/task/"],
+    &["runtime/exchange/"],
     &["function/"],
     &["runtime/sink/", "runtime/source/"],
     &["ending.rs", "flow/", "operator/", "pipe.rs"],
     &["harness/", "runtime/executor.rs", "runtime/executor/", "runtime/process/", "runtime/state_check.rs"],
 ];
 
-/// How many names may be imported from a lower row: this number only ever goes down.
-const UPWARD_MAX: usize = 23;
-
-/// How many files may import each other in a circle: this number only ever goes down.
-const CIRCLE_MAX: usize = 18;
+/// The most files that may import each other in a circle.
+const CIRCLE_MAX: usize = 8;
 
 #[test]
 fn folders_of_the_data_flow_import_from_those_above_them() {
@@ -57,10 +54,7 @@ fn folders_of_the_data_flow_import_from_those_above_them() {
     let own: Vec<(String, String)> = sources.iter().filter_map(own).collect();
     let imports = imports(&own.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect::<Vec<_>>());
     report(&unplaced(&imports));
-    let upward = upward(&imports);
-    if upward.len() > UPWARD_MAX {
-        report(&upward);
-    }
+    report(&upward(&imports));
     report(&large(&circles(&imports), CIRCLE_MAX));
 }
 

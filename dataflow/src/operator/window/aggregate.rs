@@ -9,7 +9,7 @@ use crate::engine::state_shape::StateKind;
 use crate::engine::window::{Contents, Sharing, TimeWindow};
 use crate::function::{Aggregate, Collector, WindowContext};
 use crate::record::{Data, Timestamp};
-use crate::runtime::sink::UserError;
+use crate::user_error::UserError;
 
 /// A value that takes in one record after the other.
 pub trait Incremental<T>: Clone + Send + Sync + 'static {

@@ -7,7 +7,8 @@ use crate::engine::state_shape::StateKind;
 use crate::engine::window::{Contents, Sharing};
 use crate::function::{Collector, ProcessWindowFunction, WindowContext};
 use crate::record::{Data, Timestamp};
-use crate::runtime::sink::{Subtask, UserError};
+use crate::runtime::sink::Subtask;
+use crate::user_error::UserError;
 
 /// Keeps all records of a window.
 #[derive(Clone)]

@@ -9,7 +9,8 @@ use crate::engine::state_shape::StateKind;
 use crate::engine::window::{AnyEvictor, Contents, Sharing, Stamped};
 use crate::function::{Collector, WindowContext};
 use crate::record::{Data, Timestamp};
-use crate::runtime::sink::{Subtask, UserError};
+use crate::runtime::sink::Subtask;
+use crate::user_error::UserError;
 
 /// Whether there is an evictor, as a type: without one nothing is paid for it.
 pub trait Eviction<T: Data>: Clone + Debug + Send + Sync + 'static {

@@ -10,7 +10,7 @@ use crate::function::{Collector, KeyedRuntime, WindowContext};
 use crate::operator::process::user_failure;
 use crate::push::{Push, Stopped};
 use crate::record::Timestamp;
-use crate::runtime::sink::UserError;
+use crate::user_error::UserError;
 
 /// How many results are gathered before they are sent on.
 const RESULTS: usize = 256;

@@ -8,7 +8,7 @@ use crate::engine::state_shape::StateKind;
 use crate::engine::window::{Contents, Sharing};
 use crate::function::{Collector, Either, WindowContext};
 use crate::record::{Data, Timestamp};
-use crate::runtime::sink::UserError;
+use crate::user_error::UserError;
 
 /// What a window has of two streams.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,16 +23,14 @@ use crate::key_selector::KeySelector;
 use crate::pipe::{Input, Pipe, Placement};
 use crate::push::Push;
 use crate::record::{Data, Timestamp};
-use crate::runtime::sink::{Subtask, UserError};
+use crate::runtime::sink::Subtask;
 use crate::runtime::task::{Task, TaskSetup};
+use crate::user_error::UserError;
 
 pub use aggregate::{AggregateWindow, Folding, Incremental, NoMerge, Reducing, Typed};
 pub use elements::ProcessWindow;
 pub use evicting::{EvictingWindow, Eviction, NoEvictor};
 pub use joined::{CoGroupWindow, Sides};
-
-/// The counter of records that came too late for all their windows and were dropped.
-pub const LATE_RECORDS_DROPPED: &str = "late-records-dropped";
 
 /// The most keys that fire between two looks into the mailbox.
 const FIRED_PER_POLL: usize = 256;

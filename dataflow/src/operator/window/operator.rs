@@ -8,7 +8,7 @@ use tidemill_model::key::{Key, KeyHash};
 
 use super::host::{KeyHost, Works};
 use super::state::{Path, WindowState, arm, typed};
-use super::{LATE_RECORDS_DROPPED, SessionGap, Window, WindowFunction};
+use super::{SessionGap, Window, WindowFunction};
 use crate::engine::snapshot::StateId;
 use crate::engine::window::{Added, KeyWindows, Now, TimeDomain, Windowing};
 use crate::function::{Collector, OutputTag};
@@ -16,7 +16,6 @@ use crate::key_selector::KeySelector;
 use crate::operator::process::user_failure;
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
-use crate::runtime::counter::Counter;
 use crate::runtime::sink::Subtask;
 use crate::runtime::task::TaskSetup;
 use crate::state::{KeyedTable, PREFETCH_DISTANCE};
@@ -30,8 +29,6 @@ pub(super) struct WindowOperator<T, S: KeySelector<T>, G, F: WindowFunction<S::K
     pub(super) selector: S,
     pub(super) gap: G,
     late: Option<OutputTag<T>>,
-    /// Made when the first record is dropped.
-    dropped: Option<Counter>,
     hashes: Vec<KeyHash>,
     pub(super) operator: Rc<str>,
     pub(super) works: Works<S::Key, T, F>,
@@ -62,7 +59,6 @@ where
             selector: window.selector.clone(),
             gap: window.gap.clone(),
             late: window.late.clone(),
-            dropped: None,
             hashes: Vec::new(),
             operator,
             works: Works { function, runtime, out: Collector::default(), fired: false, error: None },
@@ -147,13 +143,7 @@ where
     #[inline(never)]
     pub(super) fn on_late(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
         let runtime = &mut self.works.runtime;
-        if let Some(tag) = &self.late {
-            runtime.sides.emit(tag, record, time);
-            return runtime.sides.check();
-        }
-        let counter = || runtime.task.plan().counters.counter(LATE_RECORDS_DROPPED);
-        self.dropped.get_or_insert_with(counter).add(1);
-        Ok(())
+        runtime.divert_late(self.late.as_ref(), record, time)
     }
 
     #[cold]

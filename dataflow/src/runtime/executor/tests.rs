@@ -12,14 +12,14 @@ use tidemill_model::slot::SlotId;
 
 use super::*;
 use crate::flow::FlowBuilder;
+use crate::format::TextFormat;
 use crate::key_selector::ComputedKey;
 use crate::operator::{Map, ReduceFunction, Rolling};
-use crate::pipe::FromSource;
 use crate::push::Stopped;
 use crate::runtime::counter::Counters;
 use crate::runtime::network::NoNetwork;
-use crate::runtime::sink::{DiscardSink, FileSink, TextFormat, staged::StagedOutput};
-use crate::runtime::source::SequenceSource;
+use crate::runtime::sink::{DiscardSink, FileSink, staged::StagedOutput};
+use crate::runtime::source::{FromSource, SequenceSource};
 use crate::runtime::task::{TaskContext, TaskSetup};
 
 fn job() -> JobId {

@@ -11,11 +11,13 @@ mod connection;
 mod ends;
 mod handshake;
 mod link;
+pub(crate) mod local_channel;
 pub(crate) mod message;
 mod socket;
 mod tcp;
 #[cfg(test)]
 mod tests;
+pub(crate) mod wiring;
 
 use tidemill_model::id::TaskManagerId;
 

@@ -2,23 +2,15 @@
 
 use std::os::fd::{BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixStream;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::io::FdFlags;
 use rustix::net::RecvFlags;
 
 use super::{Error, MAGIC};
+use crate::runtime::role;
 
 const CONTROL: RawFd = 3;
 const CONNECTIONS: RawFd = 4;
-
-/// Whether this process has taken its descriptors, which happens once.
-static TAKEN: AtomicBool = AtomicBool::new(false);
-
-/// Whether a task manager has started this process.
-pub(crate) fn is_executor() -> bool {
-    TAKEN.load(Ordering::SeqCst)
-}
 
 /// What was inherited.
 pub(super) struct Descriptors {
@@ -28,7 +20,7 @@ pub(super) struct Descriptors {
 
 /// Takes the descriptors, if an agent left them; else touches nothing.
 pub(super) fn inherited() -> Result<Option<Descriptors>, Error> {
-    if TAKEN.load(Ordering::SeqCst) {
+    if role::is_executor() {
         return Err(Error::Taken);
     }
     if !is_socket(CONTROL) || !magic_waits() {
@@ -37,7 +29,7 @@ pub(super) fn inherited() -> Result<Option<Descriptors>, Error> {
     if !is_socket(CONNECTIONS) {
         return Err(Error::Protocol { reason: "descriptor 4 is not a socket".into() });
     }
-    if TAKEN.swap(true, Ordering::SeqCst) {
+    if !role::become_executor() {
         return Err(Error::Taken);
     }
     let (control, connections) = take();
@@ -69,8 +61,8 @@ fn magic_waits() -> bool {
 fn take() -> (OwnedFd, OwnedFd) {
     #[expect(unsafe_code, reason = "an inherited descriptor has no owner in this program to take it from")]
     // SAFETY: both are open (`is_socket`). Only an agent writes the magic, and it does so on a socket that it passes
-    // down as 3 beside 4; so nothing in this process opened them, and nobody else owns them. `TAKEN` lets this happen
-    // once.
+    // down as 3 beside 4; so nothing in this process opened them, and nobody else owns them. `become_executor` lets
+    // this happen once.
     unsafe {
         (OwnedFd::from_raw_fd(CONTROL), OwnedFd::from_raw_fd(CONNECTIONS))
     }

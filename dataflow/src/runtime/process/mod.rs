@@ -25,7 +25,6 @@ use tidemill_model::job::{JobSpec, Program};
 
 use self::control::{ControlSocket, Event};
 use self::descriptor::Descriptors;
-pub(crate) use self::descriptor::is_executor;
 use super::network::message;
 use crate::flow::Flow;
 

@@ -34,12 +34,11 @@ use super::*;
 use crate::flow::FlowBuilder;
 use crate::key_selector::ComputedKey;
 use crate::operator::{ReduceFunction, Rolling};
-use crate::pipe::FromSource;
 use crate::runtime::counter::Counters;
 use crate::runtime::event::CollectedRecords;
 use crate::runtime::network::Handshake;
 use crate::runtime::sink::{CollectSink, DiscardSink, read_collected};
-use crate::runtime::source::SequenceSource;
+use crate::runtime::source::{FromSource, SequenceSource};
 
 /// Far beyond what any step takes: only a defect waits this long.
 const LIMIT: Duration = Duration::from_secs(60);

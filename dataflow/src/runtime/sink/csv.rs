@@ -9,7 +9,7 @@ mod rows;
 use serde::Serialize;
 
 use self::fields::{Error, Fields, Row};
-use super::file::Format;
+use crate::format::Format;
 
 pub use self::rows::{CsvRows, CsvStyle};
 

@@ -1,7 +1,5 @@
 //! A sink that writes records as text into files: staged ones, or parts that appear one after the other.
 
-use std::fmt::Display;
-use std::io::Write;
 use std::marker::PhantomData;
 use std::path::Path;
 use std::rc::Rc;
@@ -13,6 +11,7 @@ use super::Sink;
 use super::rolling::{PartsState, RollingParts};
 use super::staged::{self, StagedPart, StagedPosition};
 use crate::engine::snapshot::StateId;
+use crate::format::Format;
 use crate::id::{OperatorIndex, OutputIndex};
 use crate::plan::FileOutput;
 use crate::push::{Push, Stopped, blame_on};
@@ -22,38 +21,6 @@ use crate::runtime::task::{TaskContext, TaskSetup};
 
 /// How much text is held back before it is written.
 const TEXT_BYTES: usize = 128 * 1024;
-
-/// How a record becomes text.
-pub trait Format<T>: Clone + Send + Sync + 'static {
-    /// Whether each file begins with a line that is no record.
-    fn has_heading(&self) -> bool {
-        false
-    }
-
-    /// That line; `first` is the first record that is written, none: there is none.
-    ///
-    /// # Errors
-    /// There are no such files; the message says why.
-    fn heading(&mut self, _first: Option<&T>) -> Result<Vec<u8>, String> {
-        Ok(Vec::new())
-    }
-
-    /// Appends the record and what ends it.
-    ///
-    /// # Errors
-    /// The record has no such form; the message says why.
-    fn write(&mut self, record: &T, text: &mut Vec<u8>) -> Result<(), String>;
-}
-
-/// A record's `Display` form and a line end.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct TextFormat;
-
-impl<T: Display> Format<T> for TextFormat {
-    fn write(&mut self, record: &T, text: &mut Vec<u8>) -> Result<(), String> {
-        writeln!(text, "{record}").map_err(|error| error.to_string())
-    }
-}
 
 impl FileOutput {
     /// Opens the files of one sub-task, which may each begin with a heading.

@@ -26,7 +26,7 @@ pub use collect::{CollectSink, Error as CollectError, read_collected};
 pub use csv::{CsvFormat, CsvRows, CsvStyle};
 pub use discard::DiscardSink;
 pub(crate) use file::FILES;
-pub use file::{FileSink, Format, TextFormat};
+pub use file::FileSink;
 pub use function::{FunctionSink, SinkFunction};
 pub use owner::Claim;
 pub use pending::{PendingTransaction, pending_transactions};

@@ -11,7 +11,7 @@ use super::Sink;
 use crate::id::OperatorIndex;
 use crate::push::{Push, Stopped, blame_on};
 use crate::record::{Control, Data, Timestamp};
-use crate::runtime::process::is_executor;
+use crate::runtime::role::is_executor;
 use crate::runtime::task::{TaskContext, TaskSetup};
 
 /// How much text is held back at most.

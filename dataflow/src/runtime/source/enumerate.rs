@@ -2,19 +2,16 @@
 
 use std::collections::VecDeque;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tidemill_model::execution::Failure;
-use tidemill_model::job_graph::Partitioning;
 
-use super::{Boundedness, Discovery, Error, FromSplits, Source, SplitEnumerator, Times};
-use crate::flow::{FlowBuilder, MakeTask, VertexIndex};
+use super::{Discovery, Error, Source, SplitEnumerator};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::push::{Stopped, blame};
-use crate::record::{self, Control, Data, END_OF_TIME, NO_TIME};
+use crate::record::{Control, Data, END_OF_TIME, NO_TIME};
 use crate::runtime::clock::Stopwatch;
-use crate::runtime::output::Consumers;
+use crate::runtime::exchange::output::Consumers;
 use crate::runtime::task::{Task, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
@@ -25,52 +22,6 @@ const WAITING_SPLITS_MAX: usize = 1;
 /// How long the enumerator sleeps when all readers have enough, at first and at most.
 const PAUSE: (Duration, Duration) = (Duration::from_micros(100), Duration::from_millis(10));
 
-/// Adds a source to a program: the vertex of its readers, and the hidden one that finds their splits.
-pub fn add_source<S: Source, W: Times<S::Out>>(
-    builder: &mut FlowBuilder,
-    (name, details): (&str, Vec<String>),
-    parallelism: u32,
-    source: S,
-    times: W,
-) -> (VertexIndex, OperatorIndex, FromSplits<S, W>) {
-    let hidden = builder.add_vertex(1);
-    builder.add_operator(hidden, "Splits", details.clone());
-    let vertex = builder.add_vertex(parallelism);
-    let operator = builder.add_operator(vertex, name, details);
-    builder.mark_has_side_outputs(operator);
-    if source.boundedness() == Boundedness::Unbounded {
-        builder.mark_unbounded(operator);
-    }
-    if W::ASSIGNS {
-        builder.mark_assigns_time(operator);
-    }
-    builder.hide(hidden, vertex);
-    let enumerating = Enumerating { source: source.clone(), operator };
-    builder.run_to(hidden, Arc::new(enumerating), (vertex, Partitioning::Custom));
-    (vertex, operator, FromSplits::new(source, times, operator))
-}
-
-/// Makes the hidden sub-task of a source.
-struct Enumerating<S> {
-    source: S,
-    operator: OperatorIndex,
-}
-
-impl<S: Source> MakeTask for Enumerating<S> {
-    fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
-        let make = |readers, restored| self.source.enumerator(readers, restored);
-        Ok(Box::new(EnumeratorTask::open(&make, self.operator, setup)?))
-    }
-
-    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
-        EnumeratorTask::<S::Enumerator>::restored(setup).map(|_| ())
-    }
-
-    fn check_records(&self) -> Result<(), record::Error> {
-        record::check::<<S::Enumerator as SplitEnumerator>::Split>()
-    }
-}
-
 /// The name of the state that says which splits were handed out.
 const POSITION: &str = "position";
 
@@ -80,7 +31,7 @@ type Position<E> = (<E as SplitEnumerator>::State, Vec<<E as SplitEnumerator>::S
 /// The hidden sub-task of a source.
 ///
 /// Splits wait here, where a checkpoint finds them, until a reader has room: it takes barriers meanwhile.
-struct EnumeratorTask<E: SplitEnumerator> {
+pub(crate) struct EnumeratorTask<E: SplitEnumerator> {
     enumerator: E,
     found: VecDeque<E::Split>,
     /// Whether all splits were found.
@@ -112,11 +63,15 @@ type MakeEnumerator<'a, E> = &'a dyn Fn(u32, Option<<E as SplitEnumerator>::Stat
 
 impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
     /// Where the sub-task starts from.
-    fn restored(setup: &TaskSetup) -> Result<Option<Position<E>>, Failure> {
+    pub(crate) fn restored(setup: &TaskSetup) -> Result<Option<Position<E>>, Failure> {
         Ok(setup.restored_values(&setup.context().first_uid().state(POSITION))?.pop())
     }
 
-    fn open(make: MakeEnumerator<'_, E>, operator: OperatorIndex, setup: &TaskSetup) -> Result<Self, Failure> {
+    pub(crate) fn open(
+        make: MakeEnumerator<'_, E>,
+        operator: OperatorIndex,
+        setup: &TaskSetup,
+    ) -> Result<Self, Failure> {
         let context = setup.context();
         let operator = context.operator_name(operator);
         let readers = reader_count(context);
@@ -244,31 +199,5 @@ impl<E: SplitEnumerator<Split: Data>> Task for EnumeratorTask<E> {
         }
         self.say(Control::Watermark(END_OF_TIME))?;
         self.say(Control::EndOfInput)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::{FileSplits, NoTimes, TextSource};
-    use super::*;
-    use crate::runtime::counter::Counters;
-    use crate::runtime::sink::DiscardSink;
-    use tidemill_model::job::RuntimeMode;
-
-    #[test]
-    fn the_hidden_vertex_is_where_its_readers_are_and_its_uid_follows_theirs() {
-        let mut builder = FlowBuilder::new(Counters::default());
-        let source = TextSource::new(FileSplits::once("in".into()), Counters::default());
-        let (vertex, operator, pipe) = add_source(&mut builder, ("Source", Vec::new()), 3, source, NoTimes);
-        builder.set_uid(operator, "lines");
-        builder.set_slot_sharing_group(vertex, "heavy");
-        builder.add_operator(vertex, "Sink", Vec::new());
-        builder.end_in_sink(vertex, pipe, DiscardSink);
-        let flow = builder.build(RuntimeMode::Automatic).unwrap();
-        let [hidden, readers] = flow.graph().vertices.as_slice() else { panic!("{}", flow.graph()) };
-        assert_eq!((hidden.parallelism, readers.parallelism), (1, 3));
-        assert_eq!(hidden.operators[0].uid, "lines-splits");
-        assert_eq!((&hidden.slot_sharing_group.0, &readers.slot_sharing_group.0), (&"heavy".into(), &"heavy".into()));
-        assert_eq!(flow.mode(), RuntimeMode::Batch);
     }
 }

@@ -9,6 +9,7 @@ mod input;
 mod lines;
 mod listing;
 mod named_files;
+mod plain;
 mod read_splits;
 mod records;
 mod sequence;
@@ -17,15 +18,15 @@ mod split;
 mod split_output;
 mod text;
 mod times;
-mod watermark_group;
 
 pub use collection::CollectionSource;
-pub use enumerate::add_source;
+pub(crate) use enumerate::EnumeratorTask;
 pub use error::Error;
 pub use files::{FileSplit, FileSplits};
 pub use generator::GeneratorSource;
 pub use input::encoding;
 pub use lines::LINE_BYTES_MAX;
+pub use plain::FromSource;
 pub use read_splits::FromSplits;
 pub use records::{BadRecords, RecordSource};
 pub use sequence::SequenceSource;
@@ -33,7 +34,6 @@ pub use socket::{Reconnect, SocketTextSource};
 pub use split::{Boundedness, Discovery, Source, SourceOutput, SplitEnumerator, SplitReader};
 pub use text::{LINES_NOT_UTF_8, TextSource};
 pub use times::{NoTimes, SplitTimes, Times, WithTimes};
-pub(crate) use watermark_group::{AlignedSubtask, SharedGroup};
 
 use std::time::Duration;
 

@@ -15,16 +15,15 @@ use self::event_time::LATEST_TIME;
 use self::open_split::OpenSplit;
 use self::waiting::Waiting;
 use super::split_output::{End, Output, Target};
-use super::watermark_group::AlignedSubtask;
 use super::{Error, Reading, Source, SplitReader, Times};
 use crate::engine::split_watermarks::SplitWatermarks;
 use crate::function::SideOutputs;
 use crate::id::OperatorIndex;
-use crate::pipe::{Pipe, Placement};
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Control, Timestamp};
-use crate::runtime::gate::{ChainIntake, InputGate, InputTask};
+use crate::runtime::exchange::gate::{ChainIntake, InputGate, InputTask};
 use crate::runtime::task::{Task, TaskContext, TaskSetup};
+use crate::runtime::watermark_group::AlignedSubtask;
 use crate::user_error::UserError;
 
 /// The records of a source whose splits arrive over an exchange.
@@ -35,16 +34,13 @@ pub struct FromSplits<S, W> {
 }
 
 impl<S, W> FromSplits<S, W> {
-    pub(super) fn new(source: S, times: W, operator: OperatorIndex) -> Self {
+    pub(crate) fn new(source: S, times: W, operator: OperatorIndex) -> Self {
         Self { source, times, operator }
     }
 }
 
-impl<S: Source, W: Times<S::Out>> Pipe for FromSplits<S, W> {
-    type Out = S::Out;
-    type Placed = Self;
-
-    fn fuse<N: Push<S::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
+    pub(crate) fn open<N: Push<S::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let context = setup.context();
         let splits = setup.restored_values::<Vec<S::Split>>(&context.first_uid().state(SPLITS))?;
         let waiting = Rc::new(RefCell::new(Waiting::new(splits.into_iter().flatten().collect())));
@@ -73,13 +69,8 @@ impl<S: Source, W: Times<S::Out>> Pipe for FromSplits<S, W> {
         }))
     }
 
-    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+    pub(crate) fn check_position(&self, setup: &TaskSetup) -> Result<(), Failure> {
         setup.restored_values::<Vec<S::Split>>(&setup.context().first_uid().state(SPLITS)).map(|_| ())
-    }
-
-    fn place(self, placement: &mut Placement<'_>) -> Self {
-        placement.whole_vertex();
-        self
     }
 }
 

@@ -50,7 +50,7 @@ pub trait Source: Clone + Send + Sync + 'static {
     /// Whether no record of a split is earlier than the splits before it, as in the parts of one file.
     ///
     /// Event time goes on while such splits wait. For others it stands still until the last one is begun, where a sub-task
-    /// reads one split after the other and [`WatermarkGenerator`](crate::operator::WatermarkGenerator)s follow behind the
+    /// reads one split after the other and [`WatermarkGenerator`](crate::function::WatermarkGenerator)s follow behind the
     /// source.
     fn splits_are_in_order(&self) -> bool {
         false

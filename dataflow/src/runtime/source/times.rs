@@ -1,7 +1,7 @@
 //! How the records of a source get event times: split by split, so that each has watermarks of its own.
 
 use crate::engine::watermark_clock::WatermarkClock;
-use crate::operator::WatermarkGenerator;
+use crate::function::WatermarkGenerator;
 use crate::record::Timestamp;
 
 /// Gives the records of each split their event times.

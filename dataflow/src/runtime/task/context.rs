@@ -23,7 +23,7 @@ use crate::runtime::event::CollectedRecords;
 use crate::runtime::mailbox::{Mail, TaskWaker};
 use crate::runtime::network::{ChannelId, ConnectionLost};
 use crate::runtime::progress::ProgressCounters;
-use crate::runtime::source::AlignedSubtask;
+use crate::runtime::watermark_group::AlignedSubtask;
 use crate::state::StateBackend;
 
 mod checkpoints;

@@ -21,7 +21,7 @@ use crate::push::Stopped;
 use crate::record::{self, Control, Data};
 use crate::runtime::checkpoint::{EarlierState, Origin, Restored};
 use crate::runtime::network::ChannelId;
-use crate::runtime::wiring::{ReceivingHalf, SendingHalf, Wiring};
+use crate::runtime::network::wiring::{ReceivingHalf, SendingHalf, Wiring};
 use crate::state::{KeyedTable, StateBackend};
 
 /// Opens the parts of one sub-task's chain. It is dropped before the first record, and the restored snapshot with it.

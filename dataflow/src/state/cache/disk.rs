@@ -2,9 +2,9 @@
 
 use tidemill_model::key::KeyHash;
 
-use crate::runtime::sink::UserError;
 use crate::state::FrozenState;
 use crate::state::handed_over::HandedOver;
+use crate::user_error::UserError;
 
 /// The entries of one state on disk, by the hashes of their keys.
 ///

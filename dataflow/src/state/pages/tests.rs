@@ -8,11 +8,11 @@ use tidemill_model::key_group::KeyGroupRange;
 
 use super::*;
 use crate::runtime::clock::ProcessingClock;
+use crate::state::any_state::{AnyState, Tables};
 use crate::state::list::ListTable;
 use crate::state::map::Maps;
 use crate::state::paged_map::PagedMaps;
 use crate::state::rocks::tests::TestStore;
-use crate::state::store::{AnyState, Tables};
 use crate::state::time_to_live::{Expiry, TimeToLive};
 use crate::state::{MapTable, sections};
 

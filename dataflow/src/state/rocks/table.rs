@@ -15,12 +15,12 @@ use super::store::{BATCH_BYTES, FAMILY, RocksStore, write};
 use crate::codec::{self, Carrier, Purpose};
 use crate::engine::snapshot::Form;
 use crate::record::{self, Data, not_encoded};
-use crate::runtime::sink::UserError;
 use crate::state::cache::Disk;
 use crate::state::frozen::encode_entries;
 use crate::state::handed_over::HandedOver;
 use crate::state::kept::carrier_of;
 use crate::state::{FrozenState, StoredState};
+use crate::user_error::UserError;
 
 /// How many entries are decoded together when a state is encoded as the heap does.
 const ENTRIES_AT_ONCE: usize = 1024;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::*;
 use crate::engine::watermark_clock::WatermarkClock;
-use crate::flow::WatermarkAlignment;
-use crate::operator::BoundedOutOfOrderness;
+use crate::flow::{WatermarkAlignment, add_source};
+use crate::function::BoundedOutOfOrderness;
 use crate::runtime::source::{
-    Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, WithTimes, add_source,
+    Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, WithTimes,
 };
 use crate::user_error::UserError;
 

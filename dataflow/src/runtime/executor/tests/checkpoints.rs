@@ -13,9 +13,10 @@ use tidemill_model::job::{RuntimeMode, StateBackend};
 use tidemill_storage::CheckpointStorage;
 
 use super::*;
+use crate::flow::add_source;
 use crate::known_bug;
 use crate::runtime::checkpoint::Restored;
-use crate::runtime::source::{FileSplits, NoTimes, TextSource, add_source};
+use crate::runtime::source::{FileSplits, NoTimes, TextSource};
 
 const PARALLELISM: u32 = 2;
 

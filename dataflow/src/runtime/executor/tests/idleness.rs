@@ -9,15 +9,16 @@ use tidemill_model::job::RuntimeMode;
 use super::checkpoints::command;
 use super::*;
 use crate::engine::watermark_clock::WatermarkClock;
-use crate::function::{Collector, ProcessContext, ProcessFunction};
-use crate::operator::{AssignTimestamps, BoundedOutOfOrderness, Process, WatermarkGenerator};
+use crate::flow::add_source;
+use crate::function::{BoundedOutOfOrderness, Collector, ProcessContext, ProcessFunction, WatermarkGenerator};
+use crate::operator::{AssignTimestamps, Process};
 use crate::pipe::Input;
 use crate::push::Push;
 use crate::record::{Control, Timestamp};
 use crate::runtime::sink::Sink;
 use crate::runtime::source::{
     Begin, Boundedness, Discovery, PlainReader, PlainSource, Reading, Source, SourceOutput, SplitEnumerator,
-    SplitReader, WithTimes, add_source,
+    SplitReader, WithTimes,
 };
 use crate::user_error::UserError;
 

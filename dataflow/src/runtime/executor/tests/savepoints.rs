@@ -15,8 +15,9 @@ use tidemill_storage::CheckpointStorage;
 
 use super::checkpoints::{acknowledged, command, finish};
 use super::*;
+use crate::flow::add_source;
 use crate::runtime::source::{
-    Boundedness, Discovery, NoTimes, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, add_source,
+    Boundedness, Discovery, NoTimes, Reading, Source, SourceOutput, SplitEnumerator, SplitReader,
 };
 use crate::user_error::UserError;
 

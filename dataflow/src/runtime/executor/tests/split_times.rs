@@ -10,11 +10,12 @@ use tidemill_model::job::RuntimeMode;
 use super::checkpoints::{acknowledged, command};
 use super::*;
 use crate::engine::watermark_clock::WatermarkClock;
-use crate::function::{Collector, ProcessContext, ProcessFunction};
-use crate::operator::{Process, WatermarkGenerator};
+use crate::flow::add_source;
+use crate::function::{Collector, ProcessContext, ProcessFunction, WatermarkGenerator};
+use crate::operator::Process;
 use crate::record::Timestamp;
 use crate::runtime::source::{
-    Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, WithTimes, add_source,
+    Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, WithTimes,
 };
 use crate::user_error::UserError;
 

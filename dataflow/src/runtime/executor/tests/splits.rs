@@ -9,8 +9,9 @@ use tidemill_model::job::RuntimeMode;
 
 use super::checkpoints::{acknowledged, command};
 use super::*;
+use crate::flow::add_source;
 use crate::runtime::source::{
-    Boundedness, Discovery, NoTimes, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, add_source,
+    Boundedness, Discovery, NoTimes, Reading, Source, SourceOutput, SplitEnumerator, SplitReader,
 };
 use crate::user_error::UserError;
 

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use super::columns::Columns;
 use super::fields::{Error, Fields, Row};
 use crate::codec;
-use crate::runtime::sink::Format;
+use crate::format::Format;
 
 /// Some readers take it away at the beginning of a line.
 const BYTE_ORDER_MARK: char = '\u{feff}';

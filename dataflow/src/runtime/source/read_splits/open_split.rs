@@ -5,7 +5,7 @@ use std::rc::Rc;
 use crate::push::blame;
 use crate::record::Timestamp;
 use crate::runtime::source::SplitTimes;
-use crate::runtime::source::watermark_group::GroupMember;
+use crate::runtime::watermark_group::GroupMember;
 
 /// A split that is being read.
 pub(super) struct OpenSplit<R, C> {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Timestamp};
-use crate::runtime::gate::InputTask;
+use crate::runtime::exchange::gate::InputTask;
 
 /// Splits that were handed to this sub-task, and whether more are on their way.
 pub(super) struct Waiting<S> {

@@ -7,25 +7,19 @@ use tidemill_model::key::{Key, KeyHash};
 #[cfg(test)]
 use tidemill_model::key_group::KeyGroupRange;
 
-use super::KeyedTable;
-use super::descriptor::{StateDescriptor, StateSchema};
 use super::handles::{AggregatingState, ListState, MapState, ReducingState, ValueState};
-use super::list::ListTable;
-use super::map::Maps;
 use super::merging::{Merging, Reduce};
-use super::pages::Pages;
-#[cfg(all(test, feature = "rocksdb"))]
-use super::rocks::tests::TestStore;
-use super::time_to_live::Expiry;
-use super::value::ValueTable;
-use super::{FrozenState, Section, StateBackend};
-use crate::engine::snapshot::{StateId, StateType};
-use crate::engine::state_shape::{StateKind, StateShape, StoredTimeToLive};
+use crate::engine::snapshot::StateType;
+use crate::engine::state_shape::{StateKind, StateShape};
 use crate::function::Aggregate;
 use crate::record::{self, Data};
 use crate::runtime::clock::ProcessingClock;
-use crate::runtime::sink::UserError;
 use crate::runtime::task::{OperatorUid, TaskContext, TaskSetup};
+#[cfg(all(test, feature = "rocksdb"))]
+use crate::state::rocks::tests::TestStore;
+use crate::state::{AnyState, StateBackend, StateDescriptor, StateSchema, Tables};
+use crate::state::{Expiry, ListTable, Maps, ValueTable};
+use crate::user_error::UserError;
 
 /// How many keys are announced to the states together: their slots fit into the nearest cache, and their cache misses
 /// overlap.
@@ -34,63 +28,6 @@ pub(crate) const PREPARED_TOGETHER: usize = 32;
 /// How many slots of a state are searched for values whose time is over, for each record that came: about the garbage
 /// of two thirds of what lives gathers until a table has been gone through.
 const SWEPT_PER_RECORD: usize = 4;
-
-/// A state, whatever it keeps.
-pub(super) trait AnyState<K>: Any {
-    /// These keys are used next.
-    fn prepare(&mut self, keys: &[(KeyHash, K)]);
-
-    /// The key of this hash is used soon.
-    fn prefetch(&self, _hash: KeyHash) {}
-
-    /// Looks at so many slots for values whose time is over.
-    fn sweep(&mut self, budget: usize);
-
-    /// A batch is done.
-    fn settle(&mut self) -> Result<(), UserError>;
-
-    /// All values as they are now.
-    fn freeze(&mut self) -> Box<dyn FrozenState>;
-
-    /// Takes in a section of a snapshot, in which values had this time to live: they get times, or lose them, if that is
-    /// otherwise now.
-    fn restore(&mut self, section: &Section, was: Option<StoredTimeToLive>) -> Result<(), record::Error>;
-}
-
-/// Makes the table of a state, on whichever back-end.
-pub(super) enum Tables<'a> {
-    /// The back-end of a task, for a state of this name.
-    Of(&'a StateBackend, StateId),
-    /// Memory, whatever the back-end.
-    #[cfg(test)]
-    InMemory(&'a KeyGroupRange, u32),
-    /// A test's store on disk, for a state of this name.
-    #[cfg(all(test, feature = "rocksdb"))]
-    OnDisk(&'a TestStore, String),
-}
-
-impl Tables<'_> {
-    pub(super) fn open<K: Key, V: Data>(&self) -> KeyedTable<K, V> {
-        match self {
-            Self::Of(backend, id) => backend.table(id),
-            #[cfg(test)]
-            Self::InMemory(range, max_parallelism) => KeyedTable::of(range, *max_parallelism),
-            #[cfg(all(test, feature = "rocksdb"))]
-            Self::OnDisk(test, name) => test.table(name),
-        }
-    }
-
-    /// Opens the second table of a map or list state on disk.
-    pub(super) fn open_pages<K: Key, U: Ord + Data, V: Data>(&self) -> Pages<K, U, V> {
-        Pages::new(match self {
-            Self::Of(backend, id) => backend.table(&id.pages()),
-            #[cfg(test)]
-            Self::InMemory(..) => self.open(),
-            #[cfg(all(test, feature = "rocksdb"))]
-            Self::OnDisk(test, name) => test.table(&format!("pages of {name}")),
-        })
-    }
-}
 
 struct NamedState<K> {
     schema: StateSchema,

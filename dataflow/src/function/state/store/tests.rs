@@ -10,8 +10,7 @@ use tidemill_model::key_group::KeyGroup;
 
 use super::*;
 use crate::engine::snapshot::Form;
-use crate::state::kept::tests::sections;
-use crate::state::{TimeToLive, decode_entries};
+use crate::state::{FrozenState, TimeToLive, decode_entries, sections};
 
 const GROUPS: u32 = 16;
 

@@ -51,7 +51,7 @@ impl State {
 
 /// One of a group: a split that is read, or a sub-task that has none yet. Dropping it takes it out of the group.
 #[derive(Debug)]
-pub(super) struct GroupMember {
+pub(crate) struct GroupMember {
     group: SharedGroup,
     id: MemberId,
     drift_max: Timestamp,
@@ -61,12 +61,12 @@ pub(super) struct GroupMember {
 impl GroupMember {
     /// Whether it has to wait; its task is woken when it may go on.
     #[inline]
-    pub(super) fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.paused.load(Ordering::Acquire)
     }
 
     /// Tells the others how far event time has come here, and learns whether it may go on.
-    pub(super) fn report(&self, watermark: Timestamp) {
+    pub(crate) fn report(&self, watermark: Timestamp) {
         let mut state = self.group.lock();
         let released = state.group.advance(self.id, watermark);
         // Who has to wait already is paused already.
@@ -78,7 +78,7 @@ impl GroupMember {
     }
 
     /// Whether others need not wait for it.
-    pub(super) fn set_idle(&self, idle: bool) {
+    pub(crate) fn set_idle(&self, idle: bool) {
         let mut state = self.group.lock();
         let released = state.group.set_idle(self.id, idle);
         state.release(&released);
@@ -114,12 +114,12 @@ impl AlignedSubtask {
     }
 
     /// Reading of a split begins.
-    pub(super) fn open_split(&self) -> GroupMember {
+    pub(crate) fn open_split(&self) -> GroupMember {
         self.group.join(self.drift_max, self.waker.clone())
     }
 
     /// Whether no split is open, but some are on their way.
-    pub(super) fn set_awaits_splits(&self, awaits_splits: bool) {
+    pub(crate) fn set_awaits_splits(&self, awaits_splits: bool) {
         if self.awaits_splits.replace(awaits_splits) != awaits_splits {
             self.awaited.set_idle(!awaits_splits);
         }

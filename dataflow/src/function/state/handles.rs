@@ -4,12 +4,10 @@ use std::marker::PhantomData;
 
 use tidemill_model::key::Key;
 
-use super::list::ListTable;
-use super::map::Maps;
 use super::merging::{Merging, Reduce};
-use super::value::ValueTable;
 use crate::function::{Aggregate, KeyedContext};
 use crate::record::Data;
+use crate::state::{ListTable, Maps, ValueTable};
 
 /// What all handles have: where their state is, and that they are plain values whatever their types.
 macro_rules! handle {

@@ -24,9 +24,9 @@ use crate::push::Stopped;
 use crate::record::Control;
 use crate::runtime::any_batch::{AnyBatch, StreamElement};
 use crate::runtime::clock::Stopwatch;
+use crate::runtime::network::wiring::ReceivingHalf;
 use crate::runtime::network::{ChannelId, WireElement};
 use crate::runtime::task::{Task, TaskContext, TaskSetup};
-use crate::runtime::wiring::ReceivingHalf;
 
 /// The name of the state that says how far event time came on any channel, in the operator that begins the chain: a
 /// producer that had ended before a restart says it no more.

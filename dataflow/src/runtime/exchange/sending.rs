@@ -6,10 +6,10 @@ use crate::engine::credit::{CREDITS_PER_CHANNEL, CREDITS_PER_FRAME};
 use crate::push::Stopped;
 use crate::record::{Control, END_OF_TIME};
 use crate::runtime::any_batch::StreamElement;
-use crate::runtime::local_channel::{LocalSender, QUEUE_ELEMENTS};
+use crate::runtime::network::local_channel::{LocalSender, QUEUE_ELEMENTS};
+use crate::runtime::network::wiring::SendingHalf;
 use crate::runtime::network::{RemoteSender, WireElement};
 use crate::runtime::task::TaskContext;
-use crate::runtime::wiring::SendingHalf;
 
 /// Whether control goes beyond the operators of one chain.
 pub(crate) fn travels(control: Control) -> bool {

@@ -2,13 +2,11 @@
 
 use tidemill_model::key::{Key, KeyHash};
 
-use super::store::AnyState;
-use super::value::ValueTable;
-use super::{FrozenState, Section};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::function::Aggregate;
 use crate::record::{self, Data};
-use crate::runtime::sink::UserError;
+use crate::state::{AnyState, FrozenState, Section, ValueTable};
+use crate::user_error::UserError;
 
 /// Folds a value into another.
 pub(super) type Reduce<V> = Box<dyn FnMut(&mut V, V)>;

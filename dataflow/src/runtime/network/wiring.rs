@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tidemill_model::execution::Schedule;
 use tidemill_model::id::{ExecutionVertexId, TaskManagerId};
 
-use crate::runtime::local_channel::{LocalReceiver, LocalSender, local_channel};
+use crate::runtime::network::local_channel::{LocalReceiver, LocalSender, local_channel};
 use crate::runtime::network::{ChannelId, ConnectionLost, Network, RemoteReceiver, RemoteSender};
 
 /// Halves of local channels, by edge, from and to.

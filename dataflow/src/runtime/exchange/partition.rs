@@ -7,13 +7,29 @@ use tidemill_model::execution::Failure;
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroup;
 
-use crate::flow::UnkeyedPartitioning;
 use crate::id::OutputPort;
 use crate::key_selector::KeySelector;
 use crate::push::{Push, Stopped, blame_on};
 use crate::record::{Control, Data, Timestamp};
-use crate::runtime::output::Consumers;
+use crate::runtime::exchange::output::Consumers;
 use crate::runtime::task::{TaskContext, TaskSetup};
+
+/// How records find their consumer when no key decides.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum UnkeyedPartitioning {
+    /// The consumer of the same number.
+    Forward,
+    /// Round robin among all.
+    Rebalance,
+    /// Round robin among a share of the consumers.
+    Rescale,
+    /// By chance.
+    Shuffle,
+    /// The first.
+    Global,
+    /// All.
+    Broadcast,
+}
 
 /// The end of a chain whose records are distributed by their keys' groups.
 pub(crate) struct HashPartitioner<T, S> {

@@ -16,7 +16,7 @@ pub(crate) const QUEUE_ELEMENTS: usize = 16;
 
 /// Makes the two halves of a channel.
 #[must_use]
-pub fn local_channel() -> (LocalSender, LocalReceiver) {
+pub(crate) fn local_channel() -> (LocalSender, LocalReceiver) {
     let (elements_tx, elements_rx) = bounded(QUEUE_ELEMENTS);
     let (buffers_tx, buffers_rx) = bounded(QUEUE_ELEMENTS + 2);
     let (resume, resumed) = bounded(1);
@@ -40,7 +40,7 @@ struct Early {
 
 /// The sending half.
 #[derive(Debug)]
-pub struct LocalSender {
+pub(crate) struct LocalSender {
     pub(crate) elements: Sender<StreamElement>,
     buffers: Receiver<Box<dyn AnyBatch>>,
     early: Arc<Early>,
@@ -84,7 +84,7 @@ impl LocalSender {
 
 /// The receiving half.
 #[derive(Debug)]
-pub struct LocalReceiver {
+pub(crate) struct LocalReceiver {
     pub(crate) elements: Receiver<StreamElement>,
     buffers: Sender<Box<dyn AnyBatch>>,
     early: Arc<Early>,

@@ -4,8 +4,8 @@ use crossbeam_channel::{RecvError, Select, SelectedOperation, TryRecvError};
 
 use crate::record::{Control, Error};
 use crate::runtime::any_batch::StreamElement;
+use crate::runtime::network::wiring::ReceivingHalf;
 use crate::runtime::network::{ConnectionLost, WireElement};
-use crate::runtime::wiring::ReceivingHalf;
 
 /// An element from this process, or encoded from another one or from a checkpoint.
 pub(super) enum Element {

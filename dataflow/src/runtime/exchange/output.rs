@@ -12,10 +12,10 @@ use crate::record::{
 };
 use crate::runtime::any_batch::StreamElement;
 use crate::runtime::clock::Stopwatch;
+use crate::runtime::exchange::sending::{send_local, send_remote, travels};
+use crate::runtime::network::wiring::SendingHalf;
 use crate::runtime::network::{ChannelId, WireElement};
-use crate::runtime::sending::{send_local, send_remote, travels};
 use crate::runtime::task::{OutputEdge, TaskContext, TaskSetup};
-use crate::runtime::wiring::SendingHalf;
 
 /// The ways to the consumers on one edge.
 pub(crate) struct Consumers<T> {

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use super::element::{Element, Taken, Turn};
 use crate::runtime::any_batch::{AnyBatch, StreamElement};
+use crate::runtime::network::wiring::ReceivingHalf;
 use crate::runtime::network::{ChannelId, WireElement};
-use crate::runtime::wiring::ReceivingHalf;
 
 /// The most that waits of one channel. A producer that has no room sends less than this before its barrier, unless one of
 /// its batches becomes many.

@@ -1,0 +1,124 @@
+//! Sources as the beginnings of chains.
+
+use std::sync::Arc;
+
+use tidemill_model::execution::Failure;
+use tidemill_model::job_graph::Partitioning;
+
+use super::{FlowBuilder, MakeTask, VertexIndex};
+use crate::id::OperatorIndex;
+use crate::pipe::{Pipe, Placement};
+use crate::push::Push;
+use crate::record;
+use crate::runtime::source::{
+    Boundedness, EnumeratorTask, FromSource, FromSplits, PlainSource, Source, SplitEnumerator, Times,
+};
+use crate::runtime::task::{Task, TaskSetup};
+
+/// Adds a source to a program: the vertex of its readers, and the hidden one that finds their splits.
+pub fn add_source<S: Source, W: Times<S::Out>>(
+    builder: &mut FlowBuilder,
+    (name, details): (&str, Vec<String>),
+    parallelism: u32,
+    source: S,
+    times: W,
+) -> (VertexIndex, OperatorIndex, FromSplits<S, W>) {
+    let hidden = builder.add_vertex(1);
+    builder.add_operator(hidden, "Splits", details.clone());
+    let vertex = builder.add_vertex(parallelism);
+    let operator = builder.add_operator(vertex, name, details);
+    builder.mark_has_side_outputs(operator);
+    if source.boundedness() == Boundedness::Unbounded {
+        builder.mark_unbounded(operator);
+    }
+    if W::ASSIGNS {
+        builder.mark_assigns_time(operator);
+    }
+    builder.hide(hidden, vertex);
+    let enumerating = Enumerating { source: source.clone(), operator };
+    builder.run_to(hidden, Arc::new(enumerating), (vertex, Partitioning::Custom));
+    (vertex, operator, FromSplits::new(source, times, operator))
+}
+
+/// Makes the hidden sub-task of a source.
+struct Enumerating<S> {
+    source: S,
+    operator: OperatorIndex,
+}
+
+impl<S: Source> MakeTask for Enumerating<S> {
+    fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        let make = |readers, restored| self.source.enumerator(readers, restored);
+        Ok(Box::new(EnumeratorTask::open(&make, self.operator, setup)?))
+    }
+
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        EnumeratorTask::<S::Enumerator>::restored(setup).map(|_| ())
+    }
+
+    fn check_records(&self) -> Result<(), record::Error> {
+        record::check::<<S::Enumerator as SplitEnumerator>::Split>()
+    }
+}
+
+impl<S: Source, W: Times<S::Out>> Pipe for FromSplits<S, W> {
+    type Out = S::Out;
+    type Placed = Self;
+
+    fn fuse<N: Push<S::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        self.open(next, setup)
+    }
+
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        self.check_position(setup)
+    }
+
+    fn place(self, placement: &mut Placement<'_>) -> Self {
+        placement.whole_vertex();
+        self
+    }
+}
+
+impl<S: PlainSource> Pipe for FromSource<S> {
+    type Out = S::Out;
+    type Placed = Self;
+
+    fn fuse<N: Push<S::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        self.open(next, setup)
+    }
+
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        self.check_position(setup)
+    }
+
+    fn place(self, placement: &mut Placement<'_>) -> Self {
+        placement.whole_vertex();
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::counter::Counters;
+    use crate::runtime::sink::DiscardSink;
+    use crate::runtime::source::{FileSplits, NoTimes, TextSource};
+    use tidemill_model::job::RuntimeMode;
+
+    #[test]
+    fn the_hidden_vertex_is_where_its_readers_are_and_its_uid_follows_theirs() {
+        let mut builder = FlowBuilder::new(Counters::default());
+        let source = TextSource::new(FileSplits::once("in".into()), Counters::default());
+        let (vertex, operator, pipe) = add_source(&mut builder, ("Source", Vec::new()), 3, source, NoTimes);
+        builder.set_uid(operator, "lines");
+        builder.set_slot_sharing_group(vertex, "heavy");
+        builder.add_operator(vertex, "Sink", Vec::new());
+        builder.end_in_sink(vertex, pipe, DiscardSink);
+        let flow = builder.build(RuntimeMode::Automatic).unwrap();
+        let [hidden, readers] = flow.graph().vertices.as_slice() else { panic!("{}", flow.graph()) };
+        assert_eq!((hidden.parallelism, readers.parallelism), (1, 3));
+        assert_eq!(hidden.operators[0].uid, "lines-splits");
+        assert_eq!((&hidden.slot_sharing_group.0, &readers.slot_sharing_group.0), (&"heavy".into(), &"heavy".into()));
+        assert_eq!(flow.mode(), RuntimeMode::Batch);
+    }
+}

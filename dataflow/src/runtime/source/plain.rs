@@ -1,0 +1,108 @@
+//! The sub-task of a source without splits.
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use tidemill_model::execution::Failure;
+
+use super::{Begin, PlainReader, PlainSource, Reading};
+use crate::push::{Push, Stopped};
+use crate::record::{Control, END_OF_TIME};
+use crate::runtime::task::{Task, TaskContext, TaskSetup};
+
+/// The records of a source without splits.
+pub struct FromSource<S> {
+    source: S,
+}
+
+impl<S> FromSource<S> {
+    /// The stream of `source`.
+    pub fn new(source: S) -> Self {
+        Self { source }
+    }
+}
+
+impl<S: PlainSource> FromSource<S> {
+    pub(crate) fn open<N: Push<S::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        let context = setup.context();
+        let state = context.first_uid().state(POSITION);
+        let begin = match setup.other_parallelism(&state) {
+            None => setup.restored_values(&state)?.pop().map(Begin::Resumed),
+            Some(_) => Some(setup.union_values(&state)?).filter(|all| !all.is_empty()).map(Begin::Rescaled),
+        };
+        let reader = self.source.open(context, begin.unwrap_or(Begin::New))?;
+        let context = context.clone();
+        Ok(Box::new(SourceTask { reader, next, context, records: PhantomData }))
+    }
+
+    pub(crate) fn check_position(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        type Position<S> = <<S as PlainSource>::Reader as PlainReader<<S as PlainSource>::Out>>::Position;
+        setup.restored_values::<Position<S>>(&setup.context().first_uid().state(POSITION)).map(|_| ())
+    }
+}
+
+/// The name of the state that says how far a source has read.
+const POSITION: &str = "position";
+
+/// A chain that begins with a source.
+struct SourceTask<T, R, N> {
+    reader: R,
+    next: N,
+    context: TaskContext,
+    records: PhantomData<fn(T)>,
+}
+
+impl<T, R: PlainReader<T>, N: Push<T>> SourceTask<T, R, N> {
+    /// Leaves it for the snapshot: of a barrier, or the last one, since who goes on with another parallelism must know of
+    /// every sub-task how far it had come.
+    fn keep_position(&self) {
+        self.context.keep_value(self.context.first_uid().state(POSITION), self.reader.position());
+    }
+
+    #[cold]
+    fn on_checkpoint_news(&mut self) -> Result<(), Stopped> {
+        if let Some(checkpoint) = self.context.take_completed() {
+            self.next.control(Control::Completed(checkpoint))?;
+            self.context.confirm(checkpoint);
+        }
+        if let Some(checkpoint) = self.context.wanted_trigger() {
+            self.keep_position();
+            self.next.control(Control::Barrier(checkpoint))?;
+            self.context.barrier_passed(checkpoint);
+        }
+        Ok(())
+    }
+}
+
+impl<T, R: PlainReader<T>, N: Push<T>> Task for SourceTask<T, R, N> {
+    fn run(&mut self) -> Result<(), Stopped> {
+        if self.context.had_finished() && self.reader.has_ended() {
+            self.keep_position();
+            return self.next.control(Control::FinishedBefore);
+        }
+        loop {
+            self.context.poll()?;
+            if let Some(now) = self.context.take_due() {
+                self.next.control(Control::ProcessingTime(now))?;
+            }
+            if self.context.has_checkpoint_news() {
+                self.on_checkpoint_news()?;
+            }
+            match self.reader.read(&mut self.next, &self.context)? {
+                Reading::More => {}
+                Reading::Wait(duration) => {
+                    self.next.flush()?;
+                    let until_due = self.context.until_due().unwrap_or(Duration::MAX);
+                    self.context.wait(duration.min(until_due))?;
+                }
+                Reading::Ended => break,
+            }
+            if self.context.is_draining() {
+                break;
+            }
+        }
+        self.keep_position();
+        self.next.control(Control::Watermark(END_OF_TIME))?;
+        self.next.control(Control::EndOfInput)
+    }
+}
