@@ -26,7 +26,7 @@ use crate::runtime::any_batch::{AnyBatch, StreamElement};
 use crate::runtime::clock::Stopwatch;
 use crate::runtime::network::wiring::ReceivingHalf;
 use crate::runtime::network::{ChannelId, WireElement};
-use crate::runtime::task::{Task, TaskContext, TaskSetup};
+use crate::runtime::task::{TakeTurns, Task, TaskContext, TaskSetup};
 
 /// The name of the state that says how far event time came on any channel, in the operator that begins the chain: a
 /// producer that had ended before a restart says it no more.
@@ -245,11 +245,6 @@ impl InputTask {
         self.reached.take()
     }
 
-    /// No channel waits any more for the barrier of a checkpoint that was given up.
-    pub(crate) fn abort(&mut self, checkpoint: u64) {
-        self.gate.alignment.abort(checkpoint);
-    }
-
     /// Takes elements and forgets them, until every channel has ended.
     pub(crate) fn drain(&mut self) -> Result<(), Stopped> {
         while !self.ended() {
@@ -349,18 +344,14 @@ impl Task for InputTask {
                 }
             };
             // Before the element: it came after the time that was waited for.
-            if let Some(now) = self.gate.context.take_due() {
-                self.next.control(Control::ProcessingTime(now))?;
-            }
+            self.poll_time()?;
             if let Some((channel, taken)) = taken {
                 self.element(channel, taken)?;
                 if let Some(checkpoint) = self.take_reached() {
                     self.gate.context.barrier_passed(checkpoint);
                 }
             }
-            if self.gate.context.has_checkpoint_news() {
-                self.on_checkpoint_news()?;
-            }
+            self.poll_checkpoints()?;
             if self.gate.alignment.overtakes_at().is_some() {
                 self.overtake_if_late()?;
             }

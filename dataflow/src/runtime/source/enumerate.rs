@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tidemill_model::execution::Failure;
 
-use super::{Discovery, Error, Source, SplitEnumerator};
+use super::{Discovery, Error, SplitEnumerator};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::push::{Stopped, blame};
 use crate::record::{Control, Data, END_OF_TIME, NO_TIME};
 use crate::runtime::clock::Stopwatch;
 use crate::runtime::exchange::output::Consumers;
-use crate::runtime::task::{Task, TaskContext, TaskSetup};
+use crate::runtime::task::{TakeTurns, Task, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
 /// The most splits that wait for one reader, beside those that it reads: enough that it always finds one, few enough that
@@ -93,10 +93,6 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
         })
     }
 
-    fn say(&mut self, control: Control) -> Result<(), Stopped> {
-        self.consumers.control(control)
-    }
-
     /// The reader with the fewest splits waiting, if it has room; of several the one whose turn it is.
     fn with_room(&self) -> Option<usize> {
         let count = self.consumers.count();
@@ -124,14 +120,14 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
         match found {
             Discovery::Splits(splits) => {
                 if std::mem::take(&mut self.settled) {
-                    self.say(Control::Active)?;
+                    self.send(Control::Active)?;
                 }
                 self.found.extend(splits);
                 Ok(None)
             }
             Discovery::Wait(time) => {
                 if !std::mem::replace(&mut self.settled, true) {
-                    self.say(Control::Idle)?;
+                    self.send(Control::Idle)?;
                 }
                 Ok(Some(time))
             }
@@ -142,31 +138,13 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
         }
     }
 
-    #[cold]
-    fn on_checkpoint_news(&mut self) -> Result<(), Stopped> {
-        if let Some(checkpoint) = self.context.take_completed() {
-            self.context.confirm(checkpoint);
-        }
-        if let Some(checkpoint) = self.context.wanted_trigger() {
-            let enumerator = &self.enumerator;
-            let state = blame(&self.operator, || enumerator.state());
-            let position: Position<E> = (state, self.found.iter().cloned().collect(), self.done);
-            self.context.keep_value(self.context.first_uid().state(POSITION), position);
-            self.say(Control::Barrier(checkpoint))?;
-            self.context.barrier_passed(checkpoint);
-        }
-        Ok(())
-    }
-
     /// Waits for so long, and takes part in checkpoints meanwhile.
     fn wait(&mut self, time: Duration) -> Result<(), Stopped> {
         let watch = Stopwatch::start();
         loop {
             let left = time.saturating_sub(watch.elapsed());
             self.context.wait(left)?;
-            if self.context.has_checkpoint_news() {
-                self.on_checkpoint_news()?;
-            }
+            self.poll_checkpoints()?;
             if watch.elapsed() >= time || self.context.is_draining() {
                 return Ok(());
             }
@@ -174,17 +152,34 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
     }
 }
 
+impl<E: SplitEnumerator<Split: Data>> TakeTurns for EnumeratorTask<E> {
+    fn context(&self) -> &TaskContext {
+        &self.context
+    }
+
+    fn send(&mut self, control: Control) -> Result<(), Stopped> {
+        self.consumers.control(control)
+    }
+
+    fn on_trigger(&mut self, checkpoint: u64) -> Result<(), Stopped> {
+        let enumerator = &self.enumerator;
+        let state = blame(&self.operator, || enumerator.state());
+        let position: Position<E> = (state, self.found.iter().cloned().collect(), self.done);
+        self.context.keep_value(self.context.first_uid().state(POSITION), position);
+        self.send(Control::Barrier(checkpoint))?;
+        self.context.barrier_passed(checkpoint);
+        Ok(())
+    }
+}
+
 impl<E: SplitEnumerator<Split: Data>> Task for EnumeratorTask<E> {
     fn run(&mut self) -> Result<(), Stopped> {
         if self.context.had_finished() {
-            return self.say(Control::FinishedBefore);
+            return self.send(Control::FinishedBefore);
         }
         let mut pause = PAUSE.0;
         while !(self.done && self.found.is_empty() || self.context.is_draining()) {
-            self.context.poll()?;
-            if self.context.has_checkpoint_news() {
-                self.on_checkpoint_news()?;
-            }
+            self.take_turn()?;
             if self.found.is_empty() {
                 if let Some(time) = self.discover()? {
                     self.wait(time)?;
@@ -197,7 +192,7 @@ impl<E: SplitEnumerator<Split: Data>> Task for EnumeratorTask<E> {
                 pause = (pause * 2).min(PAUSE.1);
             }
         }
-        self.say(Control::Watermark(END_OF_TIME))?;
-        self.say(Control::EndOfInput)
+        self.send(Control::Watermark(END_OF_TIME))?;
+        self.send(Control::EndOfInput)
     }
 }

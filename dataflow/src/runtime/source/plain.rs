@@ -8,7 +8,7 @@ use tidemill_model::execution::Failure;
 use super::{Begin, PlainReader, PlainSource, Reading};
 use crate::push::{Push, Stopped};
 use crate::record::{Control, END_OF_TIME};
-use crate::runtime::task::{Task, TaskContext, TaskSetup};
+use crate::runtime::task::{TakeTurns, Task, TaskContext, TaskSetup};
 
 /// The records of a source without splits.
 pub struct FromSource<S> {
@@ -58,18 +58,21 @@ impl<T, R: PlainReader<T>, N: Push<T>> SourceTask<T, R, N> {
     fn keep_position(&self) {
         self.context.keep_value(self.context.first_uid().state(POSITION), self.reader.position());
     }
+}
 
-    #[cold]
-    fn on_checkpoint_news(&mut self) -> Result<(), Stopped> {
-        if let Some(checkpoint) = self.context.take_completed() {
-            self.next.control(Control::Completed(checkpoint))?;
-            self.context.confirm(checkpoint);
-        }
-        if let Some(checkpoint) = self.context.wanted_trigger() {
-            self.keep_position();
-            self.next.control(Control::Barrier(checkpoint))?;
-            self.context.barrier_passed(checkpoint);
-        }
+impl<T, R: PlainReader<T>, N: Push<T>> TakeTurns for SourceTask<T, R, N> {
+    fn context(&self) -> &TaskContext {
+        &self.context
+    }
+
+    fn send(&mut self, control: Control) -> Result<(), Stopped> {
+        self.next.control(control)
+    }
+
+    fn on_trigger(&mut self, checkpoint: u64) -> Result<(), Stopped> {
+        self.keep_position();
+        self.send(Control::Barrier(checkpoint))?;
+        self.context.barrier_passed(checkpoint);
         Ok(())
     }
 }
@@ -81,13 +84,7 @@ impl<T, R: PlainReader<T>, N: Push<T>> Task for SourceTask<T, R, N> {
             return self.next.control(Control::FinishedBefore);
         }
         loop {
-            self.context.poll()?;
-            if let Some(now) = self.context.take_due() {
-                self.next.control(Control::ProcessingTime(now))?;
-            }
-            if self.context.has_checkpoint_news() {
-                self.on_checkpoint_news()?;
-            }
+            self.take_turn()?;
             match self.reader.read(&mut self.next, &self.context)? {
                 Reading::More => {}
                 Reading::Wait(duration) => {

@@ -22,7 +22,7 @@ use crate::id::OperatorIndex;
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Control, Timestamp};
 use crate::runtime::exchange::gate::{ChainIntake, InputGate, InputTask};
-use crate::runtime::task::{Task, TaskContext, TaskSetup};
+use crate::runtime::task::{TakeTurns, Task, TaskContext, TaskSetup};
 use crate::runtime::watermark_group::AlignedSubtask;
 use crate::user_error::UserError;
 
@@ -152,16 +152,6 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         Ok(())
     }
 
-    #[cold]
-    fn on_checkpoint_news(&mut self) -> Result<(), Stopped> {
-        self.input.abort(self.context.aborted());
-        if let Some(checkpoint) = self.context.take_completed() {
-            self.target.say(vec![Control::Completed(checkpoint)])?;
-            self.context.confirm(checkpoint);
-        }
-        Ok(())
-    }
-
     fn open_split(&mut self, split: S::Split) -> Result<(), Stopped> {
         let name = format!("{split:?}");
         let source = &self.source;
@@ -192,7 +182,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
 
     /// Brings the next split that has something to the front; if none has, answers when one may. Those that are paused
     /// are waited for without a time: the group wakes the task.
-    fn turn(&mut self) -> Result<(), Timestamp> {
+    fn next_split(&mut self) -> Result<(), Timestamp> {
         let mut earliest = Timestamp::MAX;
         let mut now = None;
         for _ in 0..self.open.len() {
@@ -267,16 +257,6 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         self.context.fail(self.context.failure(FailureKind::InvalidInput, Some(&self.operator), message))
     }
 
-    /// It is so late that an operator, or this task, wants to be called.
-    fn on_time(&mut self, now: Timestamp) -> Result<(), Stopped> {
-        self.target.next.control(Control::ProcessingTime(now))?;
-        if self.timed && now >= self.next_interval {
-            self.on_interval(now)?;
-        }
-        self.sleep_until_interval();
-        Ok(())
-    }
-
     /// Waits for news from the enumerator, or until a split that is open may have more.
     fn wait(&mut self, until: Timestamp) -> Result<(), Stopped> {
         self.target.sides.flush()?;
@@ -289,6 +269,34 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
     }
 }
 
+impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> TakeTurns for SplitTask<S, W, N> {
+    fn context(&self) -> &TaskContext {
+        &self.context
+    }
+
+    fn send(&mut self, control: Control) -> Result<(), Stopped> {
+        self.target.say(vec![control])
+    }
+
+    /// The barrier comes from the enumerator. Once that has finished, the loop looks for triggers in each turn.
+    fn on_trigger(&mut self, _checkpoint: u64) -> Result<(), Stopped> {
+        Ok(())
+    }
+
+    fn on_abort(&mut self, checkpoint: u64) {
+        self.input.on_abort(checkpoint);
+    }
+
+    fn on_time(&mut self, now: Timestamp) -> Result<(), Stopped> {
+        self.target.next.control(Control::ProcessingTime(now))?;
+        if self.timed && now >= self.next_interval {
+            self.on_interval(now)?;
+        }
+        self.sleep_until_interval();
+        Ok(())
+    }
+}
+
 impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> Task for SplitTask<S, W, N> {
     fn run(&mut self) -> Result<(), Stopped> {
         if self.context.had_finished() {
@@ -298,13 +306,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> Task for SplitTask<S, W, N> {
         self.next_interval = self.context.processing_time().saturating_add(self.times.clock().interval_ms());
         self.sleep_until_interval();
         loop {
-            self.context.poll()?;
-            if let Some(now) = self.context.take_due() {
-                self.on_time(now)?;
-            }
-            if self.context.has_checkpoint_news() {
-                self.on_checkpoint_news()?;
-            }
+            self.take_turn()?;
             if self.context.is_draining() {
                 self.input.drain()?;
                 break;
@@ -319,7 +321,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> Task for SplitTask<S, W, N> {
                     self.pass_barrier(checkpoint)?;
                 }
             }
-            match self.turn() {
+            match self.next_split() {
                 Ok(()) => self.read()?,
                 Err(until) => self.wait(until)?,
             }

@@ -2,11 +2,13 @@
 
 mod context;
 mod setup;
+mod turn;
 
 pub use self::context::TaskContext;
 pub(crate) use self::context::{OperatorUid, StopReason, TaskEnvironment};
 pub use self::setup::TaskSetup;
 pub(crate) use self::setup::{OutputEdge, RestoreSource, SideOutput, SidePort, StatePlace, TaskResources};
+pub(crate) use self::turn::TakeTurns;
 use crate::push::Stopped;
 
 /// One sub-task's chain, ready to run.

@@ -6,6 +6,7 @@ use super::overtaking::Overtaking;
 use super::{InputGate, InputTask, LATEST_TIME, Turn};
 use crate::push::Stopped;
 use crate::record::{Control, END_OF_TIME};
+use crate::runtime::task::{TakeTurns, TaskContext};
 
 impl InputGate {
     /// Leaves it for the snapshot of a barrier that is about to pass.
@@ -39,19 +40,6 @@ impl InputTask {
         Ok(true)
     }
 
-    #[cold]
-    pub(super) fn on_checkpoint_news(&mut self) -> Result<(), Stopped> {
-        self.abort(self.gate.context.aborted());
-        if let Some(checkpoint) = self.gate.context.take_completed() {
-            self.next.control(Control::Completed(checkpoint))?;
-            self.gate.context.confirm(checkpoint);
-        }
-        if let Some((checkpoint, overtake_at)) = self.gate.context.wanted_overtaking() {
-            self.gate.alignment.expect(checkpoint, overtake_at);
-        }
-        Ok(())
-    }
-
     /// Takes the snapshot of a checkpoint whose barriers have not all come in time.
     #[cold]
     pub(super) fn overtake_if_late(&mut self) -> Result<(), Stopped> {
@@ -64,5 +52,26 @@ impl InputTask {
             context.wake_at(overtake_at);
         }
         Ok(())
+    }
+}
+
+impl TakeTurns for InputTask {
+    fn context(&self) -> &TaskContext {
+        &self.gate.context
+    }
+
+    fn send(&mut self, control: Control) -> Result<(), Stopped> {
+        self.next.control(control)
+    }
+
+    fn on_trigger(&mut self, checkpoint: u64) -> Result<(), Stopped> {
+        if let Some(overtake_at) = self.gate.context.overtaking_time(checkpoint) {
+            self.gate.alignment.expect(checkpoint, overtake_at);
+        }
+        Ok(())
+    }
+
+    fn on_abort(&mut self, checkpoint: u64) {
+        self.gate.alignment.abort(checkpoint);
     }
 }

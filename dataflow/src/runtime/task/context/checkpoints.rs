@@ -106,14 +106,12 @@ impl TaskContext {
         self.checkpoints().is_some_and(|checkpoints| checkpoints.checkpointing.settings.unaligned_after.is_some())
     }
 
-    /// A checkpoint that has not gone through this task's chain yet, and when its snapshot is to overtake barriers that
-    /// are missing then.
-    pub(crate) fn wanted_overtaking(&self) -> Option<(u64, Timestamp)> {
+    /// Returns when the snapshot of a checkpoint triggered now overtakes missing barriers; `None`: never.
+    pub(crate) fn overtaking_time(&self, checkpoint: u64) -> Option<Timestamp> {
         let after = self.checkpoints()?.checkpointing.settings.unaligned_after?;
         let after = Timestamp::try_from(after.as_millis()).unwrap_or(Timestamp::MAX);
         // What is in flight belongs to channels, and another job may have others: savepoints have none.
-        let wanted = self.wanted_trigger().filter(|wanted| !self.notices().is_savepoint(*wanted))?;
-        Some((wanted, self.processing_time().saturating_add(after)))
+        (!self.notices().is_savepoint(checkpoint)).then(|| self.processing_time().saturating_add(after))
     }
 
     /// The newest checkpoint that was completed since this was last asked: sinks are to commit.
