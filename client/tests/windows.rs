@@ -111,13 +111,13 @@ impl Aggregate<Event> for Mean {
     }
 
     fn add(&mut self, (count, sum): &mut (u64, u64), record: Event) {
-        *count = *count + 1;
-        *sum = *sum + record.value;
+        *count += 1;
+        *sum += record.value;
     }
 
     fn merge(&mut self, (count, sum): &mut (u64, u64), from: (u64, u64)) {
-        *count = *count + from.0;
-        *sum = *sum + from.1;
+        *count += from.0;
+        *sum += from.1;
     }
 
     fn result(&mut self, (count, sum): (u64, u64)) -> u64 {

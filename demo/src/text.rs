@@ -51,8 +51,8 @@ fn copy_real(folder: &Path) -> Result<usize> {
             break;
         }
         fs::write(folder.join(format!("real-{count:05}.txt")), text)?;
-        bytes = bytes + length;
-        count = count + 1;
+        bytes += length;
+        count += 1;
     }
     ensure!(count > 0, "no text was found in {REAL_FOLDERS:?}");
     Ok(count)

@@ -61,7 +61,7 @@ impl Parts {
         self.wait_for_fewer_than(parts_max).await?;
         let payload: PutPayload = std::mem::take(&mut self.held).into_iter().collect();
         self.under_way.spawn(self.upload.put_part(payload));
-        self.number = self.number + 1;
+        self.number += 1;
         self.held_bytes = 0;
         Ok(())
     }

@@ -282,8 +282,8 @@ fn check_sales(folder: &Path) -> Result<()> {
     for number in 0..orders {
         let shop = ["harbour", "market", "station"][usize::try_from(number % 3)?].to_owned();
         let (count, cents) = expected.entry((number / 60, shop)).or_insert((0, 0));
-        *count = *count + 1;
-        *cents = *cents + 100 + number * 37 % 900;
+        *count += 1;
+        *cents += 100 + number * 37 % 900;
     }
     ensure!(written == expected, "written: {written:?}\nexpected: {expected:?}");
     Ok(())

@@ -226,8 +226,8 @@ fn windows_agree_with_a_plain_program_at_every_parallelism() {
             fired.iter().map(|(key, start, end, values)| (*key, *start, *end, vec![mean(values)])).collect();
         means.sort();
         found.means.iter().for_each(|found| assert_eq!(*found, means, "{context}"));
-        all = all + fired.len();
-        all_late = all_late + late.len();
+        all += fired.len();
+        all_late += late.len();
     }
     assert!(all > 1000 && all_late > 100, "{all} windows and {all_late} late records are a test");
 }

@@ -257,7 +257,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
             });
             let has: Had = has.collect();
             if *had != has {
-                *version = *version + 1;
+                *version += 1;
                 *had = has;
             }
         }

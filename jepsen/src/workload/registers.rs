@@ -39,7 +39,7 @@ impl Keys {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if current.phase != phase || current.used >= OPS_PER_KEY {
             phase.clone_into(&mut current.phase);
-            current.key = current.key + 1;
+            current.key += 1;
             current.used = 0;
             current.last = None;
         }

@@ -42,8 +42,8 @@ impl Report {
         if tally.left > 0 {
             return;
         }
-        self.passed = self.passed + tally.passed;
-        self.failed = self.failed + tally.failures.len();
+        self.passed += tally.passed;
+        self.failed += tally.failures.len();
         let mut line = format!("{:NAME_WIDTH$} {:2} passed", row.name, tally.passed);
         if !tally.failures.is_empty() {
             line += &format!(", {} failed", tally.failures.len());

@@ -91,7 +91,7 @@ fn a_timer_of_the_other_clock_means_nothing() {
 }
 
 #[test]
-fn a_continuous_trigger_by_the_clock_serves_serves_old_windows_of_event_time() {
+fn a_continuous_trigger_by_the_clock_serves_old_windows_of_event_time() {
     let trigger = AnyTrigger::ContinuousProcessingTime(100);
     let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), Some(trigger), 0);
     driver.processing_time(100_050);

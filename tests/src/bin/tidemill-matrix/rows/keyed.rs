@@ -162,13 +162,13 @@ impl Aggregate<Event> for Mean {
     }
 
     fn add(&mut self, (sum, count): &mut (u64, u64), event: Event) {
-        *sum = *sum + event.value;
-        *count = *count + 1;
+        *sum += event.value;
+        *count += 1;
     }
 
     fn merge(&mut self, (sum, count): &mut (u64, u64), other: (u64, u64)) {
-        *sum = *sum + other.0;
-        *count = *count + other.1;
+        *sum += other.0;
+        *count += other.1;
     }
 
     fn result(&mut self, (sum, count): (u64, u64)) -> u64 {
