@@ -1,14 +1,12 @@
-//! The end of a chain that is one of two.
+//! A chain end with two alternatives.
 
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Timestamp};
 
-/// Which of two ends a chain has is known when a sub-task is opened, and not when the program is compiled. In one type for
-/// both, the chain before it is compiled once.
+/// One of two chain ends, chosen when a sub-task opens. With one type for both, the preceding chain is compiled only
+/// once.
 pub(crate) enum Ending<A, B> {
-    /// The usual one.
     Usual(A),
-    /// The other one.
     Other(B),
 }
 

@@ -1,14 +1,14 @@
-//! The numbers by which the parts of a program are known.
+//! Indices that identify the parts of a program.
 
-/// Number of an operator, in the order in which the program made them.
+/// Index of an operator, in creation order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OperatorIndex(pub(crate) usize);
 
-/// Number of a file output, in the order in which the program made them.
+/// Index of a file output, in creation order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OutputIndex(pub(crate) usize);
 
-/// Number of a way out of a vertex: the end of its chain, or a side output.
+/// Identifies a vertex's output: the end of its chain, or a side output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OutputPort(pub(crate) u32);
 
@@ -17,10 +17,10 @@ impl OutputPort {
     pub const MAIN: Self = Self(0);
 }
 
-/// A sub-task among those of its operator.
+/// One of an operator's parallel sub-tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Subtask {
-    /// Number of the sub-task, from 0.
+    /// Index of the sub-task, from 0.
     pub index: u32,
     /// Number of sub-tasks.
     pub parallelism: u32,

@@ -1,7 +1,7 @@
-//! What runs inside a Tidemill job: records, fused operators, tasks and their exchange, sources and sinks.
+//! The data plane of a Tidemill job: records, fused operators, tasks, exchanges, sources and sinks.
 //!
-//! A chain of operators is one typed value ([`pipe::Pipe`]) that is fused, for each sub-task, into one push-based
-//! loop ([`push::Push`]); dynamic dispatch happens once per batch, at a chain's border.
+//! An operator chain is one typed value ([`pipe::Pipe`]). Each sub-task fuses it into one push-based loop
+//! ([`push::Push`]). Dynamic dispatch happens once per batch, at the chain's boundary.
 
 #![deny(missing_docs)]
 

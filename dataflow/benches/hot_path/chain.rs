@@ -1,4 +1,4 @@
-//! What a record costs in one chain: a source, 1, 4 or 16 maps, and a sink, all in one thread.
+//! Per-record cost of a chain: a source, 1, 4 or 16 maps, and a sink, all on one thread.
 
 use criterion::{Criterion, Throughput};
 use tidemill_dataflow::flow::{FlowBuilder, VertexIndex};
@@ -12,7 +12,7 @@ use tidemill_model::job::RuntimeMode;
 use crate::job::Job;
 use crate::meter::{BLOCK, meter};
 
-/// One iteration: a block of records through the chain; its CPU time is that of the only thread.
+/// Measures the CPU time of the chain's thread. One iteration is a block of records.
 pub(crate) fn benches(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("chain");
     group.throughput(Throughput::Elements(BLOCK));
@@ -33,7 +33,7 @@ pub(crate) fn benches(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// Starts a job that ends in what `maps` makes of its source.
+/// Starts a job with a source, the operators that `maps` appends, and a meter.
 fn run<P: Pipe<Out = u64>>(maps: impl FnOnce(FromSource<SequenceSource>, &mut FlowBuilder, VertexIndex) -> P) -> Job {
     let (meter, blocks) = meter();
     let mut builder = FlowBuilder::new(Counters::default());
@@ -56,7 +56,8 @@ fn four<P: Pipe<Out = u64>>(pipe: P, builder: &mut FlowBuilder, vertex: VertexIn
     one(one(two, builder, vertex), builder, vertex)
 }
 
-/// What the compiler cannot merge with the next; no closure, whose type would repeat that of the chain before it.
+/// Mixes bits so that the compiler cannot merge consecutive maps. A closure's type would repeat the type of the
+/// preceding chain.
 fn scramble(number: u64) -> u64 {
     (number ^ (number >> 29)).wrapping_mul(0xBF58_476D_1CE4_E5B9)
 }

@@ -1,4 +1,4 @@
-//! What the wire form of a batch costs.
+//! Cost of encoding and decoding a batch.
 
 use std::hint::black_box;
 
@@ -7,7 +7,7 @@ use tidemill_dataflow::record::{Batch, Data, batch_capacity, decode_batch, encod
 
 use crate::{cpu, mix};
 
-/// One iteration: a full batch is encoded, or decoded into a new one. Its CPU time is that of this thread.
+/// Measures this thread's CPU time. One iteration encodes a full batch, or decodes into a new batch.
 pub(crate) fn benches(criterion: &mut Criterion) {
     measure(criterion, "(u64, u64)", |number| (mix(number), number % 1_000));
     measure(criterion, "(String, u64)", |number| (format!("user-{:010}", mix(number) % 1_000_000), number % 1_000));

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// What the calling thread has used.
+/// Returns the calling thread's CPU time.
 pub(crate) fn of_thread() -> Duration {
     read(ClockId::ThreadCPUTime)
 }
 
-/// What all threads have used.
+/// Returns the CPU time of all threads.
 pub(crate) fn of_process() -> Duration {
     read(ClockId::ProcessCPUTime)
 }
 
-/// What the calling thread uses for calling `work` so many times.
+/// Returns the calling thread's CPU time for `count` calls of `work`.
 pub(crate) fn of_calls(count: u64, mut work: impl FnMut()) -> Duration {
     let before = of_thread();
     (0..count).for_each(|_| work());

@@ -1,4 +1,4 @@
-//! What a record of 16 bytes costs from one task to another: in one process, and over a loopback connection.
+//! Cost of sending a 16-byte record between tasks, within a process and over a loopback connection.
 
 use std::time::Duration;
 
@@ -16,11 +16,10 @@ use tidemill_model::job::RuntimeMode;
 use crate::job::Job;
 use crate::meter::{BLOCK, meter};
 
-/// A record.
 type Pair = (u64, u64);
 
-/// One iteration: a block of records from a source through an exchange, in full batches; its CPU time is that of the
-/// whole process, both sides and the threads of the connection.
+/// Measures the process's CPU time, including both tasks and the connection's threads. One iteration sends a block of
+/// records through an exchange, in full batches.
 pub(crate) fn benches(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("exchange");
     group.throughput(Throughput::Elements(BLOCK));
@@ -45,7 +44,6 @@ pub(crate) fn benches(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// What lies between the source and the sink.
 enum Exchange {
     Forward,
     ByKey,

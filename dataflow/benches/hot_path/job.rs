@@ -1,4 +1,4 @@
-//! Runs a flow without end on executors of this process, with real connections where there are two.
+//! Runs an unbounded flow on one in-process executor, or on two connected by TCP.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -17,10 +17,9 @@ use tidemill_model::slot::SlotId;
 
 use crate::cpu;
 
-/// Room for all events of the few tasks that these jobs have.
+/// Channel capacity, sufficient for all events of these small jobs.
 const EVENTS: usize = 64;
 
-/// A job at work.
 pub(crate) struct Job {
     blocks: Option<Receiver<Duration>>,
     executors: Vec<Executor>,
@@ -34,7 +33,7 @@ impl Job {
         Self::deploy(flow, blocks, &[String::new()], |_, _| Arc::new(NoNetwork))
     }
 
-    /// Starts a flow in two executors, vertex by vertex in turn, which are connected over the loopback interface.
+    /// Starts a flow in two executors connected over loopback. Vertices alternate between the executors.
     pub(crate) fn start_over_tcp(flow: Flow, blocks: Receiver<Duration>) -> Self {
         let ports = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
         let addresses = ports.each_ref().map(|port| port.local_addr().expect("it is bound").to_string());
@@ -48,7 +47,7 @@ impl Job {
             let network = Arc::new(network);
             let port = ports.next().expect("one for each executor");
             let accepting = Arc::downgrade(&network);
-            // In a cluster this is the agent's work. Nobody waits for the thread: it ends with the process.
+            // In a cluster, the agent accepts connections. The thread is detached and ends with the process.
             std::thread::spawn(move || {
                 for stream in port.incoming() {
                     let (Ok(stream), Some(network)) = (stream, accepting.upgrade()) else { return };
@@ -82,12 +81,12 @@ impl Job {
         Self { blocks: Some(blocks), executors, events, attempts }
     }
 
-    /// Lets this many blocks go by; answers the CPU time of the sink's chain.
+    /// Waits for `blocks` blocks and returns the CPU time of the sink's chain.
     pub(crate) fn chain_cpu(&self, blocks: u64) -> Duration {
         (0..blocks).map(|_| self.next_block()).sum()
     }
 
-    /// Lets this many blocks go by; answers the CPU time of the whole process.
+    /// Waits for `blocks` blocks and returns the CPU time of the process.
     pub(crate) fn process_cpu(&self, blocks: u64) -> Duration {
         let before = cpu::of_process();
         self.chain_cpu(blocks);
@@ -112,7 +111,7 @@ impl Drop for Job {
     /// Stops all tasks, and waits until their memory is free.
     fn drop(&mut self) {
         drop(self.blocks.take());
-        // A producer whose consumer has ended waits to be told why.
+        // A producer whose consumer has ended waits for cancellation.
         self.executors.iter_mut().for_each(|executor| executor.cancel(&self.attempts));
         let mut running = self.attempts.len();
         while running > 0 && !std::thread::panicking() {
@@ -123,7 +122,7 @@ impl Drop for Job {
     }
 }
 
-/// The sub-tasks of vertex v are on executor v modulo their number.
+/// Assigns the sub-tasks of vertex v to executor v modulo the number of executors.
 fn schedule(flow: &Flow, addresses: &[String]) -> Schedule {
     let executors = u32::try_from(addresses.len()).expect("one or two");
     let task_manager = |index: u32| id::<TaskManagerId>(16 + index);
@@ -140,7 +139,7 @@ fn schedule(flow: &Flow, addresses: &[String]) -> Schedule {
     Schedule { attempts: flow.graph().execution_vertices().map(place).collect(), task_managers }
 }
 
-/// The first message on a data connection, behind its length.
+/// Reads the length-prefixed first message of a data connection.
 fn read_handshake(mut stream: &TcpStream) -> Handshake {
     let mut length = [0; 4];
     stream.read_exact(&mut length).expect("a dialler says who it is");
@@ -149,7 +148,6 @@ fn read_handshake(mut stream: &TcpStream) -> Handshake {
     Handshake::decode(&message).expect("the dialler is of this job")
 }
 
-/// An id of any sort with this number.
 fn id<Id: FromStr<Err: std::fmt::Debug>>(number: u32) -> Id {
     format!("{number:032x}").parse().expect("32 digits")
 }

@@ -1,7 +1,7 @@
 //! The micro-benchmarks of the hot path: chains, exchanges, keyed state, windows, and the codec.
 //!
-//! All times are CPU times, so neighbours on the machine disturb them little. Where a job is measured, it is a real one
-//! that runs on while the measurements are taken: its source never ends, and its sink stops it between two of them.
+//! All times are CPU times, which limits noise from other processes. Job benchmarks keep one real job running across
+//! measurements. Its source is unbounded, and its sink blocks between measurements.
 
 mod chain;
 mod codec;
@@ -17,7 +17,7 @@ use std::time::Duration;
 use criterion::Criterion;
 
 fn main() {
-    // Short, as each iteration handles many records already.
+    // Short runs suffice, because each iteration handles many records.
     let criterion = Criterion::default()
         .sample_size(10)
         .warm_up_time(Duration::from_millis(300))
@@ -31,7 +31,7 @@ fn main() {
     criterion.final_summary();
 }
 
-/// The finaliser of splitmix64: numbers that look random.
+/// Returns a pseudo-random number, using the splitmix64 finalizer.
 fn mix(number: u64) -> u64 {
     let mixed = number.wrapping_add(0x9E37_79B9_7F4A_7C15);
     let mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);

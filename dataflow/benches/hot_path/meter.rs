@@ -1,4 +1,4 @@
-//! The sink that measures: it says after each block of records what its thread has used, and waits until it is heard.
+//! A sink that reports its thread's CPU time after each block of records, and waits if the receiver lags.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use tidemill_dataflow::runtime::sink::{SinkFunction, UserError};
 
 use crate::cpu;
 
-/// The records of a block: so many that telling about them costs nothing.
+/// Records per block, enough to make the reporting cost negligible.
 pub(crate) const BLOCK: u64 = 1 << 18;
 
-/// Takes records; a clone of it is in each sub-task of the sink.
+/// Each sink sub-task has its own clone.
 #[derive(Clone)]
 pub(crate) struct Meter {
     taken: u64,
@@ -20,7 +20,7 @@ pub(crate) struct Meter {
     blocks: Sender<Duration>,
 }
 
-/// A meter, and where it tells of its blocks; when that is dropped, the job fails and so ends.
+/// Returns a meter and the receiver of its measurements. Dropping the receiver fails the job.
 pub(crate) fn meter() -> (Meter, Receiver<Duration>) {
     let (blocks, heard) = bounded(1);
     (Meter { taken: 0, before: Duration::ZERO, blocks }, heard)

@@ -1,4 +1,4 @@
-//! What an update of keyed state costs: the rolling operator behind an exchange, by the number and the type of its keys.
+//! Cost of a keyed state update in the rolling operator, by number and type of keys.
 
 use criterion::measurement::WallTime;
 use criterion::{BenchmarkGroup, BenchmarkId, Criterion, Throughput};
@@ -16,8 +16,8 @@ use crate::job::Job;
 use crate::meter::{BLOCK, meter};
 use crate::mix;
 
-/// One iteration: a block of updates of keys drawn at random, when all keys are there; its CPU time is that of the
-/// operator's thread, which takes batches from the exchange, updates count and sum, and passes each update to a sink.
+/// Measures the CPU time of the operator's thread. One iteration is a block of updates to random existing keys. The
+/// thread receives batches, updates count and sum, and passes each update to a sink.
 pub(crate) fn benches(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("keyed state");
     group.throughput(Throughput::Elements(BLOCK));
@@ -30,7 +30,7 @@ pub(crate) fn benches(criterion: &mut Criterion) {
 }
 
 fn measure<K: Key + Data>(group: &mut BenchmarkGroup<'_, WallTime>, name: &str, keys: u64, key: fn(u64) -> K) {
-    // Outside of the bencher, which calls its function twice: filling takes long. Not at all when it is not asked for.
+    // Filling the state is slow, so the bencher's calls share one job. Lazy creation skips filtered benchmarks.
     let mut job = None;
     group.bench_function(BenchmarkId::new(name, keys), |bencher| {
         let job = job.get_or_insert_with(|| start(keys, key));
@@ -38,7 +38,7 @@ fn measure<K: Key + Data>(group: &mut BenchmarkGroup<'_, WallTime>, name: &str, 
     });
 }
 
-/// Starts a job, and has it see each key once.
+/// Starts a job and waits until it has seen every key.
 fn start<K: Key + Data>(keys: u64, key: fn(u64) -> K) -> Job {
     let (meter, blocks) = meter();
     let mut builder = FlowBuilder::new(Counters::default());

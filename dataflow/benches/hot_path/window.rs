@@ -1,4 +1,4 @@
-//! What a record costs in the window engine: it finds its windows, is aggregated, and pays its share of their firing.
+//! Per-record cost of the window engine: assignment, aggregation and amortized firing.
 
 use std::hint::black_box;
 
@@ -11,17 +11,15 @@ use tidemill_model::key::{Key, KeyHash};
 
 use crate::{cpu, mix};
 
-/// How many keys there are.
 const KEYS: u64 = 1_000;
-/// The records of one iteration.
+/// Records per iteration.
 const RECORDS: u64 = 1 << 16;
-/// How many records have the same event time: a window of a second has as many records of each key.
+/// Records per millisecond of event time. Equals the average number of records per key in a one-second window.
 const RECORDS_PER_MS: u64 = 100;
-/// How many records come between two watermarks.
 const RECORDS_PER_WATERMARK: u64 = 1 << 14;
 
-/// One iteration: 65,536 records of 1,000 keys, in order of time, each added to a count and a sum; the watermark goes
-/// along every 16,384 records, and what is due then fires. Its CPU time is that of this thread.
+/// Measures this thread's CPU time. One iteration counts and sums 65,536 time-ordered records with 1,000 keys. The
+/// watermark advances every 16,384 records and fires due windows.
 pub(crate) fn benches(criterion: &mut Criterion) {
     let assigners = [
         ("tumbling 1 s", Assigner::tumbling(1_000, 0)),
@@ -41,10 +39,9 @@ pub(crate) fn benches(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// What a window holds.
 type CountAndSum = (u64, u64);
 
-/// A stream and the operator that it flows into.
+/// A record generator with the window operator's state.
 struct Stream {
     windowing: Windowing<u64>,
     keys: Vec<KeyWindows<CountAndSum>>,
@@ -53,7 +50,7 @@ struct Stream {
     number: u64,
 }
 
-/// The operator for one key: counts and sums, sets timers, and forgets results.
+/// The window host for one key: counts, sums, sets timers and discards results.
 struct HostOfKey<'a> {
     timers: &'a mut TimerQueue<usize>,
     key: usize,

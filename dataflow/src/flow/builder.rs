@@ -1,4 +1,4 @@
-//! Builds a flow: the program's operators, grouped into chains, and how chains are connected.
+//! Builds a flow from the program's operators, their chains and the links between chains.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,66 +16,64 @@ use crate::runtime::sink::staged::StagedOutput;
 use crate::runtime::sink::{Committer, FileOutput, RollingOutput, Sink, TransactionSink, TransactionalSink};
 use crate::runtime::task::SideOutput;
 
-/// How many programs this process has begun to read.
+/// Number of builders created in this process.
 static PROGRAMS: AtomicU64 = AtomicU64::new(0);
 
-/// A chain while the program is being read.
+/// Identifies a chain while the flow is being built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct VertexIndex {
-    /// Which program it is of: a stream may be used where it does not belong.
+    /// Id of the owning builder, to detect a stream used in the wrong program.
     program: u64,
     pub(super) index: usize,
 }
 
-/// What an operator does with event time.
+/// An operator's use of event time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct TimeUse {
-    /// It gives records their event times.
+    /// Whether the operator assigns event times to records.
     pub(super) assigns: bool,
-    /// It does something else depending on them.
+    /// Whether the operator's behavior depends on event times.
     pub(super) needs: bool,
 }
 
 pub(super) struct OperatorPlan {
     pub(super) name: String,
     pub(super) uid: Option<String>,
-    /// Whether it only prepares records for the operator behind it: the user did not write it and cannot name it.
+    /// Whether the operator was inserted to prepare records for the next operator. The user cannot name it.
     pub(super) is_inserted: bool,
-    /// Record types and the parameters that change what the operator does.
+    /// Record types and the parameters that affect the operator's behavior.
     pub(super) details: Vec<String>,
     pub(super) time: TimeUse,
-    /// Whether it emits to the side outputs that somebody asked for.
+    /// Whether the operator can emit to side outputs.
     pub(super) has_side_outputs: bool,
 }
 
 pub(super) struct VertexPlan {
     pub(super) operators: Vec<OperatorIndex>,
     pub(super) parallelism: u32,
-    /// None while nothing consumes the chain.
+    /// `None` until the chain has a consumer.
     pub(super) factory: Option<TaskFactory>,
-    /// Whether the chain ends in a sink.
     pub(super) ends_in_sink: bool,
-    /// For a chain that ends in a sink: the chain before it and the sink alone, should they be parted.
+    /// Factories for the chain without its sink and for the sink alone, in case the two are separated.
     parts: Option<(TaskFactory, TaskFactory)>,
-    /// None: that of its inputs.
+    /// `None`: inherited from the inputs.
     pub(super) slot_sharing_group: Option<String>,
-    /// The vertex that this one finds splits for: it is wherever that one is.
+    /// The vertex for which this vertex enumerates splits. Both share their slots.
     pub(super) hidden_for: Option<VertexIndex>,
 }
 
-/// What is to run beside something else: the operator, wherever it is placed, or a vertex that has none yet.
+/// One side of a co-location constraint: an operator, regardless of its vertex, or a still empty vertex.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Neighbour {
     Operator(OperatorIndex),
     Vertex(VertexIndex),
 }
 
-/// Where a link begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LinkSource {
-    /// At the end of a chain.
+    /// The end of a chain.
     Chain(VertexIndex),
-    /// At a side output, wherever its operator is placed.
+    /// A side output, regardless of its operator's vertex.
     SideOutput { operator: OperatorIndex, port: OutputPort },
 }
 
@@ -87,7 +85,7 @@ pub(super) struct Link {
     pub(super) partitioning: Partitioning,
 }
 
-/// Collects what a program says.
+/// Collects a program's operators and their connections.
 pub struct FlowBuilder {
     program: u64,
     pub(super) operators: Vec<OperatorPlan>,
@@ -97,20 +95,20 @@ pub struct FlowBuilder {
     pub(super) co_located: Vec<[Neighbour; 2]>,
     pub(super) outputs: Vec<(FileOutput, VertexIndex)>,
     pub(super) inputs: Vec<PathBuf>,
-    /// The sinks that write in transactions of the user's.
+    /// The user's transactional sinks.
     pub(super) committers: Vec<(Committer, OperatorIndex)>,
     collect_count: u32,
-    /// The sources that never end.
+    /// Unbounded sources.
     pub(super) unbounded: Vec<OperatorIndex>,
-    /// The sources that wait for others of their group.
+    /// Sources with watermark alignment.
     pub(super) aligned: BTreeMap<OperatorIndex, WatermarkAlignment>,
     pub(super) counters: Counters,
-    /// What was wrong when it was said, to be told by `build`.
+    /// Errors deferred until `build`.
     pub(super) defects: Vec<Error>,
 }
 
 impl FlowBuilder {
-    /// An empty program that counts with `counters`.
+    /// Creates an empty program that uses `counters`.
     #[must_use]
     pub fn new(counters: Counters) -> Self {
         Self {
@@ -131,7 +129,7 @@ impl FlowBuilder {
         }
     }
 
-    /// Says what is wrong with the program: it cannot be built.
+    /// Records an error that makes `build` fail.
     pub fn add_defect(&mut self, defect: Error) {
         self.defects.push(defect);
     }
@@ -158,10 +156,10 @@ impl FlowBuilder {
         );
     }
 
-    /// How many sub-tasks a vertex has.
+    /// Returns a vertex's number of sub-tasks.
     ///
     /// # Panics
-    /// The vertex is of another program.
+    /// The vertex belongs to another program.
     #[must_use]
     pub fn parallelism(&self, vertex: VertexIndex) -> u32 {
         self.plan(vertex).parallelism
@@ -175,7 +173,7 @@ impl FlowBuilder {
         self.plan(vertex).operators.len() == 1
     }
 
-    /// A vertex without operators yet.
+    /// Adds an empty vertex.
     pub fn add_vertex(&mut self, parallelism: u32) -> VertexIndex {
         self.vertices.push(VertexPlan {
             operators: Vec::new(),
@@ -189,7 +187,7 @@ impl FlowBuilder {
         self.vertex_index(self.vertices.len() - 1)
     }
 
-    /// Appends an operator to a chain; `details` are the record types and parameters that tell it from others.
+    /// Appends an operator to a chain. `details` lists the record types and parameters that distinguish the operator.
     pub fn add_operator(&mut self, vertex: VertexIndex, name: &str, details: Vec<String>) -> OperatorIndex {
         let name = name.to_owned();
         let time = TimeUse::default();
@@ -206,37 +204,38 @@ impl FlowBuilder {
         operator
     }
 
-    /// Says that a source never ends.
+    /// Marks a source as unbounded.
     pub fn mark_unbounded(&mut self, source: OperatorIndex) {
         self.unbounded.push(source);
     }
 
-    /// Says that a source waits for others of a group; in batch mode it does not.
+    /// Adds a source to an alignment group. Batch mode ignores alignment.
     pub fn align_watermarks(&mut self, source: OperatorIndex, alignment: WatermarkAlignment) {
         let WatermarkAlignment { group, drift_max_ms } = &alignment;
         self.operators[source.0].details.push(format!("aligned in {group:?} within {drift_max_ms} ms"));
         self.aligned.insert(source, alignment);
     }
 
-    /// Says that an operator gives records their event times.
+    /// Marks an operator as assigning event times.
     pub fn mark_assigns_time(&mut self, operator: OperatorIndex) {
         self.operators[operator.0].time.assigns = true;
     }
 
-    /// Says that what an operator does depends on the event times of its records.
+    /// Marks an operator as depending on event times.
     pub fn mark_needs_time(&mut self, operator: OperatorIndex) {
         self.operators[operator.0].time.needs = true;
     }
 
-    /// Says that an operator emits to side outputs.
+    /// Marks an operator as able to emit to side outputs.
     pub fn mark_has_side_outputs(&mut self, operator: OperatorIndex) {
         self.operators[operator.0].has_side_outputs = true;
     }
 
-    /// Whether `operator` is in this vertex, so that `call` means it: behind an exchange there may be none yet.
+    /// Checks that `operator` is in `vertex`, so that `call` refers to it. A vertex after an exchange may still be
+    /// empty.
     ///
     /// # Errors
-    /// It is not; `given` is what it was called with.
+    /// The operator is in another vertex. The error quotes `given`, the argument of `call`.
     pub fn check_last(
         &self,
         vertex: VertexIndex,
@@ -250,7 +249,7 @@ impl FlowBuilder {
         Err(Error::NothingToName { call, given: given.to_owned() })
     }
 
-    /// Names an operator for people.
+    /// Sets an operator's display name.
     pub fn set_name(&mut self, operator: OperatorIndex, name: &str) {
         name.clone_into(&mut self.operators[operator.0].name);
     }
@@ -260,22 +259,22 @@ impl FlowBuilder {
         self.operators[operator.0].uid = Some(uid.to_owned());
     }
 
-    /// Says that the user did not write an operator, which prepares records for the one behind it.
+    /// Marks an operator as inserted automatically to prepare records for the next operator.
     pub fn mark_inserted(&mut self, operator: OperatorIndex) {
         self.operators[operator.0].is_inserted = true;
     }
 
-    /// Names the group whose vertices share slots with this one.
+    /// Sets a vertex's slot sharing group.
     pub fn set_slot_sharing_group(&mut self, vertex: VertexIndex, group: &str) {
         self.vertex(vertex).slot_sharing_group = Some(group.to_owned());
     }
 
-    /// Says that a vertex is no part of what the user wrote, but works for another one, whose slots it shares.
+    /// Marks `vertex` as an internal helper of `served`, whose slots it shares.
     pub(crate) fn hide(&mut self, vertex: VertexIndex, served: VertexIndex) {
         self.vertex(vertex).hidden_for = Some(served);
     }
 
-    /// Has the i-th sub-tasks of the operators at the ends of two chains run in one slot.
+    /// Co-locates the last operators of two chains: their i-th sub-tasks run in the same slot.
     pub fn co_locate(&mut self, vertex: VertexIndex, other: VertexIndex) {
         let last = |vertex| self.plan(vertex).operators.last().copied();
         let neighbour = |vertex| last(vertex).map_or(Neighbour::Vertex(vertex), Neighbour::Operator);
@@ -283,7 +282,7 @@ impl FlowBuilder {
         self.co_located.push(pair);
     }
 
-    /// The number of the next `collect()`.
+    /// Allocates the index of the next `collect()`.
     pub fn next_collect_index(&mut self) -> u32 {
         self.collect_count += 1;
         self.collect_count - 1
@@ -295,18 +294,18 @@ impl FlowBuilder {
         OutputIndex(self.outputs.len() - 1)
     }
 
-    /// Says which files and folders a source reads.
+    /// Registers the files and folders that a source reads.
     pub fn add_inputs(&mut self, paths: &[PathBuf]) {
         self.inputs.extend_from_slice(paths);
     }
 
-    /// Adds a sink that writes in transactions: what its sub-tasks had prepared when they finished is committed by
-    /// `function`.
+    /// Registers a transactional sink. `function` commits the transactions that its sub-tasks had prepared when they
+    /// finished.
     pub fn add_transactions<T, F: TransactionalSink<T>>(&mut self, operator: OperatorIndex, function: F) {
         self.committers.push((TransactionSink::committer(function), operator));
     }
 
-    /// Lets an output replace what exists: of a link, what it leads to.
+    /// Allows an output to replace existing files. For a symbolic link, the target is replaced.
     pub fn set_overwrite(&mut self, output: OutputIndex) {
         match &mut self.outputs[output.0].0 {
             FileOutput::Staged(output) => output.overwrite = true,
@@ -314,13 +313,13 @@ impl FlowBuilder {
         }
     }
 
-    /// Has a sink write its output part by part, instead of staging it.
+    /// Switches an output from staging to rolling parts.
     pub fn set_rolling(&mut self, output: OutputIndex, bytes: u64, interval: Duration) {
         let folder = self.outputs[output.0].0.path().to_owned();
         self.outputs[output.0].0 = FileOutput::Rolling(RollingOutput { output, folder, bytes, interval });
     }
 
-    /// Moves the last operator of a chain to a vertex of its own, behind `rest` and an exchange.
+    /// Moves a chain's last operator to a new vertex, after `rest` and an exchange.
     pub(crate) fn cut_last_operator(
         &mut self,
         vertex: VertexIndex,
@@ -349,19 +348,19 @@ impl FlowBuilder {
         plan.parts = Some((before, alone));
     }
 
-    /// Whether a chain ends in a sink: the program means the flow to run.
+    /// Returns whether any chain ends in a sink, which shows that the flow is meant to run.
     #[must_use]
     pub fn has_sinks(&self) -> bool {
         self.vertices.iter().any(|vertex| vertex.ends_in_sink)
     }
 
-    /// Gives the sink at the end of a chain its own parallelism; answers the vertex that it is in then.
+    /// Sets the parallelism of a chain's sink and returns the sink's resulting vertex.
     pub fn place_sink(&mut self, vertex: VertexIndex, parallelism: u32) -> VertexIndex {
         if self.parallelism(vertex) == parallelism {
             return vertex;
         }
         let Some((before, alone)) = self.vertex(vertex).parts.take() else {
-            // Parted already.
+            // The sink already has its own vertex.
             self.set_parallelism(vertex, parallelism);
             return vertex;
         };

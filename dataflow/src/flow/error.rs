@@ -1,4 +1,4 @@
-//! What can be wrong with a program.
+//! Errors in a program's definition.
 
 use std::path::PathBuf;
 
@@ -6,39 +6,39 @@ use tidemill_model::job_graph;
 
 use crate::engine::window;
 
-/// What is wrong with a program.
+/// An error in a program's definition.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Nothing leads from a source to a sink, or a parallelism is out of range.
+    /// No path leads from a source to a sink, or a parallelism is out of range.
     #[error(transparent)]
     Graph(#[from] job_graph::Error),
-    /// Records that could not come back from another process.
+    /// A record type cannot be decoded after encoding.
     #[error("build job graph: {0}")]
     Records(#[from] crate::record::Error),
     /// Two operators have the same uid.
     #[error("build job graph: operators {first:?} and {second:?} both have the uid {uid:?}; give one of them another")]
     DuplicateUid {
-        /// The uid.
+        /// The duplicate uid.
         uid: String,
         /// The name of the first operator.
         first: String,
         /// The name of the second operator.
         second: String,
     },
-    /// Two sinks write to the same path, and not both can share it.
+    /// Two sinks write to the same path, and at least one is not rolling.
     #[error(
         "build job graph: sinks {first:?} and {second:?} both write to {path}; give one of them another path, or make both \
          rolling(), which can share a folder"
     )]
     SharedOutput {
-        /// The path.
+        /// The shared path.
         path: PathBuf,
         /// The name of the first sink.
         first: String,
         /// The name of the second sink.
         second: String,
     },
-    /// Two sinks write to the same place by different paths, and not both can share it.
+    /// Two sinks write to the same location through different paths, and at least one is not rolling.
     #[error(
         "build job graph: sinks {first:?} ({first_path}) and {second:?} ({second_path}) both write to one place, by a link or \
          another spelling; give one of them another path, or make both rolling(), which can share a folder"
@@ -46,64 +46,64 @@ pub enum Error {
     SharedPlace {
         /// The name of the first sink.
         first: String,
-        /// Its path.
+        /// The path of the first sink.
         first_path: PathBuf,
         /// The name of the second sink.
         second: String,
-        /// Its path.
+        /// The path of the second sink.
         second_path: PathBuf,
     },
-    /// A source reads what belongs to the client's process.
+    /// A source reads a path that is local to the client's process.
     #[error(
         "submit job: {path} belongs to the process that opens it, and a cluster reads it in another one; write what it has to \
          a file on a file system that all task managers share, or run the program without a cluster"
     )]
     InputOfClient {
-        /// The path.
+        /// The source's path.
         path: PathBuf,
     },
-    /// Operators have no uid, and checkpoints are on.
+    /// Checkpointing is enabled, but some operators have no uid.
     #[error(
         "build job graph: with checkpoints each operator needs a uid of its own, by which its state is found again when \
          the program has changed; these have none, add:{operators}"
     )]
     MissingUids {
-        /// A line for each.
+        /// One line per operator without a uid.
         operators: String,
     },
-    /// A side output that is used, of an operator that is not run.
+    /// A side output is used, but its operator's main output reaches no sink.
     #[error(
         "build job graph: side output {tag:?} of operator {operator:?} is used, but the operator's main output leads \
          nowhere; end it in a sink, such as discard()"
     )]
     DanglingMainOutput {
-        /// The side output.
+        /// The side output's name.
         tag: String,
         /// The operator's name.
         operator: String,
     },
-    /// A side output of an operator that never emits to one.
+    /// A side output is requested from an operator that has none.
     #[error(
         "build job graph: operator {operator:?} has no side outputs, but {tag:?} is used; call side_output() on the \
          stream that process() or a window returned"
     )]
     NoSideOutputs {
-        /// The side output.
+        /// The side output's name.
         tag: String,
         /// The operator's name.
         operator: String,
     },
-    /// A side output with records of two types.
+    /// A side output is read with two different record types.
     #[error("build job graph: side output {tag:?} is read as {first} and as {second}; use one tag for each type")]
     SideOutputTypes {
-        /// The side output.
+        /// The side output's name.
         tag: String,
-        /// A type.
+        /// The first record type.
         first: &'static str,
-        /// Another one.
+        /// The conflicting record type.
         second: &'static str,
     },
-    /// A name or uid for no operator.
+    /// A name or uid is set on a stream that has no operator yet.
     #[error(
         "build job graph: {call}({given:?}) is called on a stream that begins with an exchange, such as one of union(), \
          rebalance(), share() or side_output(); call it on the operator behind"
@@ -111,32 +111,32 @@ pub enum Error {
     NothingToName {
         /// `name` or `uid`.
         call: &'static str,
-        /// What it was called with.
+        /// The call's argument.
         given: String,
     },
-    /// Options of a source that make no sense.
+    /// A source has invalid options.
     #[error("build job graph: {source_name:?}: {reason}")]
     SourceOptions {
         /// The name of the source.
         source_name: String,
-        /// What is wrong with them, and what to do.
+        /// The problem and its remedy.
         reason: String,
     },
-    /// Batch mode for a source that never ends.
+    /// Batch mode is requested with an unbounded source.
     #[error("build job graph: execution.runtime-mode is batch, but source {source_name:?} has no end; use streaming")]
     UnboundedBatch {
         /// The name of the source.
         source_name: String,
     },
-    /// Windows that make no sense.
+    /// A window has invalid settings.
     #[error("build job graph: operator {operator:?}: {reason}")]
     Window {
         /// The operator's name.
         operator: String,
-        /// Why not.
+        /// The validation error.
         reason: window::Error,
     },
-    /// An operator that is no source shall wait for others of a group.
+    /// Watermark alignment is set on an operator other than a source.
     #[error(
         "build job graph: operator {operator:?}: align watermarks in group {group:?}: only a source can wait, give the \
          strategy to from_source_with_watermarks"
@@ -144,10 +144,10 @@ pub enum Error {
     AlignedOperator {
         /// The operator's name.
         operator: String,
-        /// The group.
+        /// The alignment group.
         group: String,
     },
-    /// An interval join whose bounds no pair of records can keep.
+    /// No pair of records can satisfy an interval join's bounds.
     #[error(
         "build job graph: operator {operator:?}: join records from {lower} ms to {upper} ms apart: no pair fits, make \
          the lower bound less than the upper one"

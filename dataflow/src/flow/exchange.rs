@@ -1,4 +1,4 @@
-//! How chains are led to each other: partitioned, by key, through ports.
+//! Connects chains through unkeyed exchanges, keyed exchanges and ports.
 
 use std::sync::Arc;
 
@@ -21,21 +21,21 @@ use crate::runtime::exchange::partition::{CustomPartitioner, HashPartitioner, Po
 use crate::runtime::task::{SideOutput, TaskSetup};
 
 impl FlowBuilder {
-    /// Leads what leaves the chain `source` to `target`.
+    /// Connects the output of the chain `source` to `target`.
     pub fn link(&mut self, source: VertexIndex, target: VertexIndex, partitioning: Partitioning) {
         self.check(source);
         self.links.push(Link { source: LinkSource::Chain(source), target, partitioning });
     }
 
-    /// Says that values of this type are keys, are kept in state or leave an operator at its side: they have to come back from
-    /// their encoded form.
+    /// Records an error unless `T` can be decoded after encoding. Keys, state values and side output records require
+    /// this.
     pub fn check_type<T: Data>(&mut self) {
         if let Err(error) = record::check::<T>() {
             self.add_defect(error.into());
         }
     }
 
-    /// Leads a side output of an operator to `target`, one to one or round robin.
+    /// Connects an operator's side output to `target`, one to one or round robin.
     pub fn link_side_output<T: Data>(
         &mut self,
         operator: OperatorIndex,
@@ -57,7 +57,7 @@ impl FlowBuilder {
                 port
             }
             None => {
-                // The main port is 0, and each side output of the program has a number of its own.
+                // Port 0 is the main output. Side output ports are unique within the program.
                 let port = OutputPort(u32::try_from(self.side_outputs.len() + 1).expect("fewer than u32::MAX"));
                 let tag = tag.name().to_owned();
                 self.side_outputs.push(SideOutput { operator, tag, record_type, port, open: open_side_port::<T> });
@@ -67,7 +67,7 @@ impl FlowBuilder {
         self.links.push(Link { source: LinkSource::SideOutput { operator, port }, target, partitioning });
     }
 
-    /// Ends a chain in what `end` makes, which leads its records to `target`.
+    /// Ends a chain in the partitioner that `end` creates, which sends records to `target`.
     pub fn end_in_exchange<P: Pipe, N: Push<P::Out> + 'static>(
         &mut self,
         from: VertexIndex,
@@ -78,7 +78,7 @@ impl FlowBuilder {
         self.run_to(from, Arc::new(Ended { pipe, end }), (target, partitioning));
     }
 
-    /// Has a vertex run tasks that lead their records to `target`.
+    /// Sets the task factory of `from` and links the vertex to `target`.
     pub(crate) fn run_to(
         &mut self,
         from: VertexIndex,
@@ -89,7 +89,7 @@ impl FlowBuilder {
         self.link(from, target, partitioning);
     }
 
-    /// Ends a chain in an exchange that looks at no record: to one consumer each, or to all.
+    /// Ends a chain in an exchange whose partitioning ignores record contents.
     pub fn exchange<P: Pipe>(
         &mut self,
         from: VertexIndex,
@@ -108,8 +108,8 @@ impl FlowBuilder {
         self.run_to(from, exchanging(pipe, partitioning), (target, graph));
     }
 
-    /// Ends a chain in an exchange in which `function` chooses the consumer, among so many, of each record; `operator`,
-    /// the last one before it, is blamed when it panics.
+    /// Ends a chain in a custom exchange. `function` takes a record and the number of consumers, and chooses a
+    /// consumer. Its panics are attributed to `operator`, the chain's last operator.
     pub fn exchange_custom<P: Pipe, F>(
         &mut self,
         (from, operator): (VertexIndex, OperatorIndex),
@@ -131,8 +131,8 @@ impl FlowBuilder {
         self.vertex(from).factory = Some(Arc::new(Ended { pipe, end }));
     }
 
-    /// Ends a chain in a keyed exchange to `target`; the operator that is added to the program next is blamed when the
-    /// selector panics.
+    /// Ends a chain in a keyed exchange to `target`. Selector panics are attributed to the next operator added to the
+    /// program.
     pub fn exchange_hashed<P, S>(&mut self, from: VertexIndex, pipe: P, selector: S, target: VertexIndex)
     where
         P: Pipe,
@@ -146,7 +146,7 @@ impl FlowBuilder {
         self.end_in_exchange(from, pipe, (target, Partitioning::Hash), end);
     }
 
-    /// Ends a chain in a keyed exchange; answers the vertex behind it, which has no operator yet.
+    /// Ends a chain in a keyed exchange and returns the new, empty downstream vertex.
     ///
     /// In batch mode `function` combines records before the exchange, on behalf of the operator that is added to the
     /// new vertex next.

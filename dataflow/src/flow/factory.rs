@@ -1,4 +1,4 @@
-//! How the tasks of a vertex are made, and asked whether they could go on with some state.
+//! Factories that create a vertex's tasks and check state compatibility.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -13,22 +13,21 @@ use crate::runtime::exchange::partition::UnkeyedPartitioner;
 use crate::runtime::sink::Sink;
 use crate::runtime::task::{Task, TaskSetup};
 
-/// Makes the chain of one sub-task, on its thread.
+/// Creates a sub-task's chain on the sub-task's thread.
 pub(crate) trait MakeTask: Send + Sync {
-    /// The chain of the context's sub-task, with what it starts from.
+    /// Opens the sub-task's chain with its initial state.
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure>;
 
-    /// Whether the chain could go on with what the context has for it.
+    /// Checks that the chain can restore the state in `setup`.
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure>;
 
-    /// Whether the records that leave the chain could come back from another process.
+    /// Checks that the chain's output records can be decoded in another process.
     fn check_records(&self) -> Result<(), record::Error>;
 }
 
-/// What makes the tasks of a vertex.
 pub(crate) type TaskFactory = Arc<dyn MakeTask>;
 
-/// A chain, and what opens its end.
+/// A chain and the function that opens its end.
 pub(super) struct Ended<P, E> {
     pub(super) pipe: P,
     pub(super) end: E,
@@ -53,13 +52,13 @@ where
     }
 }
 
-/// A chain that ends in an exchange that looks at no record.
+/// Returns the factory for a chain that ends in an unkeyed exchange.
 pub(crate) fn exchanging<P: Pipe>(pipe: P, partitioning: UnkeyedPartitioning) -> TaskFactory {
     let end = move |setup: &TaskSetup| UnkeyedPartitioner::<P::Out>::new(partitioning, setup);
     Arc::new(Ended { pipe, end })
 }
 
-/// A chain that ends in a sink, or in an exchange to the sink, when that has a vertex of its own.
+/// A chain that ends in a sink, or in an exchange if the sink has its own vertex.
 struct WithSink<P, K> {
     chain: Arc<(P, K)>,
     is_parted: bool,
@@ -68,7 +67,7 @@ struct WithSink<P, K> {
 impl<P: Pipe, K: Sink<P::Out>> MakeTask for WithSink<P, K> {
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let (pipe, sink) = &*self.chain;
-        // Which of the two it is must not be asked for each record.
+        // Branching here avoids a branch per record.
         if self.is_parted {
             pipe.fuse(UnkeyedPartitioner::new(UnkeyedPartitioning::Rebalance, setup)?, setup)
         } else {
@@ -87,7 +86,7 @@ impl<P: Pipe, K: Sink<P::Out>> MakeTask for WithSink<P, K> {
     }
 }
 
-/// A sink behind an exchange.
+/// A sink directly after an exchange.
 struct SinkAlone<K, T> {
     sink: K,
     records: PhantomData<fn(T)>,
@@ -107,7 +106,7 @@ impl<T: Data, K: Sink<T>> MakeTask for SinkAlone<K, T> {
     }
 }
 
-/// A chain that ends in a sink: as a whole, what is before the sink, and the sink alone.
+/// Returns factories for the whole chain, the chain without its sink, and the sink alone.
 pub(super) fn ending_in<P: Pipe, K: Sink<P::Out>>(pipe: P, sink: K) -> [TaskFactory; 3] {
     let alone = SinkAlone { sink: sink.clone(), records: PhantomData };
     let chain = Arc::new((pipe, sink));

@@ -1,4 +1,4 @@
-//! The executable form of a job graph: for each vertex the means to make its tasks.
+//! The executable form of a job graph, with a task factory for each vertex.
 
 mod builder;
 mod error;
@@ -31,43 +31,43 @@ pub use error::Error;
 pub(crate) use factory::{MakeTask, TaskFactory, exchanging};
 pub use source::add_source;
 
-/// How far a source may be ahead of others.
+/// A limit on how far a source may run ahead of other sources.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatermarkAlignment {
-    /// The name that the sources share that wait for each other.
+    /// The name of the alignment group.
     pub group: String,
-    /// How many milliseconds a split's watermark may be ahead of the group's lowest.
+    /// Maximum lead of a split's watermark over the group's lowest, in milliseconds.
     pub drift_max_ms: Timestamp,
 }
 
-/// What one `execute` runs.
+/// The executable job of one `execute` call.
 pub struct Flow {
     plan: Arc<Plan>,
-    /// Whether a source never ends, and the job with it.
+    /// Whether any source is unbounded.
     is_endless: bool,
-    /// By vertex id.
+    /// Indexed by vertex id.
     factories: Vec<TaskFactory>,
-    /// The operators to which the program gives no uid. Those of hidden vertices follow the ones that they serve.
+    /// Operators without an explicit uid. Operators of hidden vertices derive theirs from the operator they serve.
     without_uid: Vec<OperatorIndex>,
     /// The files and folders that sources read.
     inputs: Vec<PathBuf>,
     committers: Vec<(Committer, OperatorIndex)>,
     side_outputs: Arc<[SideOutput]>,
-    /// The vertices whose sources wait for others; none in batch mode.
+    /// Vertices whose sources align watermarks. Empty in batch mode.
     aligned: BTreeMap<JobVertexId, WatermarkAlignment>,
 }
 
 impl Flow {
-    /// The graph; every process that runs the program builds the same one.
+    /// Returns the job graph, which is identical in every process that runs the program.
     #[must_use]
     pub fn graph(&self) -> &JobGraph {
         &self.plan.graph
     }
 
-    /// Distributes the keys of vertices among other numbers of key groups than by default; none: as it is.
+    /// Sets each vertex's number of key groups. If `number` returns `None`, the vertex is unchanged.
     ///
     /// # Errors
-    /// There are fewer than a vertex has sub-tasks.
+    /// A vertex has fewer key groups than sub-tasks.
     pub fn set_key_groups(&mut self, number: impl Fn(&JobVertex) -> Option<u32>) -> Result<(), Error> {
         for vertex in &mut Arc::make_mut(&mut self.plan).graph.vertices {
             vertex.max_parallelism = number(vertex).unwrap_or(vertex.max_parallelism);
@@ -75,26 +75,26 @@ impl Flow {
         Ok(self.plan.graph.validate()?)
     }
 
-    /// `Batch` or `Streaming`.
+    /// Returns the resolved runtime mode: `Batch` or `Streaming`.
     #[must_use]
     pub fn mode(&self) -> RuntimeMode {
         self.plan.mode
     }
 
-    /// Has event time begin anew when the job starts from a savepoint.
+    /// Sets whether event time is reset when the job starts from a savepoint.
     #[must_use]
     pub fn ignoring_watermarks(mut self, ignores_watermarks: bool) -> Self {
         Arc::make_mut(&mut self.plan).ignores_watermarks = ignores_watermarks;
         self
     }
 
-    /// The program's counters.
+    /// Returns the program's counters.
     #[must_use]
     pub fn counters(&self) -> &Counters {
         &self.plan.counters
     }
 
-    /// The outputs, each with the sub-tasks of its sink, in order.
+    /// Returns the outputs in order, each with its sink's sub-tasks.
     pub(crate) fn outputs(&self) -> impl Iterator<Item = (&FileOutput, Vec<ExecutionVertexId>)> {
         let parallelism = |vertex| self.plan.graph.vertex(vertex).map_or(1, |vertex| vertex.parallelism);
         let subtasks = move |vertex| {
@@ -104,20 +104,20 @@ impl Flow {
         self.plan.outputs.iter().map(move |(output, vertex)| (output, subtasks(*vertex)))
     }
 
-    /// The outputs that would appear at the end of a job that has none: the name of each sink, and its path.
+    /// Returns the sink name and path of each staged output that stays unpublished because the job is unbounded.
     pub fn unseen_outputs(&self) -> impl Iterator<Item = (&str, &Path)> {
         let sink = |vertex| Some(self.plan.graph.vertex(vertex)?.operators.last()?.name.as_str());
         let staged = self.plan.outputs.iter().filter(|(output, _)| self.is_endless && !output.is_rolling());
         staged.filter_map(move |(output, vertex)| Some((sink(*vertex)?, output.path())))
     }
 
-    /// Claims what a job writes for this process: no other can publish it.
+    /// Claims a job's outputs for this process, the only one that can publish them.
     #[must_use]
     pub fn claim_outputs(&self, job: JobId) -> Vec<Claim> {
         self.plan.outputs.iter().filter_map(|(output, _)| output.claim(job)).collect()
     }
 
-    /// What commits the transactions of each sink of the user's, by the sink's uid.
+    /// Returns the uid and committer of each user-defined transactional sink.
     pub(crate) fn committers(&self) -> impl Iterator<Item = (&str, &Committer)> {
         self.committers.iter().map(|(committer, operator)| (self.plan.operator_uid(*operator), committer))
     }
@@ -126,10 +126,10 @@ impl Flow {
         self.aligned.get(&vertex)
     }
 
-    /// Whether the program gives each operator a uid, which outlives changes of the program.
+    /// Checks that every operator has an explicit uid, which stays stable across program changes.
     ///
     /// # Errors
-    /// It does not: a line for each operator without one, to be pasted.
+    /// Some operators have no uid. The error suggests a `.uid()` call for each.
     pub fn check_uids(&self) -> Result<(), Error> {
         if self.without_uid.is_empty() {
             return Ok(());
@@ -161,12 +161,12 @@ impl Flow {
         Arc::clone(&self.side_outputs)
     }
 
-    /// Makes the chain of one sub-task, on its thread.
+    /// Creates a sub-task's chain. Runs on the sub-task's thread.
     pub(crate) fn task(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         self.factory(setup).open(setup)
     }
 
-    /// Whether the chain of a sub-task could go on with what the context has for it.
+    /// Checks that a sub-task's chain can restore the state in `setup`.
     pub(crate) fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
         self.factory(setup).check_state(setup)
     }

@@ -1,4 +1,4 @@
-//! Makes the executable flow of what a program said: what is run at all, the graph, identities, and where time flows.
+//! Resolves a program into an executable flow: live chains, job graph, uids and event time propagation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,6 @@ use crate::plan::{EdgePlan, Plan};
 use crate::runtime::sink::staged::resolve_links;
 
 impl FlowBuilder {
-    /// The vertex that a link begins at.
     fn source(&self, link: &Link) -> VertexIndex {
         match link.source {
             LinkSource::Chain(vertex) => vertex,
@@ -30,13 +29,13 @@ impl FlowBuilder {
         self.vertex_index(index.expect("each operator is in a vertex"))
     }
 
-    /// One to one becomes round robin where the parallelism differs.
+    /// Returns the effective partitioning: forward becomes rebalance if the parallelism differs.
     fn partitioning(&self, link: &Link) -> Partitioning {
         let differs = self.parallelism(self.source(link)) != self.parallelism(link.target);
         if link.partitioning == Partitioning::Forward && differs { Partitioning::Rebalance } else { link.partitioning }
     }
 
-    /// The chains that lead to a sink: what nothing consumes is not run.
+    /// Returns the chains that lead to a sink. Other chains do not run.
     fn useful(&self) -> BTreeSet<VertexIndex> {
         let indices = (0..self.vertices.len()).map(|index| self.vertex_index(index));
         let mut useful: BTreeSet<_> = indices.filter(|index| self.plan(*index).factory.is_some()).collect();
@@ -55,14 +54,14 @@ impl FlowBuilder {
         }
     }
 
-    /// A source that is run and never ends.
+    /// Returns an unbounded source in the `useful` chains, if any.
     fn endless_source(&self, useful: &BTreeSet<VertexIndex>) -> Option<OperatorIndex> {
         let used =
             |operator: &OperatorIndex| useful.iter().any(|vertex| self.plan(*vertex).operators.contains(operator));
         self.unbounded.iter().copied().find(used)
     }
 
-    /// `Batch` or `Streaming`.
+    /// Resolves `mode` to `Batch` or `Streaming`.
     fn mode(&self, mode: RuntimeMode, useful: &BTreeSet<VertexIndex>) -> Result<RuntimeMode, Error> {
         match (mode, self.endless_source(useful)) {
             (RuntimeMode::Automatic | RuntimeMode::Batch, None) => Ok(RuntimeMode::Batch),
@@ -73,7 +72,7 @@ impl FlowBuilder {
         }
     }
 
-    /// The uid of each operator: the user's, or its place in the program.
+    /// Returns each operator's uid. The default derives from the operator's position and name.
     fn uids(&self) -> Result<Vec<String>, Error> {
         let derived = |index: usize, name: &str| {
             let dashed = name.to_lowercase().replace(|letter: char| !letter.is_alphanumeric(), "-");
@@ -94,22 +93,22 @@ impl FlowBuilder {
         Ok(uids)
     }
 
-    /// The uid of an operator in a hidden vertex: that of the one that it works for, if the user gave it one.
+    /// Derives a hidden operator's uid from the explicit uid of the operator it serves, if any.
     fn hidden_uid(&self, operator: OperatorIndex) -> Option<String> {
         let vertex = self.vertices.iter().find(|vertex| vertex.operators.contains(&operator))?;
         let served = self.plan(vertex.hidden_for?).operators.first()?;
         self.operators[served.0].uid.as_ref().map(|uid| format!("{uid}-splits"))
     }
 
-    /// The uid of an operator that the user did not write: that of the one behind it, if the user gave it one.
+    /// Derives an inserted operator's uid from the explicit uid of the next operator, if any.
     fn inserted_uid(&self, operator: OperatorIndex) -> Option<String> {
         let inserted = Some(&self.operators[operator.0]).filter(|inserted| inserted.is_inserted)?;
         let uid = self.operators[self.behind(operator)?.0].uid.as_ref()?;
-        // Users write uids such as "orders-left" themselves.
+        // A dash could collide with user uids such as "orders-left".
         Some(format!("{uid}/{}", inserted.name.to_lowercase()))
     }
 
-    /// The operator that gets what this one emits, in its chain or behind exchanges.
+    /// Returns the next operator downstream, in the same chain or across exchanges.
     fn behind(&self, operator: OperatorIndex) -> Option<OperatorIndex> {
         let mut vertex = self.vertex_of(operator);
         let mut chain = self.plan(vertex).operators.iter().skip_while(|other| **other != operator).skip(1);
@@ -121,7 +120,7 @@ impl FlowBuilder {
         next
     }
 
-    /// All vertices that can be reached from this one, itself among them, over links read as `step` does.
+    /// Returns `from` and all vertices reachable from it. `step` gives each link's direction.
     fn reachable(
         &self,
         from: VertexIndex,
@@ -140,7 +139,8 @@ impl FlowBuilder {
         vertices.iter().flat_map(|vertex| &self.plan(*vertex).operators).any(|operator| has(*operator))
     }
 
-    /// Whether records carry event times over this link: they were given some, and somebody behind it needs them.
+    /// Returns whether records on this link carry event times: an upstream operator assigns them and a downstream
+    /// operator needs them.
     fn is_timed(&self, link: &Link) -> bool {
         let upstream = self.reachable(self.source(link), |link| (link.target, self.source(link)));
         let downstream = self.reachable(link.target, |link| (self.source(link), link.target));
@@ -148,10 +148,10 @@ impl FlowBuilder {
             && self.any_operator(&downstream, |operator| self.operators[operator.0].time.needs)
     }
 
-    /// The executable flow.
+    /// Builds the executable flow.
     ///
     /// # Errors
-    /// The program makes no valid graph.
+    /// The program does not form a valid graph.
     pub fn build(mut self, mode: RuntimeMode) -> Result<Flow, Error> {
         if !self.defects.is_empty() {
             return Err(self.defects.swap_remove(0));
@@ -229,7 +229,8 @@ impl FlowBuilder {
         })
     }
 
-    /// Whether each staged output has its path for itself: what is staged is found by that. Rolling ones can share a folder.
+    /// Checks that each staged output has a unique path, because the path locates its staged files. Rolling outputs may
+    /// share a folder.
     fn check_outputs(&self) -> Result<(), Error> {
         let mut first_at = BTreeMap::new();
         for (output, vertex) in &self.outputs {
@@ -254,7 +255,7 @@ impl FlowBuilder {
         Ok(())
     }
 
-    /// Of an operator that never emits to it, a side output would have no end either.
+    /// Rejects side outputs of operators that do not support them. Such a stream would never end.
     fn check_side_output(&self, link: &Link) -> Result<(), Error> {
         let LinkSource::SideOutput { operator, port } = link.source else { return Ok(()) };
         let plan = &self.operators[operator.0];
@@ -266,15 +267,15 @@ impl FlowBuilder {
         Err(Error::NoSideOutputs { tag, operator: plan.name.clone() })
     }
 
-    /// A link into what is run, from what is not.
+    /// Returns the error for a link from a pruned vertex to a live vertex.
     fn dangling(&self, link: &Link) -> Error {
         let side = self.side_outputs.iter().find(|side| link.port() == side.port);
         let operator = side.map(|side| self.operators[side.operator.0].name.clone()).unwrap_or_default();
         Error::DanglingMainOutput { tag: side.map(|side| side.tag.clone()).unwrap_or_default(), operator }
     }
 
-    /// The group that a vertex was given, else the one that all its inputs are in, else the default. `known` are those
-    /// found before: paths that part and meet again are many.
+    /// Returns the vertex's explicit group, else the group common to all its inputs, else the default. `known` caches
+    /// results, because forks and joins multiply the paths.
     fn slot_sharing_group(
         &self,
         vertex: VertexIndex,
@@ -300,7 +301,7 @@ impl FlowBuilder {
         group
     }
 
-    /// The vertices that were said to run beside others, each with the first of those that it is with.
+    /// Maps each co-located vertex to its group, which is named after the group's first vertex.
     fn co_location_groups(&self) -> BTreeMap<VertexIndex, CoLocationGroup> {
         let place = |neighbour| match neighbour {
             Neighbour::Operator(operator) => self.vertex_of(operator),

@@ -1,4 +1,4 @@
-//! Sources as the beginnings of chains.
+//! Sources at the head of a chain.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::runtime::source::{
 };
 use crate::runtime::task::{Task, TaskSetup};
 
-/// Adds a source to a program: the vertex of its readers, and the hidden one that finds their splits.
+/// Adds a source to a program: a reader vertex and a hidden vertex for the split enumerator.
 pub fn add_source<S: Source, W: Times<S::Out>>(
     builder: &mut FlowBuilder,
     (name, details): (&str, Vec<String>),
@@ -40,7 +40,7 @@ pub fn add_source<S: Source, W: Times<S::Out>>(
     (vertex, operator, FromSplits::new(source, times, operator))
 }
 
-/// Makes the hidden sub-task of a source.
+/// Creates a source's hidden enumerator sub-task.
 struct Enumerating<S> {
     source: S,
     operator: OperatorIndex,

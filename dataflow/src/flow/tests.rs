@@ -1,4 +1,4 @@
-//! What programs are refused for.
+//! Tests of program validation.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::runtime::sink::staged::StagedOutput;
 use crate::runtime::sink::{DiscardSink, FileSink};
 use crate::runtime::source::{FromSource, SequenceSource};
 
-/// Sinks on files, each with its path and whether it is rolling; the sources of those on "/endless..." have no end.
+/// Builds a flow with one file sink per `(path, rolling)` pair. Paths starting with "/endless" get an unbounded source.
 fn files(sinks: &[(&str, bool)]) -> Result<Flow, Error> {
     let mut builder = FlowBuilder::new(Counters::default());
     for (path, rolling) in sinks {

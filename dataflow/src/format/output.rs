@@ -1,31 +1,31 @@
-//! How a record becomes text in an output file.
+//! Formats records as text for output files.
 
 use std::fmt::Display;
 use std::io::Write;
 
-/// How a record becomes text.
+/// Formats records as text.
 pub trait Format<T>: Clone + Send + Sync + 'static {
-    /// Whether each file begins with a line that is no record.
+    /// Returns whether each file starts with a header line.
     fn has_heading(&self) -> bool {
         false
     }
 
-    /// That line; `first` is the first record that is written, none: there is none.
+    /// Returns the header line. `first` is the first record written, or `None` if there are no records.
     ///
     /// # Errors
-    /// There are no such files; the message says why.
+    /// The format cannot produce a header. The message gives the reason.
     fn heading(&mut self, _first: Option<&T>) -> Result<Vec<u8>, String> {
         Ok(Vec::new())
     }
 
-    /// Appends the record and what ends it.
+    /// Appends the record and its terminator to `text`.
     ///
     /// # Errors
-    /// The record has no such form; the message says why.
+    /// The format cannot represent the record. The message gives the reason.
     fn write(&mut self, record: &T, text: &mut Vec<u8>) -> Result<(), String>;
 }
 
-/// A record's `Display` form and a line end.
+/// Writes a record's `Display` form and a newline.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TextFormat;
 

@@ -1,27 +1,27 @@
-//! Aggregates whose accumulator is of another type than their records and results.
+//! Aggregates with separate record, accumulator and result types.
 
 use crate::record::Data;
 
-/// Makes one value of a window's records, taking in each as it comes, so that the records need not be kept.
+/// Aggregates a window's records incrementally, without storing them.
 ///
 /// # To ensure correctness
-/// Taking two groups of records into accumulators of their own and merging these gives the same as taking all records
-/// into one: windows that overlap share what they have in common, and sessions may become one.
+/// Merging two accumulators must be equivalent to adding all their records to one accumulator. Overlapping windows
+/// share partial aggregates, and sessions may merge.
 pub trait Aggregate<T>: Clone + Send + Sync + 'static {
-    /// What is kept while records come.
+    /// The intermediate state.
     type Accumulator: Data;
-    /// The value of a key or window.
+    /// The result for a key or window.
     type Out: Data;
 
-    /// The accumulator of no records.
+    /// Creates an empty accumulator.
     fn create(&mut self) -> Self::Accumulator;
 
-    /// Takes a record in.
+    /// Adds a record to the accumulator.
     fn add(&mut self, accumulator: &mut Self::Accumulator, record: T);
 
-    /// Takes in what another accumulator has, whose records are the later ones as a rule.
+    /// Merges two accumulators. `from` usually holds the later records.
     fn merge(&mut self, into: &mut Self::Accumulator, from: Self::Accumulator);
 
-    /// The value of an accumulator.
+    /// Converts an accumulator into its result.
     fn result(&mut self, accumulator: Self::Accumulator) -> Self::Out;
 }

@@ -1,4 +1,4 @@
-//! An asynchronous function of the user's with its limits: how many calls at a time, how long, how often.
+//! Asynchronous user functions with their capacity, timeout and retries.
 
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,10 +10,10 @@ use crate::engine::pending::Order;
 use crate::record::Data;
 use crate::user_error::{UserError, panic_message};
 
-/// The most calls of a sub-task: room for their results is made beforehand.
+/// Maximum pending calls per sub-task. Space for their results is preallocated.
 const CAPACITY_MAX: usize = 64 * 1024;
 
-/// How asynchronous calls are made.
+/// Options for asynchronous calls.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AsyncOptions {
     order: Order,
@@ -25,15 +25,15 @@ pub struct AsyncOptions {
 }
 
 impl AsyncOptions {
-    /// Results come out in the order of their records; at most `capacity` (1 to 65536) calls run or wait for an
-    /// earlier one in each sub-task.
+    /// Emits results in input order. Per sub-task, at most `capacity` (1 to 65536) calls are running or waiting for an
+    /// earlier call.
     #[must_use]
     pub fn ordered(capacity: usize) -> Self {
         Self::new(Order::Ordered, capacity)
     }
 
-    /// Results come out as soon as they are known, except that none overtakes a watermark or is overtaken by one; at
-    /// most `capacity` (1 to 65536) calls run in each sub-task.
+    /// Emits results as calls complete, but never reorders them across a watermark. At most `capacity` (1 to 65536)
+    /// calls run per sub-task.
     #[must_use]
     pub fn unordered(capacity: usize) -> Self {
         Self::new(Order::Unordered, capacity)
@@ -44,14 +44,14 @@ impl AsyncOptions {
         Self { order, capacity, timeout: None, retries: 0, first_delay: Duration::ZERO, longest_delay: Duration::ZERO }
     }
 
-    /// A call that has no result after so long, with all its retries, has failed.
+    /// Fails a call that has no result after `timeout`, including all retries.
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout: Some(timeout), ..self }
     }
 
-    /// A call that fails is made again, up to `retries` times: after `first_delay`, then after twice as long each
-    /// time, though never longer than `longest_delay`.
+    /// Retries a failed call up to `retries` times. The delay starts at `first_delay` and doubles up to
+    /// `longest_delay`.
     #[must_use]
     pub fn with_retries(self, retries: u32, first_delay: Duration, longest_delay: Duration) -> Self {
         Self { retries, first_delay, longest_delay: longest_delay.max(first_delay), ..self }
@@ -70,22 +70,20 @@ impl AsyncOptions {
     }
 }
 
-/// What became of a call.
 pub(crate) enum AsyncOutcome<I> {
-    /// These are the results.
     Done(I),
-    /// It failed, and is not made again.
+    /// The call failed and has no retries left.
     Failed(UserError),
-    /// It took longer than this.
+    /// The call exceeded this timeout.
     TimedOut(Duration),
     /// The user's code panicked.
     Panicked(String),
 }
 
-/// What is emitted for a record whose call took too long.
+/// Produces the fallback results for a record whose call timed out.
 type OnTimeout<T, I> = Box<dyn Fn(T) -> Result<I, UserError> + Send + Sync>;
 
-/// An asynchronous function, and how it is called.
+/// An asynchronous function with its options.
 pub struct AsyncCall<T, F, I> {
     function: F,
     on_timeout: Option<OnTimeout<T, I>>,
@@ -93,18 +91,18 @@ pub struct AsyncCall<T, F, I> {
 }
 
 impl<T, F, I> AsyncCall<T, F, I> {
-    /// Calls `function`; a call that takes too long fails.
+    /// Wraps `function`. By default, a call that times out fails.
     pub fn new(function: F, options: AsyncOptions) -> Self {
         Self { function, on_timeout: None, options }
     }
 
-    /// The same with a function that says what is emitted for a record whose call takes too long.
+    /// Sets a function that produces the results for a record whose call timed out.
     #[must_use]
     pub fn or_else(self, on_timeout: impl Fn(T) -> Result<I, UserError> + Send + Sync + 'static) -> Self {
         Self { on_timeout: Some(Box::new(on_timeout)), ..self }
     }
 
-    /// How calls are made.
+    /// Returns the call options.
     #[must_use]
     pub fn options(&self) -> &AsyncOptions {
         &self.options
@@ -116,10 +114,10 @@ where
     F: Fn(T) -> A + Send + Sync,
     A: Future<Output = Result<I, UserError>> + Send,
 {
-    /// The whole of one call.
+    /// Runs one call, including retries and timeout.
     pub(crate) async fn run(&self, record: T) -> AsyncOutcome<I> {
         let mut future = pin!(self.limited(record));
-        // A panic must not end the threads' runtime silently: the task would wait for ever.
+        // Report panics as outcomes. Otherwise the task would wait forever for the result.
         let caught = poll_fn(|context| match catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context))) {
             Ok(Poll::Pending) => Poll::Pending,
             Ok(Poll::Ready(outcome)) => Poll::Ready(outcome),

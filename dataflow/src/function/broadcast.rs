@@ -1,4 +1,4 @@
-//! Functions over a stream and a broadcast one, which every sub-task sees whole and keeps a state of.
+//! Functions over a main stream and a broadcast stream, from which each sub-task builds its broadcast state.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -12,30 +12,30 @@ use crate::key_selector::KeySelector;
 use crate::record::Data;
 use crate::user_error::UserError;
 
-/// Makes any number of records of each record of a stream, by a state that a broadcast stream changes.
+/// Processes a stream using state that a broadcast stream updates. Each record may produce any number of records.
 ///
 /// # To ensure correctness
 ///
-/// Every sub-task sees all broadcast records, though not in the same order: the state must come out the same whatever
-/// their order, and depend on nothing else.
+/// Every sub-task receives all broadcast records, but possibly in a different order. The state must depend only on
+/// those records, and not on their order.
 pub trait BroadcastProcessFunction<T, R>: Clone + Send + Sync + 'static {
-    /// What broadcast records change.
+    /// The broadcast state.
     type State: Data + Sync + Default;
-    /// What it emits.
+    /// The output record type.
     type Out: Data;
 
     /// Called once in each sub-task, before the first record.
     ///
     /// # Errors
-    /// It cannot work; the job fails.
+    /// An error fails the job.
     fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {
         Ok(())
     }
 
-    /// Takes a record of the stream.
+    /// Processes a record of the main stream.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// An error fails the job.
     fn process(
         &mut self,
         record: T,
@@ -44,10 +44,10 @@ pub trait BroadcastProcessFunction<T, R>: Clone + Send + Sync + 'static {
         out: &mut Collector<Self::Out>,
     ) -> Result<(), UserError>;
 
-    /// Takes a broadcast record.
+    /// Processes a broadcast record.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// An error fails the job.
     fn process_broadcast(
         &mut self,
         record: R,
@@ -56,27 +56,27 @@ pub trait BroadcastProcessFunction<T, R>: Clone + Send + Sync + 'static {
         out: &mut Collector<Self::Out>,
     ) -> Result<(), UserError>;
 
-    /// What the function keeps in its sub-task beside the state of broadcast records, encoded, for a checkpoint; none:
-    /// nothing that matters after a restart.
+    /// Encodes the function's own state for a checkpoint, excluding the broadcast state. `None` means there is no state
+    /// to restore.
     ///
     /// # Errors
-    /// It cannot be encoded; the job fails.
+    /// The state cannot be encoded; the job fails.
     fn snapshot(&self) -> Result<Option<Vec<u8>>, UserError> {
         Ok(None)
     }
 
-    /// Takes in what [`snapshot`](Self::snapshot) gave, as [`ProcessFunction::restore`] does.
+    /// Restores state from [`snapshot`](Self::snapshot), like [`ProcessFunction::restore`].
     ///
     /// # Errors
-    /// It is something else; the job fails.
+    /// A snapshot cannot be decoded; the job fails.
     fn restore(&mut self, _snapshots: Vec<Vec<u8>>) -> Result<(), UserError> {
         Ok(())
     }
 
-    /// Called once in each sub-task, after the last record of both.
+    /// Called once in each sub-task, after both streams have ended.
     ///
     /// # Errors
-    /// It cannot finish; the job fails.
+    /// An error fails the job.
     fn finish(
         &mut self,
         _state: &Self::State,
@@ -87,30 +87,30 @@ pub trait BroadcastProcessFunction<T, R>: Clone + Send + Sync + 'static {
     }
 }
 
-/// Makes any number of records of each record of a keyed stream, by the state and timers of its key and a state that
-/// a broadcast stream changes.
+/// Processes a keyed stream using keyed state, timers and broadcast state. Each record may produce any number of
+/// records.
 ///
 /// # To ensure correctness
 ///
-/// What [`BroadcastProcessFunction`] says of the order of broadcast records holds here, too.
+/// The broadcast state must not depend on record order; see [`BroadcastProcessFunction`].
 pub trait KeyedBroadcastProcessFunction<K: Key, T, R>: Clone + Send + Sync + 'static {
-    /// What broadcast records change.
+    /// The broadcast state.
     type State: Data + Sync + Default;
-    /// What it emits.
+    /// The output record type.
     type Out: Data;
 
-    /// Called once in each sub-task, before the first record: the place to ask for state.
+    /// Called once in each sub-task, before the first record. Register keyed state here.
     ///
     /// # Errors
-    /// It cannot work; the job fails.
+    /// An error fails the job.
     fn open(&mut self, _states: &mut StateRegistry<'_, K>) -> Result<(), UserError> {
         Ok(())
     }
 
-    /// Takes a record of the context's key.
+    /// Processes a record for the current key.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// An error fails the job.
     fn process(
         &mut self,
         record: T,
@@ -119,10 +119,10 @@ pub trait KeyedBroadcastProcessFunction<K: Key, T, R>: Clone + Send + Sync + 'st
         out: &mut Collector<Self::Out>,
     ) -> Result<(), UserError>;
 
-    /// Takes a broadcast record.
+    /// Processes a broadcast record.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// An error fails the job.
     fn process_broadcast(
         &mut self,
         record: R,
@@ -131,10 +131,10 @@ pub trait KeyedBroadcastProcessFunction<K: Key, T, R>: Clone + Send + Sync + 'st
         out: &mut Collector<Self::Out>,
     ) -> Result<(), UserError>;
 
-    /// Takes a timer of the context's key.
+    /// Handles a timer for the current key.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// An error fails the job.
     fn on_timer(
         &mut self,
         _timer: Timer,
@@ -146,7 +146,7 @@ pub trait KeyedBroadcastProcessFunction<K: Key, T, R>: Clone + Send + Sync + 'st
     }
 }
 
-/// A function with its broadcast state, as one over either stream.
+/// Adapts a function and its broadcast state to a single stream of `Either` records.
 #[derive(Clone)]
 pub struct BroadcastProcess<F, B> {
     function: F,
@@ -154,7 +154,7 @@ pub struct BroadcastProcess<F, B> {
 }
 
 impl<F, B: Default> BroadcastProcess<F, B> {
-    /// `function` with the state of no broadcast records.
+    /// Wraps `function` with the default broadcast state.
     pub fn new(function: F) -> Self {
         Self { function, state: B::default() }
     }
@@ -181,7 +181,7 @@ impl<T, R, F: BroadcastProcessFunction<T, R>> ProcessFunction<Either<T, R>> for 
     }
 
     fn snapshot(&self) -> Result<Option<Vec<u8>>, UserError> {
-        // A savepoint may be of this, too.
+        // Use the self-describing form, because this snapshot may be part of a savepoint.
         let (_, broadcast_state) = Form::Described.encode(&self.state)?;
         Ok(Some(match self.function.snapshot()? {
             None => broadcast_state.to_vec(),
@@ -202,7 +202,7 @@ impl<T, R, F: BroadcastProcessFunction<T, R>> ProcessFunction<Either<T, R>> for 
                 }
                 Err(_) => snapshot.into(),
             };
-            // Every sub-task had the same.
+            // All sub-tasks had the same broadcast state.
             self.state = Form::Described.decode(&state)?;
         }
         if own.is_empty() { Ok(()) } else { self.function.restore(own) }
@@ -213,8 +213,8 @@ impl<T, R, F: BroadcastProcessFunction<T, R>> ProcessFunction<Either<T, R>> for 
     }
 }
 
-/// What is kept of a function that keeps something itself; of others it is the broadcast state alone, which has no such
-/// fields.
+/// The snapshot of a function with its own state. Other functions store only the broadcast state; the field names
+/// distinguish the two.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct BothKept {
@@ -222,7 +222,7 @@ struct BothKept {
     function_snapshot: Bytes,
 }
 
-/// The key of a record of the stream beside a broadcast one, for the exchange that takes the stream's records only.
+/// Selects the key of a main stream record. Used by the keyed exchange, which carries no broadcast records.
 #[derive(Clone)]
 pub struct LeftKey<S>(pub S);
 

@@ -1,4 +1,4 @@
-//! Functions over two connected streams, which travel as one stream of either.
+//! Functions over two connected streams, which are transported as one stream of `Either` records.
 
 use serde::{Deserialize, Serialize};
 use tidemill_model::key::Key;
@@ -13,29 +13,29 @@ use crate::user_error::UserError;
 /// A record of one of two streams.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Either<L, R> {
-    /// Of the first stream.
+    /// A record of the first stream.
     Left(L),
-    /// Of the second stream.
+    /// A record of the second stream.
     Right(R),
 }
 
-/// Makes any number of records of each record of two streams.
+/// Processes two streams. Each record may produce any number of records.
 pub trait CoProcessFunction<L, R>: Clone + Send + Sync + 'static {
-    /// What it emits.
+    /// The output record type.
     type Out: Data;
 
     /// Called once in each sub-task, before the first record.
     ///
     /// # Errors
-    /// It cannot work; the job fails.
+    /// An error fails the job.
     fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {
         Ok(())
     }
 
-    /// Takes a record of the first stream.
+    /// Processes a record of the first stream.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// An error fails the job.
     fn process_left(
         &mut self,
         record: L,
@@ -43,10 +43,10 @@ pub trait CoProcessFunction<L, R>: Clone + Send + Sync + 'static {
         out: &mut Collector<Self::Out>,
     ) -> Result<(), UserError>;
 
-    /// Takes a record of the second stream.
+    /// Processes a record of the second stream.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// An error fails the job.
     fn process_right(
         &mut self,
         record: R,
@@ -54,48 +54,48 @@ pub trait CoProcessFunction<L, R>: Clone + Send + Sync + 'static {
         out: &mut Collector<Self::Out>,
     ) -> Result<(), UserError>;
 
-    /// What the function keeps in its sub-task, encoded, for a checkpoint; none: nothing that matters after a restart.
+    /// Encodes the function's state in this sub-task for a checkpoint. `None` means there is no state to restore.
     ///
     /// # Errors
-    /// It cannot be encoded; the job fails.
+    /// The state cannot be encoded; the job fails.
     fn snapshot(&self) -> Result<Option<Vec<u8>>, UserError> {
         Ok(None)
     }
 
-    /// Takes in what [`snapshot`](Self::snapshot) gave, as [`ProcessFunction::restore`] does.
+    /// Restores state from [`snapshot`](Self::snapshot), like [`ProcessFunction::restore`].
     ///
     /// # Errors
-    /// It is something else; the job fails.
+    /// A snapshot cannot be decoded; the job fails.
     fn restore(&mut self, _snapshots: Vec<Vec<u8>>) -> Result<(), UserError> {
         Ok(())
     }
 
-    /// Called once in each sub-task, after the last record of both.
+    /// Called once in each sub-task, after both streams have ended.
     ///
     /// # Errors
-    /// It cannot finish; the job fails.
+    /// An error fails the job.
     fn finish(&mut self, _context: &mut ProcessContext<'_>, _out: &mut Collector<Self::Out>) -> Result<(), UserError> {
         Ok(())
     }
 }
 
-/// Makes any number of records of each record of two keyed streams, with state and timers that both share.
+/// Processes two keyed streams with shared state and timers. Each record may produce any number of records.
 pub trait KeyedCoProcessFunction<K: Key, L, R>: Clone + Send + Sync + 'static {
-    /// What it emits.
+    /// The output record type.
     type Out: Data;
 
-    /// Called once in each sub-task, before the first record: the place to ask for state.
+    /// Called once in each sub-task, before the first record. Register keyed state here.
     ///
     /// # Errors
-    /// It cannot work; the job fails.
+    /// An error fails the job.
     fn open(&mut self, _states: &mut StateRegistry<'_, K>) -> Result<(), UserError> {
         Ok(())
     }
 
-    /// Takes a record of the first stream, of the context's key.
+    /// Processes a record of the first stream for the current key.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// An error fails the job.
     fn process_left(
         &mut self,
         record: L,
@@ -103,10 +103,10 @@ pub trait KeyedCoProcessFunction<K: Key, L, R>: Clone + Send + Sync + 'static {
         out: &mut Collector<Self::Out>,
     ) -> Result<(), UserError>;
 
-    /// Takes a record of the second stream, of the context's key.
+    /// Processes a record of the second stream for the current key.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// An error fails the job.
     fn process_right(
         &mut self,
         record: R,
@@ -114,10 +114,10 @@ pub trait KeyedCoProcessFunction<K: Key, L, R>: Clone + Send + Sync + 'static {
         out: &mut Collector<Self::Out>,
     ) -> Result<(), UserError>;
 
-    /// Takes a timer of the context's key.
+    /// Handles a timer for the current key.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// An error fails the job.
     fn on_timer(
         &mut self,
         _timer: Timer,
@@ -128,7 +128,7 @@ pub trait KeyedCoProcessFunction<K: Key, L, R>: Clone + Send + Sync + 'static {
     }
 }
 
-/// A function over two streams, as one over either.
+/// Adapts a two-stream function to a single stream of `Either` records.
 #[derive(Clone)]
 pub struct CoProcess<F>(pub F);
 
@@ -195,7 +195,7 @@ impl<K: Key, L, R, F: KeyedCoProcessFunction<K, L, R>> KeyedProcessFunction<K, E
     }
 }
 
-/// The key of a record of either stream.
+/// Selects the key of a record from either stream.
 #[derive(Clone)]
 pub struct EitherKey<S, U> {
     left: S,
@@ -203,7 +203,7 @@ pub struct EitherKey<S, U> {
 }
 
 impl<S, U> EitherKey<S, U> {
-    /// The selector that asks the one of the record's stream.
+    /// Combines the key selectors of both streams.
     pub fn new(left: S, right: U) -> Self {
         Self { left, right }
     }

@@ -1,4 +1,4 @@
-//! What a function sees beside its record: the key, time, timers, state and side outputs.
+//! Contexts that give functions access to the key, time, timers, state and side outputs.
 
 use tidemill_model::execution::Failure;
 use tidemill_model::key::{Key, KeyHash};
@@ -15,10 +15,10 @@ use crate::runtime::counter::Counter;
 use crate::runtime::task::{OperatorUid, TaskContext, TaskSetup};
 use crate::state::{FrozenTimers, decode_entries};
 
-/// The counter of records that came too late for all their windows and were dropped.
+/// Name of the counter of records dropped for being too late for all their windows.
 pub const LATE_RECORDS_DROPPED: &str = "late-records-dropped";
 
-/// What an un-keyed function sees.
+/// The context of an unkeyed function.
 pub struct ProcessContext<'a> {
     pub(crate) time: Timestamp,
     pub(crate) watermark: Timestamp,
@@ -27,40 +27,40 @@ pub struct ProcessContext<'a> {
 }
 
 impl ProcessContext<'_> {
-    /// The record's event time, if it was given one.
+    /// Returns the record's event time, or `None` if none was assigned.
     #[must_use]
     pub fn timestamp(&self) -> Option<Timestamp> {
         (self.time != NO_TIME).then_some(self.time)
     }
 
-    /// The event time up to which all records have come; `i64::MIN` before the first watermark.
+    /// Returns the current watermark, or `i64::MIN` before the first watermark.
     #[must_use]
     pub fn watermark(&self) -> Timestamp {
         self.watermark
     }
 
-    /// Milliseconds since the epoch by the clock.
+    /// Returns the processing time in milliseconds since the Unix epoch.
     #[must_use]
     pub fn processing_time(&self) -> Timestamp {
         self.task.processing_time()
     }
 
-    /// Emits a record to a side output, with the event time of the record that caused it.
+    /// Emits a record to a side output, with the current record's event time.
     pub fn output<S: Data>(&mut self, tag: &OutputTag<S>, record: S) {
         self.sides.emit(tag, record, self.time);
     }
 }
 
-/// A timer that has come due.
+/// A timer that is firing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timer {
-    /// The time that it was set for.
+    /// The scheduled time.
     pub time: Timestamp,
-    /// Which time it goes by.
+    /// Event time or processing time.
     pub domain: TimeDomain,
 }
 
-/// What a keyed function sees.
+/// The context of a keyed function.
 pub struct KeyedContext<'a, K> {
     pub(crate) hash: KeyHash,
     pub(crate) key: &'a K,
@@ -69,32 +69,32 @@ pub struct KeyedContext<'a, K> {
 }
 
 impl<K: Key> KeyedContext<'_, K> {
-    /// The key of the record or timer.
+    /// Returns the key of the current record or timer.
     #[must_use]
     pub fn key(&self) -> &K {
         self.key
     }
 
-    /// The record's event time, if it was given one; the time of an event-time timer.
+    /// Returns the time of the current record or event-time timer, or `None` if there is no event time.
     #[must_use]
     pub fn timestamp(&self) -> Option<Timestamp> {
         (self.time != NO_TIME).then_some(self.time)
     }
 
-    /// The event time up to which all records have come; `i64::MIN` before the first watermark.
+    /// Returns the current watermark, or `i64::MIN` before the first watermark.
     #[must_use]
     pub fn watermark(&self) -> Timestamp {
         self.runtime.watermark
     }
 
-    /// Milliseconds since the epoch by the clock.
+    /// Returns the processing time in milliseconds since the Unix epoch.
     #[must_use]
     pub fn processing_time(&self) -> Timestamp {
         self.runtime.task.processing_time()
     }
 
-    /// Calls back when the watermark has passed `time`: with the next one, if it has already. Setting a timer twice
-    /// sets it once. After the last watermark none can be set any more: such ones are counted in the job's counter
+    /// Sets a timer that fires when the watermark reaches `time`. A timer in the past fires with the next watermark.
+    /// Duplicate timers fire once. After the final watermark, new timers are ignored and counted in
     /// `timers-after-end-of-input`.
     pub fn set_event_timer(&mut self, time: Timestamp) {
         if self.runtime.watermark == END_OF_TIME {
@@ -103,13 +103,13 @@ impl<K: Key> KeyedContext<'_, K> {
         self.runtime.event_timers.set(time, self.hash, self.key.clone());
     }
 
-    /// Takes back what [`set_event_timer`](Self::set_event_timer) set.
+    /// Deletes a timer set by [`set_event_timer`](Self::set_event_timer).
     pub fn delete_event_timer(&mut self, time: Timestamp) {
         self.runtime.event_timers.delete(time, self.hash, self.key);
     }
 
-    /// Calls back when the clock has reached `time`, or at the end of input, by which none can be set any more: such ones
-    /// are counted as those of event time are. Setting a timer twice sets it once.
+    /// Sets a timer that fires when the clock reaches `time`, or at the end of input. Duplicate timers fire once. After
+    /// the end of input, new timers are ignored and counted in `timers-after-end-of-input`.
     pub fn set_processing_timer(&mut self, time: Timestamp) {
         if self.runtime.ended {
             return self.runtime.ignore_timer();
@@ -118,21 +118,20 @@ impl<K: Key> KeyedContext<'_, K> {
         self.runtime.task.wake_at(time);
     }
 
-    /// Takes back what [`set_processing_timer`](Self::set_processing_timer) set.
+    /// Deletes a timer set by [`set_processing_timer`](Self::set_processing_timer).
     pub fn delete_processing_timer(&mut self, time: Timestamp) {
         self.runtime.processing_timers.delete(time, self.hash, self.key);
     }
 
-    /// Emits a record to a side output, with the event time of what caused it.
+    /// Emits a record to a side output, with the event time of the current record or timer.
     pub fn output<S: Data>(&mut self, tag: &OutputTag<S>, record: S) {
         self.runtime.sides.emit(tag, record, self.time);
     }
 }
 
-/// The counter of timers that were set when the end of input had come.
 const TIMERS_AFTER_END: &str = "timers-after-end-of-input";
 
-/// The names of the states that timers and the watermark are in; the user's states cannot have them.
+/// State names reserved for timers and the watermark.
 const EVENT_TIMERS: &str = "$event-timers";
 const PROCESSING_TIMERS: &str = "$processing-timers";
 const WATERMARK: &str = "$watermark";
@@ -141,19 +140,19 @@ fn timer_types<K>() -> [&'static str; 1] {
     [std::any::type_name::<K>()]
 }
 
-/// What keyed operators keep for their functions: timers, state, side outputs and the watermark.
+/// The timers, state, side outputs and watermark that a keyed operator provides to its function.
 pub(crate) struct KeyedRuntime<K> {
     pub(crate) event_timers: TimerQueue<K>,
     pub(crate) processing_timers: TimerQueue<K>,
     pub(crate) states: StateStore<K>,
     pub(crate) sides: SideOutputs,
     pub(crate) watermark: Timestamp,
-    /// Whether the end of input has come.
+    /// Whether the input has ended.
     ended: bool,
     uid: OperatorUid,
-    /// How often the timers were left for a snapshot.
+    /// Number of timer snapshots taken.
     timers_kept: u64,
-    /// Counts timers that were set too late to come due.
+    /// Counts timers that were set too late to fire.
     ignored: Option<Counter>,
     /// `None` until the first late record is dropped.
     dropped: Option<Counter>,
@@ -178,10 +177,10 @@ impl<K: Key> KeyedRuntime<K> {
         })
     }
 
-    /// The timers that this control makes due, to be fired before it is passed on.
+    /// Returns the timers to fire before `control` is forwarded.
     ///
-    /// At the end of time and of input only what was set before is due: a function that always sets another timer
-    /// would go on for ever.
+    /// At the end of time or of input, only existing timers fire. Otherwise a function that always sets another timer
+    /// would never finish.
     pub(crate) fn due(&mut self, control: Control) -> DueTimers<K> {
         let (domain, now) = match control {
             Control::Watermark(time) => (TimeDomain::Event, self.advance(time)),
@@ -202,7 +201,7 @@ impl<K: Key> KeyedRuntime<K> {
         DueTimers { domain, now, left, key: std::marker::PhantomData }
     }
 
-    /// A function wants to be called at a time that never comes.
+    /// Counts a timer that can never fire.
     #[cold]
     fn ignore_timer(&mut self) {
         let counters = &self.task.plan().counters;
@@ -223,28 +222,28 @@ impl<K: Key> KeyedRuntime<K> {
         self.sides.check()
     }
 
-    /// A watermark has come; answers how far event time is. After a restart sources begin anew to say how far they are.
+    /// Advances the watermark and returns it. Ignores lower values, which sources may send after a restart.
     pub(crate) fn advance(&mut self, watermark: Timestamp) -> Timestamp {
         self.watermark = self.watermark.max(watermark);
         self.watermark
     }
 
-    /// Leaves how far event time is for the snapshot of a barrier that passes.
+    /// Adds the watermark to the current barrier's snapshot.
     pub(crate) fn keep_watermark(&self) {
         self.task.keep_value(self.uid.state(WATERMARK), self.watermark);
     }
 
-    /// How far event time was in what the task starts from, even if it begins anew.
+    /// Returns the watermark in the restored snapshot, even if event time is being reset.
     pub(crate) fn stored_watermark(&self, setup: &TaskSetup) -> Result<Timestamp, Failure> {
         setup.stored_watermark(&self.uid.state(WATERMARK))
     }
 
-    /// The name of a state of the operator, among those that the user names.
+    /// Returns the id of this operator's state `name`, in the same namespace as user states.
     pub(crate) fn state(&self, name: &str) -> StateId {
         self.uid.state(name)
     }
 
-    /// Leaves timers and states for the snapshot of a barrier that passes.
+    /// Adds timers, watermark and states to the current barrier's snapshot.
     pub(crate) fn keep(&mut self) {
         if !self.task.takes_checkpoints() {
             return;
@@ -262,7 +261,7 @@ impl<K: Key> KeyedRuntime<K> {
         self.states.keep(&self.uid, &self.task);
     }
 
-    /// Takes in timers and states of the checkpoint that the task starts from.
+    /// Restores timers and states from the task's checkpoint.
     pub(crate) fn restore(&mut self, setup: &TaskSetup) -> Result<(), Failure> {
         let timers = StateShape::of(StateKind::Timers);
         for (name, queue) in [(EVENT_TIMERS, &mut self.event_timers), (PROCESSING_TIMERS, &mut self.processing_timers)]
@@ -285,7 +284,7 @@ impl<K: Key> KeyedRuntime<K> {
         }
     }
 
-    /// Passes control to the side outputs, and asks to be called for the next processing-time timer.
+    /// Forwards `control` to the side outputs and schedules a wake-up for the next processing-time timer.
     pub(crate) fn control(&mut self, control: Control) -> Result<(), Stopped> {
         if let Some(time) = self.processing_timers.next_time() {
             self.task.wake_at(time);
@@ -294,11 +293,11 @@ impl<K: Key> KeyedRuntime<K> {
     }
 }
 
-/// Timers to be fired, one after the other.
+/// A cursor over due timers.
 pub(crate) struct DueTimers<K> {
     domain: TimeDomain,
     now: Timestamp,
-    /// How many more, when there is a bound.
+    /// Number of timers that may still fire; `None`: unlimited.
     left: Option<usize>,
     key: std::marker::PhantomData<K>,
 }
@@ -308,7 +307,7 @@ impl<K: Key> DueTimers<K> {
         Self { domain: TimeDomain::Event, now: Timestamp::MIN, left: Some(0), key: std::marker::PhantomData }
     }
 
-    /// The next one; timers that are set meanwhile and due at once come, too.
+    /// Removes and returns the next due timer, including timers set during the iteration.
     pub(crate) fn next(&mut self, runtime: &mut KeyedRuntime<K>) -> Option<(Timer, KeyHash, K)> {
         if let Some(left) = &mut self.left {
             *left = left.checked_sub(1)?;

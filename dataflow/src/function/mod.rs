@@ -1,4 +1,4 @@
-//! What user functions beyond closures are given: a collector, side outputs, time, timers and state.
+//! User function traits and their services: collector, side outputs, time, timers and state.
 
 mod aggregate;
 mod async_call;

@@ -1,4 +1,4 @@
-//! The functions that users write when a closure is not enough.
+//! Process functions, for logic that needs more than a closure.
 
 use tidemill_model::key::Key;
 
@@ -8,23 +8,23 @@ use crate::id::Subtask;
 use crate::record::Data;
 use crate::user_error::UserError;
 
-/// Makes any number of records of each record, with a view of time and with side outputs.
+/// Processes records with access to time and side outputs. Each record may produce any number of records.
 pub trait ProcessFunction<T>: Clone + Send + Sync + 'static {
-    /// What it emits.
+    /// The output record type.
     type Out: Data;
 
     /// Called once in each sub-task, before the first record.
     ///
     /// # Errors
-    /// It cannot work; the job fails.
+    /// An error fails the job.
     fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {
         Ok(())
     }
 
-    /// Takes a record.
+    /// Processes a record.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// An error fails the job.
     fn process(
         &mut self,
         record: T,
@@ -32,19 +32,19 @@ pub trait ProcessFunction<T>: Clone + Send + Sync + 'static {
         out: &mut Collector<Self::Out>,
     ) -> Result<(), UserError>;
 
-    /// What the function keeps in its sub-task, encoded, for a checkpoint; none: nothing that matters after a restart.
+    /// Encodes the function's state in this sub-task for a checkpoint. `None` means there is no state to restore.
     ///
     /// # Errors
-    /// It cannot be encoded; the job fails.
+    /// The state cannot be encoded; the job fails.
     fn snapshot(&self) -> Result<Option<Vec<u8>>, UserError> {
         Ok(None)
     }
 
-    /// Takes in what [`snapshot`](Self::snapshot) gave, after [`open`](Self::open): that of the sub-task itself, or those of
-    /// all where a savepoint is gone on from with another parallelism.
+    /// Restores state from [`snapshot`](Self::snapshot), after [`open`](Self::open). Normally receives this sub-task's
+    /// snapshot. When a savepoint is restored with a different parallelism, receives the snapshots of all sub-tasks.
     ///
     /// # Errors
-    /// It is something else; the job fails.
+    /// A snapshot cannot be decoded; the job fails.
     fn restore(&mut self, _snapshots: Vec<Vec<u8>>) -> Result<(), UserError> {
         Ok(())
     }
@@ -52,30 +52,30 @@ pub trait ProcessFunction<T>: Clone + Send + Sync + 'static {
     /// Called once in each sub-task, after the last record.
     ///
     /// # Errors
-    /// It cannot finish; the job fails.
+    /// An error fails the job.
     fn finish(&mut self, _context: &mut ProcessContext<'_>, _out: &mut Collector<Self::Out>) -> Result<(), UserError> {
         Ok(())
     }
 }
 
-/// Makes any number of records of each record, with state and timers for each key.
+/// Processes records with per-key state and timers. Each record may produce any number of records.
 pub trait KeyedProcessFunction<K: Key, T>: Clone + Send + Sync + 'static {
-    /// What it emits.
+    /// The output record type.
     type Out: Data;
 
-    /// Called once in each sub-task, before the first record: the place to ask for state. The client of a job that is to
-    /// start from a savepoint calls it, too, to see whether the types fit.
+    /// Called once in each sub-task, before the first record. Register keyed state here. When a job starts from a
+    /// savepoint, the client also calls this method to check the state types.
     ///
     /// # Errors
-    /// It cannot work; the job fails.
+    /// An error fails the job.
     fn open(&mut self, _states: &mut StateRegistry<'_, K>) -> Result<(), UserError> {
         Ok(())
     }
 
-    /// Takes a record of the context's key.
+    /// Processes a record for the current key.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// An error fails the job.
     fn process(
         &mut self,
         record: T,
@@ -83,10 +83,10 @@ pub trait KeyedProcessFunction<K: Key, T>: Clone + Send + Sync + 'static {
         out: &mut Collector<Self::Out>,
     ) -> Result<(), UserError>;
 
-    /// Takes a timer of the context's key.
+    /// Handles a timer for the current key.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// An error fails the job.
     fn on_timer(
         &mut self,
         _timer: Timer,

@@ -1,4 +1,4 @@
-//! Side outputs: further streams that leave an operator, each with a type of its own.
+//! Side outputs: an operator's additional output streams, each with its own type.
 
 use std::any::Any;
 use std::marker::PhantomData;
@@ -19,13 +19,13 @@ pub struct OutputTag<T> {
 }
 
 impl<T> OutputTag<T> {
-    /// The tag of this name; within one operator a name has one type.
+    /// Creates a tag. Within one operator, tags with the same name must have the same type.
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), records: PhantomData }
     }
 
-    /// Its name.
+    /// Returns the side output's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
@@ -56,11 +56,11 @@ pub(crate) fn open_side_port<T: Data>(port: OutputPort, setup: &TaskSetup) -> Re
     Ok(Box::new(PortPartitioner::<T>::new(port, setup)?))
 }
 
-/// The side outputs of one operator that lead somewhere.
+/// An operator's connected side outputs.
 pub(crate) struct SideOutputs {
     ports: Vec<(String, Box<dyn SidePort>)>,
     operator: OperatorIndex,
-    /// A record could not be sent: the operator stops when the user's function returns.
+    /// Set when a send fails. The operator stops once the user function returns.
     stopped: Option<Stopped>,
     context: TaskContext,
 }
@@ -72,10 +72,10 @@ impl SideOutputs {
         Ok(Self { ports, operator, stopped: None, context: setup.context().clone() })
     }
 
-    /// Sends a record to a side output; one that leads nowhere forgets it.
+    /// Sends a record to a side output. An unconnected side output discards the record.
     pub(crate) fn emit<T: Data>(&mut self, tag: &OutputTag<T>, record: T, time: Timestamp) {
         if self.stopped.is_some() {
-            // The cancellation was read: to wait for room again would be to wait for ever.
+            // The cancellation was already consumed, so another wait for capacity would never end.
             return;
         }
         let Some((_, port)) = self.ports.iter_mut().find(|(name, _)| *name == tag.name) else { return };
@@ -97,7 +97,7 @@ impl SideOutputs {
         self.context.fail(self.context.failure(FailureKind::InvalidInput, Some(&operator), message))
     }
 
-    /// Says whether everything could be sent.
+    /// Returns and clears the error of a failed send.
     pub(crate) fn check(&mut self) -> Result<(), Stopped> {
         self.stopped.take().map_or(Ok(()), Err)
     }

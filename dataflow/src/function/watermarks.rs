@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use crate::record::{NO_TIME, Timestamp};
 
-/// Says from the times of the records so far up to which time no more will come.
+/// Generates watermarks from the event times seen so far.
 pub trait WatermarkGenerator<T>: Clone + Send + Sync + 'static {
-    /// Takes a record with its time; an answer is sent at once, except in batch mode.
+    /// Observes a record and its time. A returned watermark is emitted immediately, except in batch mode.
     fn on_record(&mut self, record: &T, time: Timestamp) -> Option<Timestamp>;
 
-    /// The watermark that is sent now and then; none while nothing is known.
+    /// Returns the periodic watermark, or `None` if there is no watermark yet.
     fn on_interval(&mut self) -> Option<Timestamp>;
 }
 
-/// Records are at most this much out of order.
+/// Generates watermarks for records that are out of order by at most a fixed bound.
 #[derive(Debug, Clone, Copy)]
 pub struct BoundedOutOfOrderness {
     bound_ms: Timestamp,
@@ -22,7 +22,7 @@ pub struct BoundedOutOfOrderness {
 }
 
 impl BoundedOutOfOrderness {
-    /// A record comes at most `bound` (whole milliseconds) after one with a later time.
+    /// Allows a record's time to lag the highest time seen by up to `bound`, in whole milliseconds.
     #[must_use]
     pub fn new(bound: Duration) -> Self {
         Self { bound_ms: Timestamp::try_from(bound.as_millis()).unwrap_or(Timestamp::MAX), latest: NO_TIME }
@@ -37,7 +37,7 @@ impl<T> WatermarkGenerator<T> for BoundedOutOfOrderness {
     }
 
     fn on_interval(&mut self) -> Option<Timestamp> {
-        // Another record of the latest time may come.
+        // Subtract 1, because another record may still arrive exactly at the bound.
         (self.latest != NO_TIME).then(|| self.latest.saturating_sub(self.bound_ms).saturating_sub(1))
     }
 }

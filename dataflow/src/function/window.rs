@@ -1,4 +1,4 @@
-//! The functions that users write for windows, and what they see of the one that fires.
+//! User window functions and their context.
 
 use tidemill_model::key::Key;
 
@@ -8,23 +8,24 @@ use crate::id::Subtask;
 use crate::record::{Data, Timestamp};
 use crate::user_error::UserError;
 
-/// Makes any number of records of all records of a window, which are kept until then.
+/// Processes all records of a window at once and emits any number of records. Records are buffered until the window
+/// fires.
 pub trait ProcessWindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
-    /// What it emits.
+    /// The output record type.
     type Out: Data;
 
     /// Called once in each sub-task, before the first record.
     ///
     /// # Errors
-    /// It cannot work; the job fails.
+    /// An error fails the job.
     fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {
         Ok(())
     }
 
-    /// Takes the records of a window that fires, those of one key; what it emits has the window's last timestamp.
+    /// Processes one key's records when a window fires. Emitted records carry the window's last timestamp.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// An error fails the job.
     fn process(
         &mut self,
         records: &[T],
@@ -33,7 +34,7 @@ pub trait ProcessWindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
     ) -> Result<(), UserError>;
 }
 
-/// What a function sees of the window that fires.
+/// The context of a firing window.
 pub struct WindowContext<'a, K> {
     pub(crate) key: &'a K,
     pub(crate) window: TimeWindow,
@@ -41,25 +42,25 @@ pub struct WindowContext<'a, K> {
 }
 
 impl<K: Key> WindowContext<'_, K> {
-    /// The key of all records in it.
+    /// Returns the key of the window's records.
     #[must_use]
     pub fn key(&self) -> &K {
         self.key
     }
 
-    /// From when to when it lasts.
+    /// Returns the window's start and end.
     #[must_use]
     pub fn window(&self) -> TimeWindow {
         self.window
     }
 
-    /// The event time up to which all records have come; `i64::MIN` before the first watermark.
+    /// Returns the current watermark, or `i64::MIN` before the first watermark.
     #[must_use]
     pub fn watermark(&self) -> Timestamp {
         self.runtime.watermark
     }
 
-    /// Milliseconds since the epoch by the clock.
+    /// Returns the processing time in milliseconds since the Unix epoch.
     #[must_use]
     pub fn processing_time(&self) -> Timestamp {
         self.runtime.task.processing_time()

@@ -9,16 +9,15 @@ use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, Timestamp};
 use crate::runtime::task::{Task, TaskContext, TaskSetup};
 
-/// How many elements may wait: each call feeds at most an element or two and a mark, and waits until they were taken.
+/// Inbox capacity. Each call feeds at most two elements and a mark, then waits until they are consumed.
 const INBOX_ELEMENTS: usize = 8;
 
-/// What a test feeds.
 pub(super) enum Fed<T> {
     Record(T, Timestamp),
     Control(Control),
 }
 
-/// The feeding end of an input, whatever its record type.
+/// A type-erased feeder.
 pub(super) trait Feed: Send {
     fn control(&self, control: Control) -> Result<(), Error>;
 }
@@ -57,7 +56,7 @@ pub struct FromTest<T> {
 }
 
 impl<T> FromTest<T> {
-    /// The pipe, and the end that feeds it.
+    /// Creates the pipe and its feeder.
     #[must_use]
     pub fn new() -> (Self, Feeder<T>) {
         let (feeder, elements) = bounded(INBOX_ELEMENTS);
@@ -99,7 +98,7 @@ struct FedTask<T, N> {
 }
 
 impl<T, N: Push<T>> FedTask<T, N> {
-    /// The next element; none when an operator wants to be called before there is one.
+    /// Waits for the next element. Returns `None` if mail arrives or an operator's wake-up is due first.
     fn take(&mut self) -> Result<Option<Fed<T>>, Stopped> {
         match self.elements.try_recv() {
             Ok(element) => return Ok(Some(element)),

@@ -1,8 +1,8 @@
-//! Runs a flow under a test's control: elements in, one by one, everything out, and a clock that is set by hand.
+//! Runs a flow under test control, with stepwise input, captured output and a manual clock.
 //!
-//! The operators, chains, exchanges and tasks are the real ones, in the real executor. What makes a test repeatable is
-//! that each call feeds one element, followed by a mark (a barrier), and waits until every output has got the mark:
-//! then every task has done all that the element caused, and waits.
+//! The harness uses the real executor, tasks, operators and exchanges. Each call feeds one element and a mark (a
+//! barrier), then waits until every output has received the mark. At that point all tasks have processed the element
+//! and are idle, which makes tests repeatable.
 
 mod input;
 mod output;
@@ -36,31 +36,31 @@ use crate::runtime::network::NoNetwork;
 pub use input::{Feeder, FromTest};
 pub use output::{Observations, TestEvent, TestWriter, ToTest};
 
-/// How long one element may take: long enough for any machine, so that a flow that never comes to rest is an error.
+/// Timeout for processing one element. Long enough that only a stuck flow exceeds it.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// How many reports of outputs may wait; an output whose report does not fit waits for the test to look.
+/// Capacity for progress reports. When the channel is full, outputs block until the test reads it.
 const PROGRESS_REPORTS: usize = 64;
 
-/// How many states an attempt has at most, so that no task ever waits to tell one.
+/// Maximum state reports per attempt. Sizes the event channel so that reporting never blocks.
 const STATES_PER_ATTEMPT: usize = 4;
 
-/// Why a flow under test cannot be fed.
+/// An error from a flow under test.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     /// A task failed.
     #[error("run job under test: it failed: {0}")]
     Failed(Failure),
-    /// The input was ended before.
+    /// The input has already ended.
     #[error("feed job under test: this input was ended before; nothing may follow")]
     Ended,
-    /// The input is not one of this flow's.
+    /// The input belongs to another flow.
     #[error("feed job under test: the input belongs to another job")]
     Foreign,
-    /// There is no savepoint of it.
+    /// The savepoint could not be created.
     #[error("save job under test: {0}")]
     Saving(String),
-    /// The flow did not come to rest.
+    /// The flow did not become idle.
     #[error("run job under test: it does not come to rest; are there other sources in it, without an end?")]
     Stuck,
 }
@@ -68,14 +68,14 @@ pub enum Error {
 /// The outputs and inputs of a flow that is being built, to be run by [`Harness::start`].
 pub struct Bench {
     inputs: Vec<Input>,
-    /// How many sub-tasks each output has.
+    /// Parallelism of each output.
     outputs: Vec<u32>,
     progress: (Sender<Report>, Receiver<Report>),
 }
 
 struct Input {
     feed: Box<dyn Feed>,
-    /// To be compared with a handle's.
+    /// Identifies the input that a `Feeder` belongs to.
     feeder: Box<dyn std::any::Any + Send>,
     open: bool,
 }
@@ -87,7 +87,7 @@ impl Default for Bench {
 }
 
 impl Bench {
-    /// A further input.
+    /// Adds an input.
     pub fn input<T: Send + 'static>(&mut self) -> (FromTest<T>, Feeder<T>) {
         let (pipe, feeder) = FromTest::new();
         let input = Input { feed: Box::new(feeder.clone()), feeder: Box::new(feeder.clone()), open: true };
@@ -95,7 +95,7 @@ impl Bench {
         (pipe, feeder)
     }
 
-    /// A further output, of so many sub-tasks.
+    /// Adds an output with the given parallelism.
     pub fn output<T>(&mut self, parallelism: u32) -> (ToTest<T>, Observations<T>) {
         let number = u32::try_from(self.outputs.len()).unwrap_or(u32::MAX);
         let observations = Observations::new();
@@ -104,7 +104,7 @@ impl Bench {
     }
 }
 
-/// The threads of tasks. RocksDB does not survive the end of the process while one of them closes its state.
+/// Waits for task threads on drop. RocksDB crashes if the process exits while a task is closing its state.
 struct Threads(Option<WaitGroup>);
 
 impl Drop for Threads {
@@ -115,7 +115,7 @@ impl Drop for Threads {
     }
 }
 
-/// A flow that runs under a test's control; dropping it ends it, and waits for that.
+/// A flow running under test control. Dropping the harness stops the flow and waits for its tasks.
 pub struct Harness {
     flow: Arc<Flow>,
     executor: Executor,
@@ -126,20 +126,20 @@ pub struct Harness {
     reached: BTreeMap<Place, Reached>,
     mark: u64,
     clock: Arc<AtomicI64>,
-    /// How many attempts have not ended.
+    /// Number of attempts that have not ended.
     running: usize,
     failure: Option<Failure>,
-    /// Where checkpoints are, if there are any.
+    /// Checkpoint directory; `None`: checkpointing is disabled.
     checkpoints: Option<String>,
-    /// What each sub-task has left for the last one.
+    /// Each sub-task's state in the latest checkpoint.
     saved: BTreeMap<ExecutionVertexId, SubtaskState>,
-    /// After all that tasks may wait for: that is dropped first.
+    /// Must be the last field: everything that tasks may block on has to be dropped first.
     threads: Threads,
 }
 
 impl Harness {
-    /// Starts every sub-task of a flow whose inputs and outputs are those of `bench`, at time 0 by its clock. The settings
-    /// say where its state is and which savepoint it starts from; checkpoints are taken when a test [saves](Self::save).
+    /// Starts all sub-tasks of a flow with the inputs and outputs of `bench`, at processing time 0. `settings` selects
+    /// the state storage and the savepoint to restore. Checkpoints are taken when a test [saves](Self::save).
     #[must_use]
     pub fn start(flow: impl Into<Arc<Flow>>, bench: Bench, settings: &JobSettings) -> Self {
         let flow = flow.into();
@@ -178,31 +178,31 @@ impl Harness {
             threads: Threads(Some(threads)),
         };
         harness.executor.deploy(&harness.deployment);
-        // All tasks begin at time 0, before the first call can set the clock; that call tells of a failure.
+        // Let all tasks start at time 0, before a call can set the clock. The first call reports any failure.
         let _ = harness.settle();
         harness
     }
 
-    /// The id that failures name.
+    /// Returns the job id that appears in failures.
     #[must_use]
     pub fn job(&self) -> JobId {
         self.deployment.job
     }
 
-    /// Feeds a record with its event time, and waits until all that it causes has happened.
+    /// Feeds a record with its event time, and waits until it is fully processed.
     ///
     /// # Errors
-    /// A task failed, the input was ended, or the flow does not come to rest.
+    /// A task failed, the input has ended, or the flow does not become idle.
     pub fn push<T: 'static>(&mut self, feeder: &Feeder<T>, record: T, time: Option<Timestamp>) -> Result<(), Error> {
         self.open_input(feeder)?;
         feeder.feed(Fed::Record(record, time.unwrap_or(NO_TIME)))?;
         self.settle()
     }
 
-    /// Feeds control, as [`push`](Self::push) does a record; the end of input comes after the end of event time.
+    /// Feeds a control event and waits like [`push`](Self::push). The final watermark is sent before the end of input.
     ///
     /// # Errors
-    /// As those of `push`.
+    /// The same as for `push`.
     pub fn control<T: 'static>(&mut self, feeder: &Feeder<T>, control: Control) -> Result<(), Error> {
         let index = self.open_input(feeder)?;
         if control == Control::EndOfInput {
@@ -213,10 +213,10 @@ impl Harness {
         self.settle()
     }
 
-    /// Sets the clock, and waits until all that is due has happened.
+    /// Sets the clock and waits until all due work is done.
     ///
     /// # Errors
-    /// A task failed, or the flow does not come to rest.
+    /// A task failed, or the flow does not become idle.
     pub fn set_processing_time(&mut self, time: Timestamp) -> Result<(), Error> {
         self.clock.store(time, Ordering::Relaxed);
         self.settle()
@@ -233,7 +233,8 @@ impl Harness {
         self.failure.clone().map_or(Ok(()), |failure| Err(Error::Failed(failure)))
     }
 
-    /// Waits until every output has got a new mark or has ended; all tasks, when all inputs have.
+    /// Sends a new mark and waits until every output has received it or ended. If all inputs have ended, also waits for
+    /// all tasks to end.
     fn settle(&mut self) -> Result<(), Error> {
         self.check()?;
         self.mark += 1;
@@ -246,7 +247,7 @@ impl Harness {
                 recv(self.events) -> event => self.on_event(event.ok())?,
                 recv(self.progress) -> report => self.reached.extend(report),
                 default(PATIENCE) => {
-                    // It may never end.
+                    // A stuck task may never end, so do not wait for it on drop.
                     self.threads.0 = None;
                     return Err(Error::Stuck);
                 }
@@ -297,9 +298,9 @@ fn task_manager() -> TaskManagerId {
     "00000000000000000000000000000001".parse().expect("it is an id")
 }
 
-/// Everything on one task manager.
+/// Schedules all sub-tasks on one task manager.
 fn deployment(flow: &Flow) -> JobDeployment {
-    // Tests run side by side, and the folders of state are named by it.
+    // State folders are named after the job id, which must be unique across concurrent tests.
     let job = JobId(Uuid::now_v7());
     let id = task_manager();
     let place = |vertex: ExecutionVertexId| {

@@ -1,4 +1,4 @@
-//! The outputs of a flow under test: sinks that keep all they get, and say how far they have come.
+//! The outputs of a flow under test: sinks that record their input and report progress.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -10,18 +10,18 @@ use crate::record::{Control, Data, NO_TIME, Timestamp};
 use crate::runtime::sink::Sink;
 use crate::runtime::task::TaskSetup;
 
-/// What came out of a flow under test.
+/// An output event of a flow under test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TestEvent<T> {
     /// A record, and its event time if it has one.
     Record(T, Option<Timestamp>),
     /// A watermark.
     Watermark(Timestamp),
-    /// Nothing comes for an unknown time.
+    /// The stream became idle.
     Idle,
-    /// Records come again.
+    /// The stream became active again.
     Active,
-    /// Nothing follows.
+    /// The stream ended.
     EndOfInput,
 }
 
@@ -32,17 +32,16 @@ pub(super) struct Place {
     pub(super) subtask: u32,
 }
 
-/// How far a sub-task of an output has come.
+/// The progress of an output's sub-task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reached {
     Mark(u64),
     End,
 }
 
-/// What a sub-task of an output tells.
 pub(super) type Report = (Place, Reached);
 
-/// What came out of a stream so far; clones show the same.
+/// A stream's recorded events, shared between clones.
 #[derive(Debug)]
 pub struct Observations<T> {
     events: Arc<Mutex<Vec<TestEvent<T>>>>,
@@ -59,21 +58,21 @@ impl<T> Observations<T> {
         Self { events: Arc::default() }
     }
 
-    /// Everything since the last `take`, in order.
+    /// Returns the events since the last `take`, in order.
     ///
     /// No user code runs under the lock, so it is never poisoned.
     pub fn events(&self) -> MutexGuard<'_, Vec<TestEvent<T>>> {
         self.events.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes what came since the last call.
+    /// Removes and returns the events since the last call.
     #[must_use]
     pub fn take(&self) -> Vec<TestEvent<T>> {
         std::mem::take(&mut *self.events())
     }
 }
 
-/// Keeps all it gets.
+/// A sink that records its input for a test.
 pub struct ToTest<T> {
     output: u32,
     observations: Observations<T>,
@@ -92,7 +91,7 @@ impl<T> Clone for ToTest<T> {
     }
 }
 
-/// What one sub-task keeps.
+/// One sub-task of a test sink.
 pub struct TestWriter<T> {
     place: Place,
     observations: Observations<T>,
@@ -110,7 +109,7 @@ impl<T: Data> Sink<T> for ToTest<T> {
 
 impl<T> TestWriter<T> {
     fn reach(&self, reached: Reached) {
-        // Nobody listens: the test is over.
+        // The send fails only after the test has ended.
         let _ = self.progress.send((self.place, reached));
     }
 }

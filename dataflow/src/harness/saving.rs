@@ -1,4 +1,4 @@
-//! Savepoints of a flow under test, for another one to start from.
+//! Savepoints of a flow under test, which another flow can restore.
 
 use tidemill_model::checkpoint::{CheckpointAction, CheckpointCommand, CheckpointKind};
 use tidemill_model::id::{CheckpointId, ExecutionVertexId, SubtaskIndex};
@@ -11,7 +11,7 @@ use super::{Error, Harness};
 use crate::user_error::UserError;
 
 impl Harness {
-    /// Makes a savepoint of what the flow has now, in a folder that holds none.
+    /// Writes a savepoint of the flow's current state. The folder must not already contain a savepoint.
     ///
     /// # Errors
     /// A task failed or has ended, the flow was started without checkpoints, or the folder cannot be written.
@@ -36,7 +36,7 @@ impl Harness {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(target.write_savepoint(&savepoint, &checkpoints)).map_err(UserError::from)
         };
-        // A thread of its own, because a runtime must not be blocked on inside another one.
+        // Use a separate thread, because `block_on` must not run inside another runtime.
         let copied = std::thread::scope(|scope| scope.spawn(copied).join());
         let copied = copied.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         copied.map_err(|error| Error::Saving(error.to_string()))

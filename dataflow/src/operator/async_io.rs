@@ -1,4 +1,4 @@
-//! Asynchronous calls for each record, many at a time: their results come out in order, or as they come.
+//! Concurrent asynchronous calls, one per record, with ordered or unordered results.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -20,7 +20,7 @@ use crate::runtime::counter::on_behalf_of;
 use crate::runtime::task::{Task, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
-/// A pipe for each of whose records an asynchronous function is called.
+/// A pipe that calls an asynchronous function for each record.
 pub struct AsyncFlatMap<P: Pipe, F, I> {
     upstream: P,
     call: Arc<AsyncCall<P::Out, F, I>>,
@@ -28,7 +28,7 @@ pub struct AsyncFlatMap<P: Pipe, F, I> {
 }
 
 impl<P: Pipe, F, I> AsyncFlatMap<P, F, I> {
-    /// `upstream`, each of whose records goes through `call`.
+    /// Applies `call` to each record of `upstream`.
     pub fn new(upstream: P, call: AsyncCall<P::Out, F, I>, operator: OperatorIndex) -> Self {
         Self { upstream, call: Arc::new(call), operator }
     }
@@ -73,10 +73,10 @@ where
 struct AsyncOperator<T, F, I, N> {
     pending: Pending<AsyncOutcome<I>>,
     call: Arc<AsyncCall<T, F, I>>,
-    /// As many as calls may run have room, so that none waits to tell its result.
+    /// Has capacity for all pending calls, so sending a result never blocks.
     results: Receiver<(Ticket, AsyncOutcome<I>)>,
     sender: Sender<(Ticket, AsyncOutcome<I>)>,
-    /// Calls to be aborted when the task stops, among them some that have ended.
+    /// Calls to abort when the task stops. May include finished calls.
     running: Vec<AbortHandle>,
     operator: Rc<str>,
     next: N,
@@ -99,7 +99,7 @@ where
     I: IntoIterator<Item = U> + Send + 'static,
     N: Push<U>,
 {
-    /// Sends on what can come out by now.
+    /// Emits the results and control events that are ready.
     fn advance(&mut self) -> Result<(), Stopped> {
         for (ticket, outcome) in self.results.try_iter() {
             self.pending.complete(ticket, outcome);
@@ -131,10 +131,10 @@ where
         Err(self.context.fail(self.context.failure(kind, Some(&self.operator), message)))
     }
 
-    /// Waits until a call ends, and sends on what can come out; meanwhile no input is taken.
+    /// Waits for a call to complete, then emits ready results. Consumes no input meanwhile.
     fn wait(&mut self) -> Result<(), Stopped> {
         self.next.flush()?;
-        // While results went out the task may have waited for room, and read there that a call has ended.
+        // The task may have consumed a call's wake-up while it was blocked on output.
         if self.results.is_empty() {
             self.context.wait_for_mail()?;
         }
@@ -158,7 +158,7 @@ where
         let future = async move {
             let mut run = pin!(call.run(record));
             let outcome = poll_fn(|polled| on_behalf_of(attempt, || run.as_mut().poll(polled))).await;
-            // There is room; nobody listens any more when the task has stopped.
+            // The channel has capacity, so the send fails only after the task has stopped.
             let _ = sender.try_send((ticket, outcome));
             waker.wake();
         };
@@ -194,12 +194,12 @@ where
                 self.pending.control(control);
                 self.advance()
             }
-            // The task was woken by a call that has ended, or it is this late.
+            // Either a call completed or a scheduled wake-up is due.
             Control::ProcessingTime(_) => {
                 self.advance()?;
                 self.next.control(control)
             }
-            // A snapshot has no calls under way: it waits for their results.
+            // Snapshots do not store pending calls, so wait for all results.
             Control::Barrier(_) | Control::EndOfInput => {
                 self.advance()?;
                 while !self.pending.is_empty() {

@@ -1,4 +1,4 @@
-//! `process` on a keyed stream beside a broadcast one.
+//! `process` on a keyed stream connected to a broadcast stream.
 
 use std::marker::PhantomData;
 
@@ -14,7 +14,7 @@ use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
 use crate::runtime::task::{Task, TaskSetup};
 
-/// A keyed exchange and a broadcast one, followed by a process function.
+/// A keyed exchange and a broadcast exchange, followed by a process function.
 pub struct KeyedBroadcastProcess<T, R, S, F> {
     input: Input<Either<T, R>>,
     selector: S,
@@ -23,7 +23,7 @@ pub struct KeyedBroadcastProcess<T, R, S, F> {
 }
 
 impl<T, R, S, F> KeyedBroadcastProcess<T, R, S, F> {
-    /// Keys by `selector`, calls `function`.
+    /// Applies `function` to records keyed by `selector`.
     pub fn new(selector: S, function: F, operator: OperatorIndex) -> Self {
         Self { input: Input::new(), selector, function, operator }
     }
@@ -41,7 +41,7 @@ where
 
     fn fuse<N: Push<F::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let host = KeyedHost::open((self.function.clone(), F::open), self.operator, next, setup)?;
-        // Every sub-task had the same.
+        // All sub-tasks had the same broadcast state.
         let restored = setup.union_values::<F::State>(&host.runtime.state(BROADCAST))?.pop();
         let operator = KeyedBroadcastOperator {
             selector: self.selector.clone(),
@@ -64,7 +64,7 @@ where
     }
 }
 
-/// The name of the state that broadcast records change; the user's states cannot have it.
+/// State name reserved for the broadcast state.
 const BROADCAST: &str = "$broadcast";
 
 struct KeyedBroadcastOperator<T, R, S, F, N>
@@ -75,7 +75,7 @@ where
     selector: S,
     state: F::State,
     host: KeyedHost<S::Key, F, F::Out, N>,
-    /// The keys of the records that are looked up together; broadcast ones have none.
+    /// Keys of the records being prefetched together. Broadcast records have no entry.
     keys: Vec<(KeyHash, S::Key)>,
     records: PhantomData<fn(T, R)>,
 }

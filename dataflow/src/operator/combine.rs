@@ -1,4 +1,4 @@
-//! Local aggregation before a keyed exchange, for reductions whose intermediate results nobody sees.
+//! Local pre-aggregation before a keyed exchange, for reductions that emit only final results.
 
 use std::borrow::Borrow;
 use std::rc::Rc;
@@ -11,20 +11,20 @@ use crate::record::{Control, Data, NO_TIME, Timestamp};
 use crate::runtime::exchange::partition::HashPartitioner;
 use crate::state::Table;
 
-/// The most keys that are held back. In one process 4, 8 and 32 Ki cost the same; between processes more means less to
-/// send, and the table of 16 Ki keys takes about 2 MiB.
+/// Maximum buffered keys. Within a process, 4, 8 and 32 Ki perform equally. Between processes, more keys reduce
+/// traffic. A table of 16 Ki keys takes about 2 MiB.
 const KEYS_MAX: usize = 16 * 1024;
 
-/// Combining pays when a key held back absorbs at least this many records.
+/// Minimum average number of records per buffered key for combining to be worthwhile.
 const RECORDS_PER_KEY_MIN: usize = 2;
 
-/// How many records go straight through after combining did not pay, before it is tried again.
+/// Number of records that bypass the table after ineffective combining, before the next try.
 const BYPASSED_RECORDS: usize = 64 * KEYS_MAX;
 
-/// Folds records of equal keys together until its table is full, and sends what it has then.
+/// Combines records with equal keys, and emits the results when the table is full.
 ///
-/// What is held back does not go out when the input pauses: in batch mode nobody waits for it before the end, and no
-/// event time is looked at.
+/// A pause in the input does not flush the table. In batch mode, results are needed only at the end, and their event
+/// time is unused.
 pub(crate) struct Combine<T, S: KeySelector<T>, F> {
     table: Table<S::Key, T>,
     selector: S,
@@ -32,7 +32,7 @@ pub(crate) struct Combine<T, S: KeySelector<T>, F> {
     operator: Rc<str>,
     /// Records folded since the table was last emptied.
     folded: usize,
-    /// Records that still go straight through.
+    /// Remaining number of records that bypass the table.
     bypassed: usize,
     next: HashPartitioner<T, S>,
 }

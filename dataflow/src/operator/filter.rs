@@ -18,7 +18,7 @@ pub struct Filter<P, F> {
 }
 
 impl<P, F> Filter<P, F> {
-    /// The records of `upstream` that satisfy `predicate`.
+    /// Keeps the records of `upstream` that satisfy `predicate`.
     pub fn new(upstream: P, predicate: F, operator: OperatorIndex) -> Self {
         Self { upstream, predicate, operator }
     }

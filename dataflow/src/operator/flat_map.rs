@@ -11,7 +11,7 @@ use crate::push::{Push, Stopped, blame, showing};
 use crate::record::{Control, Data, Timestamp};
 use crate::runtime::task::{Task, TaskSetup};
 
-/// A pipe followed by a function that makes an iterator of each record.
+/// A pipe followed by a function that maps each record to an iterator.
 pub struct FlatMap<P, F> {
     upstream: P,
     function: F,
@@ -19,7 +19,7 @@ pub struct FlatMap<P, F> {
 }
 
 impl<P, F> FlatMap<P, F> {
-    /// `upstream`, each of whose records goes through `function`.
+    /// Applies `function` to each record of `upstream`.
     pub fn new(upstream: P, function: F, operator: OperatorIndex) -> Self {
         Self { upstream, function, operator }
     }
@@ -74,7 +74,7 @@ impl<T: Data, I: IntoIterator, F: FnMut(T) -> I, N: Push<I::Item>> Push<T> for F
     }
 }
 
-/// A pipe followed by a function that appends any number of records to a list that is used again and again.
+/// A pipe followed by a function that appends any number of records to a reused buffer.
 pub struct FlatMapInto<P, U, F> {
     upstream: P,
     function: F,
@@ -83,7 +83,7 @@ pub struct FlatMapInto<P, U, F> {
 }
 
 impl<P, U, F> FlatMapInto<P, U, F> {
-    /// `upstream`, each of whose records goes through `function`.
+    /// Applies `function` to each record of `upstream`.
     pub fn new(upstream: P, function: F, operator: OperatorIndex) -> Self {
         Self { upstream, function, operator, records: PhantomData }
     }

@@ -26,10 +26,10 @@ use crate::user_error::UserError;
 /// The name of the state in snapshots.
 const BUFFERS: &str = "buffers";
 
-/// The name of its type there. Checkpoints compare it, so it must not follow the code's layout.
+/// The state's type name in snapshots. Restores compare it, so it must not change when the type moves.
 const BUFFERS_TYPE: &str = "tidemill_dataflow::function::interval_join::Buffers";
 
-/// The most keys that are read together when their records expire.
+/// Maximum number of keys read together during expiry.
 const EXPIRED_TOGETHER: usize = 1024;
 
 /// A keyed exchange followed by an interval join.

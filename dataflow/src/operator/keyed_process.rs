@@ -31,7 +31,7 @@ pub struct KeyedProcess<T, S, F> {
 }
 
 impl<T, S, F> KeyedProcess<T, S, F> {
-    /// Keys by `selector`, calls `function`.
+    /// Applies `function` to records keyed by `selector`.
     pub fn new(selector: S, function: F, operator: OperatorIndex) -> Self {
         Self { input: Input::new(), selector, function, operator }
     }
@@ -61,10 +61,10 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>> Pipe for Ke
     }
 }
 
-/// Asks a function for its states, and whether they can be what the context has for them.
+/// Opens a function to register its states, and checks that they can be restored from `setup`.
 ///
 /// # Errors
-/// They cannot.
+/// The stored state is unreadable or incompatible.
 pub(super) fn check_states<K: Key, F>(
     (mut function, open): (F, impl FnOnce(&mut F, &mut StateRegistry<'_, K>) -> Result<(), UserError>),
     operator: OperatorIndex,
@@ -74,12 +74,12 @@ pub(super) fn check_states<K: Key, F>(
     let operator = setup.context().operator_name(operator);
     match blame(&operator, || open(&mut function, &mut StateRegistry::new(&mut runtime.states))) {
         Ok(()) => runtime.restore(setup),
-        // What else it opens may be there where the job is to run, and nowhere else.
+        // `open` may need resources that exist only where the job runs.
         Err(_) => Ok(()),
     }
 }
 
-/// A keyed function with all that it is called with.
+/// A keyed function with its runtime and output.
 pub(super) struct KeyedHost<K, F, O, N> {
     function: F,
     pub(super) operator: Rc<str>,
@@ -89,7 +89,7 @@ pub(super) struct KeyedHost<K, F, O, N> {
 }
 
 impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
-    /// Opens the function.
+    /// Opens the function and restores its state.
     pub(super) fn open(
         (mut function, open): (F, impl FnOnce(&mut F, &mut StateRegistry<'_, K>) -> Result<(), UserError>),
         operator: OperatorIndex,
@@ -104,7 +104,7 @@ impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
         Ok(Self { function, operator, runtime, out: Collector::default(), next })
     }
 
-    /// Calls the function for a key, and sends on what it emitted.
+    /// Calls the function for a key and forwards its output.
     #[inline]
     pub(super) fn call(
         &mut self,
@@ -119,7 +119,7 @@ impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
         self.sent(result)
     }
 
-    /// Calls the function for no key, and sends on what it emitted.
+    /// Calls the function without a key and forwards its output.
     pub(super) fn call_unkeyed(
         &mut self,
         time: Timestamp,
@@ -149,12 +149,12 @@ impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
         task.fail(user_failure(task, &self.operator, error))
     }
 
-    /// So many records were dealt with.
+    /// Writes back state and sweeps expired values after `records` processed records.
     pub(super) fn settle(&mut self, records: usize) -> Result<(), Stopped> {
         self.runtime.states.settle(records).map_err(|error| self.fail(&error))
     }
 
-    /// Fires the timers that are due with `on_timer`, then passes control on.
+    /// Fires due timers with `on_timer`, then forwards `control`.
     pub(super) fn control(
         &mut self,
         control: Control,
@@ -191,7 +191,7 @@ impl<K: Key, F, O, N: Push<O>> KeyedHost<K, F, O, N> {
 struct KeyedProcessOperator<T, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>, N> {
     selector: S,
     host: KeyedHost<S::Key, F, F::Out, N>,
-    /// The keys of the records that are looked up together.
+    /// Keys of the records being prefetched together.
     keys: Vec<(KeyHash, S::Key)>,
     records: PhantomData<fn(T)>,
 }
@@ -237,7 +237,7 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>, N: Push<F::
     }
 }
 
-/// The key of a record, to be kept, and its hash.
+/// Returns a record's key hash and owned key.
 #[inline(always)]
 pub(super) fn hashed_key<T, S: KeySelector<T>>(selector: &mut S, record: &T) -> (KeyHash, S::Key) {
     let found = selector.select(record);

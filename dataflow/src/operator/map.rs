@@ -18,7 +18,7 @@ pub struct Map<P, F> {
 }
 
 impl<P, F> Map<P, F> {
-    /// `upstream`, each of whose records goes through `function`.
+    /// Applies `function` to each record of `upstream`.
     pub fn new(upstream: P, function: F, operator: OperatorIndex) -> Self {
         Self { upstream, function, operator }
     }

@@ -1,4 +1,4 @@
-//! The operators: each a description (a [`Pipe`](crate::pipe::Pipe)) and a fused form (a [`Push`](crate::push::Push)).
+//! Operators. Each has a description ([`Pipe`](crate::pipe::Pipe)) and a fused form ([`Push`](crate::push::Push)).
 
 mod async_io;
 mod broadcast_process;

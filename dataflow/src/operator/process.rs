@@ -1,4 +1,4 @@
-//! `process`: user functions with a view of time and with side outputs, not keyed.
+//! `process` on an unkeyed stream: user functions with access to time and side outputs.
 
 use std::marker::PhantomData;
 use std::rc::Rc;
@@ -23,7 +23,7 @@ pub struct Process<P, F> {
 }
 
 impl<P, F> Process<P, F> {
-    /// `upstream`, each of whose records goes through `function`.
+    /// Applies `function` to each record of `upstream`.
     pub fn new(upstream: P, function: F, operator: OperatorIndex) -> Self {
         Self { upstream, function, operator }
     }
@@ -67,10 +67,10 @@ impl<P: Pipe, F: ProcessFunction<P::Out>> Pipe for Process<P, F> {
     }
 }
 
-/// The name of the state in which a function's own state is.
+/// State name of the function's snapshot.
 const FUNCTION: &str = "function";
 
-/// The failure of a task whose user function said that it cannot go on.
+/// Converts a user function's error into a task failure.
 #[cold]
 pub(crate) fn user_failure(context: &TaskContext, operator: &str, error: &UserError) -> Failure {
     context.failure(FailureKind::Io, Some(operator), error.to_string())
@@ -89,7 +89,7 @@ struct ProcessOperator<T, F: ProcessFunction<T>, N> {
 }
 
 impl<T, F: ProcessFunction<T>, N: Push<F::Out>> ProcessOperator<T, F, N> {
-    /// Leaves what the function keeps for the snapshot of a barrier that passes.
+    /// Adds the function's state to the current barrier's snapshot.
     fn keep(&self) -> Result<(), Stopped> {
         if !self.context.takes_checkpoints() {
             return Ok(());
@@ -102,7 +102,7 @@ impl<T, F: ProcessFunction<T>, N: Push<F::Out>> ProcessOperator<T, F, N> {
         Ok(())
     }
 
-    /// Calls the function, and sends on what it emitted.
+    /// Calls the function and forwards its output.
     #[inline]
     fn call(
         &mut self,

@@ -1,4 +1,4 @@
-//! Rolling aggregates: one running value per key, behind a keyed exchange.
+//! Rolling aggregates: one running value per key, after a keyed exchange.
 
 use std::borrow::Borrow;
 use std::marker::PhantomData;
@@ -20,33 +20,33 @@ use crate::record::{Batch, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::task::{Task, TaskContext, TaskSetup};
 use crate::state::{KeyedTable, NO_GUESS};
 
-/// How many results are emitted between two looks into the mailbox.
+/// Number of results emitted between mailbox polls.
 const RESULTS_PER_POLL: usize = 4096;
 
-/// How a key's value comes about.
+/// Computes a key's running value.
 pub trait RollingFunction<K, T>: Clone + Send + Sync + 'static {
-    /// What is kept for each key.
+    /// The state per key.
     type Value: Data;
-    /// What is emitted.
+    /// The output record type.
     type Out: Data;
 
-    /// What makes the value of it.
+    /// The state kind recorded in snapshots.
     const KIND: StateKind;
 
-    /// The value of a key's first record.
+    /// Creates the value from a key's first record.
     fn first(&mut self, record: T) -> Self::Value;
 
-    /// Takes another record into a key's value.
+    /// Adds a record to a key's value.
     fn add(&mut self, value: &mut Self::Value, record: T);
 
-    /// What is emitted for a value that goes on.
+    /// Returns the output for an intermediate value.
     fn update(&mut self, key: &K, value: &Self::Value) -> Self::Out;
 
-    /// What is emitted for a value that is complete.
+    /// Returns the output for a final value.
     fn result(&mut self, key: K, value: Self::Value) -> Self::Out;
 }
 
-/// A function that folds each record into its key's.
+/// A function that reduces each record into its key's value.
 #[derive(Clone)]
 pub struct ReduceFunction<F>(pub F);
 
@@ -83,7 +83,7 @@ pub struct FoldFunction<V, F> {
 }
 
 impl<V, F> FoldFunction<V, F> {
-    /// Folds with `function`, from `initial` on.
+    /// Folds with `function`, starting from `initial`.
     pub fn new(initial: V, function: F) -> Self {
         Self { initial, function }
     }
@@ -121,7 +121,7 @@ where
     }
 }
 
-/// An aggregate with an accumulator of its own.
+/// An aggregate with a separate accumulator type.
 #[derive(Clone)]
 pub struct AggregateFunction<A>(pub A);
 
@@ -161,7 +161,7 @@ pub struct Rolling<T, S, R> {
 }
 
 impl<T, S, R> Rolling<T, S, R> {
-    /// Keys by `selector`, aggregates with `function`.
+    /// Aggregates records keyed by `selector` with `function`.
     pub fn new(selector: S, function: R, operator: OperatorIndex) -> Self {
         Self { input: Input::new(), selector, function, operator }
     }
@@ -210,7 +210,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>> Pipe for Rolling
     }
 }
 
-/// The name of the state in which the running values are.
+/// State name of the running values.
 const VALUES: &str = "values";
 
 fn value_types<K, V>() -> [&'static str; 2] {
@@ -224,9 +224,9 @@ struct RollingOperator<T, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N> {
     function: R,
     operator: Rc<str>,
     hashes: Vec<KeyHash>,
-    /// Whether each record causes an update, or each key one result at the end.
+    /// True: one update per record. False: one result per key at the end of input.
     updates: bool,
-    /// Whether the end of time waits for the results.
+    /// Whether the final watermark is being withheld until the results are emitted.
     time_has_ended: bool,
     next: N,
     context: TaskContext,
@@ -266,7 +266,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
         update.map_or(Ok(()), |update| self.next.push(update, time))
     }
 
-    /// Emits each key's value; it has no event time, as it belongs to all of the input.
+    /// Emits each key's result. Results have no event time, because they cover the whole input.
     fn emit_results(&mut self) -> Result<(), Stopped> {
         let mut number = 0;
         let Self { table, context, function, operator, next, .. } = self;
@@ -281,7 +281,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
         self.settle()
     }
 
-    /// Whether all of the state that was used since the last time could be read and written.
+    /// Fails the task if any state read or write has failed since the last call.
     #[inline]
     fn settle(&mut self) -> Result<(), Stopped> {
         let settled = self.table.settle();
@@ -325,7 +325,7 @@ impl<T: Data, S: KeySelector<T>, R: RollingFunction<S::Key, T>, N: Push<R::Out>>
             return self.next.control(control);
         }
         match control {
-            // Behind it the results would be late, whatever event times they are given downstream.
+            // After the final watermark, results would be late for any event time assigned downstream.
             Control::Watermark(END_OF_TIME) => {
                 self.time_has_ended = true;
                 Ok(())

@@ -1,4 +1,4 @@
-//! Event time: gives records their times, and tells downstream how far time has come.
+//! Assigns event times to records and emits watermarks.
 
 use std::rc::Rc;
 
@@ -14,24 +14,24 @@ use crate::push::{Push, Stopped, blame, blame_on};
 use crate::record::{Control, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::task::{Task, TaskContext, TaskSetup};
 
-/// A pipe whose records are given event times, and watermarks.
+/// A pipe that assigns event times and generates watermarks.
 pub struct AssignTimestamps<P, F, G> {
     upstream: P,
     assigner: F,
     generator: G,
     clock: WatermarkClock,
-    /// Whether splits that wait hold back event time.
+    /// Whether pending splits hold back the watermark.
     awaits_splits: bool,
     operator: OperatorIndex,
 }
 
 impl<P, F, G> AssignTimestamps<P, F, G> {
-    /// Times by `assigner`, watermarks by `generator`.
+    /// Assigns event times with `assigner` and generates watermarks with `generator`.
     pub fn new(upstream: P, (assigner, generator): (F, G), clock: WatermarkClock, operator: OperatorIndex) -> Self {
         Self { upstream, assigner, generator, clock, awaits_splits: true, operator }
     }
 
-    /// The splits of the source come in the order of their times: nothing is earlier in those that wait.
+    /// Declares that the source's splits are ordered by event time, so pending splits do not hold back the watermark.
     #[must_use]
     pub fn with_splits_in_order(self) -> Self {
         Self { awaits_splits: false, ..self }
@@ -87,35 +87,35 @@ where
     }
 }
 
-/// The name of the state that says how far event time has come.
+/// State name of the highest generated watermark.
 const LATEST_TIME: &str = "$latest-time";
 
 struct AssignTimestampsOperator<F, G, N> {
     assigner: F,
-    /// What each split begins with.
+    /// The initial generator, cloned for each split.
     first_generator: G,
     generator: G,
     clock: WatermarkClock,
     awaits_splits: bool,
-    /// Whether event time stands still, since it may be earlier in splits that wait.
+    /// Whether watermarks are withheld because pending splits may contain earlier records.
     splits_wait: bool,
-    /// How far event time has come, whether it was sent or not.
+    /// The highest generated watermark, sent or not.
     latest: Timestamp,
     state: StateId,
     /// The last watermark that was sent.
     sent: Timestamp,
-    /// Whether a record came since the last look at the clock.
+    /// Whether a record has arrived since the last periodic check.
     seen: bool,
-    /// When the clock was looked at and a record had come.
+    /// Processing time of the last check that found a new record.
     last_record: Timestamp,
-    /// When the clock is looked at next: others in the chain may have it looked at sooner.
+    /// Processing time of the next check. Other operators in the chain may cause earlier wake-ups.
     next_look: Timestamp,
-    /// Whether nothing had come for long at the last look.
+    /// Whether the idle timeout had elapsed at the last check.
     overdue: bool,
-    /// How many looks in a row found no record though the task never ran out of input.
+    /// Number of consecutive checks without a record, during which the task never ran out of input.
     busy_looks: i64,
     idle: bool,
-    /// Whether it sends watermarks before the last record has come.
+    /// Whether watermarks are sent before the end of input.
     timed: bool,
     operator: Rc<str>,
     next: N,
@@ -139,7 +139,7 @@ impl<F, G, N> AssignTimestampsOperator<F, G, N> {
         self.next.control(Control::Watermark(watermark))
     }
 
-    /// Event time has come this far in what is read.
+    /// Records a generated watermark, and sends it unless watermarks are withheld.
     fn reach<T>(&mut self, watermark: Timestamp) -> Result<(), Stopped>
     where
         N: Push<T>,
@@ -148,7 +148,7 @@ impl<F, G, N> AssignTimestampsOperator<F, G, N> {
         if self.timed && !self.splits_wait { self.send(watermark) } else { Ok(()) }
     }
 
-    /// Asks the generator how far event time has come.
+    /// Polls the generator for its periodic watermark.
     fn ask<T>(&mut self) -> Result<(), Stopped>
     where
         G: WatermarkGenerator<T>,
@@ -158,8 +158,9 @@ impl<F, G, N> AssignTimestampsOperator<F, G, N> {
         blame(&self.operator, || generator.on_interval()).map_or(Ok(()), |watermark| self.reach(watermark))
     }
 
-    /// Says that nothing comes, if nothing has come for long and nothing waits. That is known when the task has run out of
-    /// input: before, records may wait because it was held up. While a barrier is awaited, they may wait for that.
+    /// Marks the stream idle if the idle timeout has elapsed and no records are queued. That is only certain once the
+    /// task runs out of input, because a stalled task may have a backlog. Records may also queue while a barrier is
+    /// pending.
     fn say_idle<T>(&mut self) -> Result<(), Stopped>
     where
         N: Push<T>,
@@ -177,7 +178,7 @@ impl<F, G, N> AssignTimestampsOperator<F, G, N> {
         self.context.fail(self.context.failure(FailureKind::InvalidInput, Some(&self.operator), message))
     }
 
-    /// Looks at the clock: sends what is due, and notices when nothing has come for long.
+    /// Runs the periodic check: sends the watermark and detects idleness.
     fn on_interval<T>(&mut self, now: Timestamp) -> Result<(), Stopped>
     where
         G: WatermarkGenerator<T>,
@@ -191,7 +192,7 @@ impl<F, G, N> AssignTimestampsOperator<F, G, N> {
         self.ask()?;
         let silent = now.saturating_sub(self.last_record);
         self.overdue = self.clock.idle_after_ms().is_some_and(|limit| silent >= limit);
-        // What is before it in the chain may drop all that comes, without an end.
+        // A preceding operator may discard all records, while the task never runs out of input.
         if self
             .clock
             .idle_after_ms()
@@ -233,7 +234,7 @@ where
 
     fn control(&mut self, control: Control) -> Result<(), Stopped> {
         match control {
-            // What upstream says of time is overruled, except that it has ended.
+            // Upstream watermarks and idleness are ignored, except for the final watermark.
             Control::Watermark(END_OF_TIME) => {
                 self.ask()?;
                 self.send(self.latest)?;
@@ -262,7 +263,7 @@ where
                     self.ask()?;
                     self.context.keep_value(self.state.clone(), self.latest);
                 } else {
-                    // It is a test's mark, behind which nothing waits.
+                    // Without checkpoints, a barrier is a test harness mark, and no records are queued after it.
                     self.say_idle()?;
                 }
                 self.next.control(control)

@@ -1,4 +1,4 @@
-//! The handles of states: made by the registry, copied freely, and lent the context at each use.
+//! State handles. The registry creates them, they are `Copy`, and each access borrows the context.
 
 use std::marker::PhantomData;
 
@@ -9,7 +9,7 @@ use crate::function::{Aggregate, KeyedContext};
 use crate::record::Data;
 use crate::state::{ListTable, Maps, ValueTable};
 
-/// What all handles have: where their state is, and that they are plain values whatever their types.
+/// Defines a handle: a state index that is `Copy` regardless of its type parameters.
 macro_rules! handle {
     ($(#[$doc:meta])* $name:ident<$($parameter:ident),+>) => {
         $(#[$doc])*
@@ -33,7 +33,7 @@ macro_rules! handle {
         impl<$($parameter),+> Copy for $name<$($parameter),+> {}
 
         impl<$($parameter),+> Default for $name<$($parameter),+> {
-            /// A handle that nothing was registered for; using it panics.
+            /// Returns an unregistered handle, which panics on use.
             fn default() -> Self {
                 Self::new(usize::MAX)
             }
@@ -48,48 +48,47 @@ macro_rules! handle {
 }
 
 handle! {
-    /// One value for each key, asked for by [`StateRegistry::value`](super::StateRegistry::value).
+    /// One value per key, registered with [`StateRegistry::value`](super::StateRegistry::value).
     ValueState<V>
 }
 
 handle! {
-    /// A list for each key, asked for by [`StateRegistry::list`](super::StateRegistry::list).
+    /// One list per key, registered with [`StateRegistry::list`](super::StateRegistry::list).
     ///
-    /// With a time to live, each element has its own; a read refreshes all of a key's elements, if reads count.
+    /// With a time to live, elements expire individually. If reads refresh the time to live, a read refreshes all of
+    /// the key's elements.
     ListState<T>
 }
 
 handle! {
-    /// A map for each key, asked for by [`StateRegistry::map`](super::StateRegistry::map).
+    /// One map per key, registered with [`StateRegistry::map`](super::StateRegistry::map).
     ///
-    /// With a time to live, each entry has its own.
+    /// With a time to live, entries expire individually.
     MapState<U, V>
 }
 
 handle! {
-    /// One value for each key that others are folded into, asked for by
-    /// [`StateRegistry::reducing`](super::StateRegistry::reducing).
+    /// One reduced value per key, registered with [`StateRegistry::reducing`](super::StateRegistry::reducing).
     ReducingState<V>
 }
 
 handle! {
-    /// One accumulator for each key that records are added to, asked for by
-    /// [`StateRegistry::aggregating`](super::StateRegistry::aggregating).
+    /// One accumulator per key, registered with [`StateRegistry::aggregating`](super::StateRegistry::aggregating).
     AggregatingState<T, A>
 }
 
 impl<V: Data> ValueState<V> {
-    /// The value of the context's key.
+    /// Returns the current key's value.
     pub fn get<'a, K: Key>(self, context: &'a mut KeyedContext<'_, K>) -> Option<&'a V> {
         context.runtime.states.state::<ValueTable<K, V>>(self.index).get(context.hash, context.key)
     }
 
-    /// The value of the context's key, to be changed: this counts as a write.
+    /// Returns the current key's value for modification. Counts as a write.
     pub fn get_mut<'a, K: Key>(self, context: &'a mut KeyedContext<'_, K>) -> Option<&'a mut V> {
         context.runtime.states.state::<ValueTable<K, V>>(self.index).get_mut(context.hash, context.key)
     }
 
-    /// The value of the context's key, made when there is none: this counts as a write.
+    /// Returns the current key's value, inserting `make()` if absent. Counts as a write.
     pub fn get_or_insert_with<'a, K: Key>(
         self,
         context: &'a mut KeyedContext<'_, K>,
@@ -99,19 +98,19 @@ impl<V: Data> ValueState<V> {
         table.get_or_insert_with(context.hash, context.key, make)
     }
 
-    /// Gives the context's key this value.
+    /// Sets the current key's value.
     pub fn set<K: Key>(self, context: &mut KeyedContext<'_, K>, value: V) {
         context.runtime.states.state::<ValueTable<K, V>>(self.index).put(context.hash, context.key, value);
     }
 
-    /// Takes the value of the context's key away.
+    /// Removes and returns the current key's value.
     pub fn clear<K: Key>(self, context: &mut KeyedContext<'_, K>) -> Option<V> {
         context.runtime.states.state::<ValueTable<K, V>>(self.index).remove(context.hash, context.key)
     }
 }
 
 impl<T: Data> ListState<T> {
-    /// The elements of the context's key, in the order in which they were added.
+    /// Returns the current key's elements in insertion order.
     pub fn get<'a, K: Key>(self, context: &'a mut KeyedContext<'_, K>) -> &'a [T] {
         context.runtime.states.state::<ListTable<K, T>>(self.index).get(context.hash, context.key)
     }
@@ -126,68 +125,68 @@ impl<T: Data> ListState<T> {
         context.runtime.states.state::<ListTable<K, T>>(self.index).extend(context.hash, context.key, elements);
     }
 
-    /// Gives the context's key these elements and no others.
+    /// Replaces the current key's elements.
     pub fn set<K: Key>(self, context: &mut KeyedContext<'_, K>, elements: Vec<T>) {
         context.runtime.states.state::<ListTable<K, T>>(self.index).set(context.hash, context.key, elements);
     }
 
-    /// Takes all elements of the context's key away.
+    /// Removes and returns the current key's elements.
     pub fn clear<K: Key>(self, context: &mut KeyedContext<'_, K>) -> Vec<T> {
         context.runtime.states.state::<ListTable<K, T>>(self.index).clear(context.hash, context.key)
     }
 }
 
 impl<U: Ord + Data, V: Data> MapState<U, V> {
-    /// An entry of the context's key.
+    /// Looks up `entry` in the current key's map.
     pub fn get<'a, K: Key>(self, context: &'a mut KeyedContext<'_, K>, entry: &U) -> Option<&'a V> {
         context.runtime.states.state::<Maps<K, U, V>>(self.index).0.get(context.hash, context.key, entry)
     }
 
-    /// An entry of the context's key, to be changed: this counts as a write.
+    /// Looks up `entry` in the current key's map for modification. Counts as a write.
     pub fn get_mut<'a, K: Key>(self, context: &'a mut KeyedContext<'_, K>, entry: &U) -> Option<&'a mut V> {
         context.runtime.states.state::<Maps<K, U, V>>(self.index).0.get_mut(context.hash, context.key, entry)
     }
 
-    /// Sets an entry of the context's key.
+    /// Inserts or replaces `entry` in the current key's map.
     pub fn put<K: Key>(self, context: &mut KeyedContext<'_, K>, entry: U, value: V) {
         context.runtime.states.state::<Maps<K, U, V>>(self.index).0.put(context.hash, context.key, entry, value);
     }
 
-    /// Takes an entry of the context's key away.
+    /// Removes `entry` from the current key's map and returns its value.
     pub fn remove<K: Key>(self, context: &mut KeyedContext<'_, K>, entry: &U) -> Option<V> {
         context.runtime.states.state::<Maps<K, U, V>>(self.index).0.remove(context.hash, context.key, entry)
     }
 
-    /// Whether the context's key has this entry.
+    /// Returns whether the current key's map contains `entry`.
     pub fn contains<K: Key>(self, context: &mut KeyedContext<'_, K>, entry: &U) -> bool {
         self.get(context, entry).is_some()
     }
 
-    /// The entries of the context's key, in the order of their keys.
+    /// Iterates over the current key's map, ordered by map key.
     pub fn iter<'a, K: Key>(self, context: &'a mut KeyedContext<'_, K>) -> impl Iterator<Item = (&'a U, &'a V)> {
         context.runtime.states.state::<Maps<K, U, V>>(self.index).0.iter(context.hash, context.key)
     }
 
-    /// Takes all entries of the context's key away.
+    /// Removes all entries of the current key.
     pub fn clear<K: Key>(self, context: &mut KeyedContext<'_, K>) {
         context.runtime.states.state::<Maps<K, U, V>>(self.index).0.clear(context.hash, context.key);
     }
 }
 
 impl<V: Data> ReducingState<V> {
-    /// What was folded together for the context's key.
+    /// Returns the current key's reduced value.
     pub fn get<'a, K: Key>(self, context: &'a mut KeyedContext<'_, K>) -> Option<&'a V> {
         let state = context.runtime.states.state::<Merging<K, V, Reduce<V>>>(self.index);
         state.values.get(context.hash, context.key)
     }
 
-    /// Folds a value into that of the context's key.
+    /// Reduces `value` into the current key's value.
     pub fn add<K: Key>(self, context: &mut KeyedContext<'_, K>, value: V) {
         let state = context.runtime.states.state::<Merging<K, V, Reduce<V>>>(self.index);
         state.add(context.hash, context.key, value);
     }
 
-    /// Takes the value of the context's key away.
+    /// Removes and returns the current key's value.
     pub fn clear<K: Key>(self, context: &mut KeyedContext<'_, K>) -> Option<V> {
         let state = context.runtime.states.state::<Merging<K, V, Reduce<V>>>(self.index);
         state.values.remove(context.hash, context.key)
@@ -195,19 +194,19 @@ impl<V: Data> ReducingState<V> {
 }
 
 impl<T: 'static, A: Aggregate<T>> AggregatingState<T, A> {
-    /// What the accumulator of the context's key says.
+    /// Returns the result of the current key's accumulator.
     pub fn get<K: Key>(self, context: &mut KeyedContext<'_, K>) -> Option<A::Out> {
         let state = context.runtime.states.state::<Merging<K, A::Accumulator, A>>(self.index);
         state.result::<T>(context.hash, context.key)
     }
 
-    /// Adds a record to the accumulator of the context's key.
+    /// Adds a record to the current key's accumulator.
     pub fn add<K: Key>(self, context: &mut KeyedContext<'_, K>, record: T) {
         let state = context.runtime.states.state::<Merging<K, A::Accumulator, A>>(self.index);
         state.add_to(context.hash, context.key, record);
     }
 
-    /// Takes the accumulator of the context's key away.
+    /// Removes the current key's accumulator.
     pub fn clear<K: Key>(self, context: &mut KeyedContext<'_, K>) {
         let state = context.runtime.states.state::<Merging<K, A::Accumulator, A>>(self.index);
         state.values.remove(context.hash, context.key);

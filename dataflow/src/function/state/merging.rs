@@ -1,4 +1,4 @@
-//! Values by key that grow by what is added to them: reduced, or aggregated.
+//! Storage for reducing and aggregating state.
 
 use tidemill_model::key::{Key, KeyHash};
 
@@ -11,7 +11,7 @@ use crate::user_error::UserError;
 /// Folds a value into another.
 pub(super) type Reduce<V> = Box<dyn FnMut(&mut V, V)>;
 
-/// Values with the function that grows them.
+/// Per-key values and their reduce or aggregate function.
 pub(super) struct Merging<K, V, F> {
     pub(super) values: ValueTable<K, V>,
     pub(super) function: F,

@@ -21,50 +21,45 @@ use crate::state::{AnyState, StateBackend, StateDescriptor, StateSchema, Tables}
 use crate::state::{Expiry, ListTable, Maps, ValueTable};
 use crate::user_error::UserError;
 
-/// How many keys are announced to the states together: their slots fit into the nearest cache, and their cache misses
-/// overlap.
+/// Number of keys prefetched together. Their slots fit in the L1 cache, and their cache misses overlap.
 pub(crate) const PREPARED_TOGETHER: usize = 32;
 
-/// How many slots of a state are searched for values whose time is over, for each record that came: about the garbage
-/// of two thirds of what lives gathers until a table has been gone through.
+/// Slots scanned for expired values, per state and record. During one pass over a table, expired values grow to about
+/// two thirds of the live values.
 const SWEPT_PER_RECORD: usize = 4;
 
 struct NamedState<K> {
     schema: StateSchema,
-    /// None: it keeps its values until they are taken away.
+    /// `None`: values never expire.
     expiry: Option<Expiry>,
     state: Box<dyn AnyState<K>>,
 }
 
-/// The states of one keyed operator in one sub-task, by the order in which they were asked for.
+/// A keyed operator's states in one sub-task, in registration order.
 pub(crate) struct StateStore<K> {
     states: Vec<NamedState<K>>,
     owner: Owner,
     clock: ProcessingClock,
 }
 
-/// Whose states they are.
 enum Owner {
-    /// An operator's in a task.
     Operator(StateBackend, OperatorUid),
-    /// A test's.
     #[cfg(test)]
     Test(KeyGroupRange, u32),
-    /// A test's, on disk.
     #[cfg(all(test, feature = "rocksdb"))]
     TestOnDisk(TestStore),
 }
 
-/// Why a state cannot be had.
+/// A state registration error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The name is taken.
+    /// The operator already has a state with this name.
     #[error("register state {name:?}: this operator has a state of that name already; give it another")]
     DuplicateName {
-        /// The name.
+        /// The duplicate name.
         name: String,
     },
-    /// Values of this type could not come back from a checkpoint.
+    /// Values of this type could not be restored from a checkpoint.
     #[error("register state: {0}")]
     Type(#[from] record::Error),
 }
@@ -114,7 +109,7 @@ impl<K: Key> StateStore<K> {
         Ok(self.states.len() - 1)
     }
 
-    /// The state of a handle.
+    /// Returns the state for a handle's index.
     ///
     /// # Panics
     /// The handle was not made by this operator's registry.
@@ -125,7 +120,7 @@ impl<K: Key> StateStore<K> {
         state.downcast_mut().expect("a state handle is used with the key type that it was made for")
     }
 
-    /// These keys are used next.
+    /// Prepares the states for the keys that are processed next.
     #[inline]
     pub(crate) fn prepare(&mut self, keys: &[(KeyHash, K)]) {
         for named in &mut self.states {
@@ -133,13 +128,12 @@ impl<K: Key> StateStore<K> {
         }
     }
 
-    /// The key of this hash is used soon.
     #[inline]
     pub(crate) fn prefetch(&self, hash: KeyHash) {
         self.states.iter().for_each(|named| named.state.prefetch(hash));
     }
 
-    /// So many records were dealt with: writes back what they changed, and clears away a little.
+    /// Writes back changes and sweeps expired values, in proportion to the number of processed `records`.
     ///
     /// # Errors
     /// A state could not be read or written.
@@ -152,7 +146,7 @@ impl<K: Key> StateStore<K> {
         })
     }
 
-    /// Leaves each state as it is now for the task's snapshot.
+    /// Freezes each state and adds it to the task's snapshot.
     pub(crate) fn keep(&mut self, uid: &OperatorUid, task: &TaskContext) {
         for NamedState { schema, expiry, state } in &mut self.states {
             let frozen = state.freeze();
@@ -160,10 +154,10 @@ impl<K: Key> StateStore<K> {
         }
     }
 
-    /// Fills each state with what the checkpoint has of it that the task starts from.
+    /// Restores each state from the task's checkpoint.
     ///
     /// # Errors
-    /// The checkpoint cannot be read, or has something else.
+    /// The checkpoint is unreadable or incompatible.
     pub(crate) fn restore(&mut self, uid: &OperatorUid, setup: &TaskSetup) -> Result<(), Failure> {
         self.states.iter_mut().try_for_each(|NamedState { schema, expiry, state }| {
             let id = uid.state(&schema.name);
@@ -178,7 +172,7 @@ impl<K: Key> StateStore<K> {
     }
 }
 
-/// Shows what a state is, to be stored with it or compared with what was.
+/// Calls `show` with the state's type description, which snapshots store and restores compare.
 fn typed<K, R>(schema: &StateSchema, expiry: Option<&Expiry>, show: impl FnOnce(StateType<'_>) -> R) -> R {
     let shape = StateShape { time_to_live: expiry.map(Expiry::stored), ..StateShape::of(schema.kind) };
     let first = shape.first_type();
@@ -186,7 +180,7 @@ fn typed<K, R>(schema: &StateSchema, expiry: Option<&Expiry>, show: impl FnOnce(
     show(StateType { types: &types.collect::<Vec<_>>(), shape: Some(&shape) })
 }
 
-/// Where a function asks for its states, when it is opened.
+/// Registers a function's states during `open`.
 pub struct StateRegistry<'a, K> {
     store: &'a mut StateStore<K>,
 }
@@ -196,30 +190,30 @@ impl<'a, K: Key> StateRegistry<'a, K> {
         Self { store }
     }
 
-    /// A state that holds one value for each key.
+    /// Registers a state with one value per key.
     ///
     /// # Errors
-    /// The operator has a state of that name already.
+    /// The operator already has a state with this name, or a type cannot be decoded after encoding.
     pub fn value<V: Data>(&mut self, descriptor: impl Into<StateDescriptor>) -> Result<ValueState<V>, Error> {
         record::check::<V>()?;
         let shape = (StateKind::Value, vec![type_name::<V>()]);
         self.store.register(descriptor.into(), shape, ValueTable::<K, V>::new).map(ValueState::new)
     }
 
-    /// A state that holds a list for each key.
+    /// Registers a state with one list per key.
     ///
     /// # Errors
-    /// The operator has a state of that name already.
+    /// The operator already has a state with this name, or a type cannot be decoded after encoding.
     pub fn list<T: Data>(&mut self, descriptor: impl Into<StateDescriptor>) -> Result<ListState<T>, Error> {
         record::check::<T>()?;
         let shape = (StateKind::List, vec![type_name::<T>()]);
         self.store.register(descriptor.into(), shape, ListTable::<K, T>::new).map(ListState::new)
     }
 
-    /// A state that holds a map for each key.
+    /// Registers a state with one map per key.
     ///
     /// # Errors
-    /// The operator has a state of that name already.
+    /// The operator already has a state with this name, or a type cannot be decoded after encoding.
     pub fn map<U: Ord + Data, V: Data>(
         &mut self,
         descriptor: impl Into<StateDescriptor>,
@@ -230,10 +224,10 @@ impl<'a, K: Key> StateRegistry<'a, K> {
         self.store.register(descriptor.into(), shape, Maps::<K, U, V>::new).map(MapState::new)
     }
 
-    /// A state that holds one value for each key, into which `reduce` folds each other one.
+    /// Registers a state with one value per key. `reduce` folds each added value into the stored value.
     ///
     /// # Errors
-    /// The operator has a state of that name already.
+    /// The operator already has a state with this name, or a type cannot be decoded after encoding.
     pub fn reducing<V: Data>(
         &mut self,
         descriptor: impl Into<StateDescriptor>,
@@ -246,10 +240,10 @@ impl<'a, K: Key> StateRegistry<'a, K> {
         self.store.register(descriptor.into(), shape, make).map(ReducingState::new)
     }
 
-    /// A state that holds one accumulator for each key.
+    /// Registers a state with one accumulator per key.
     ///
     /// # Errors
-    /// The operator has a state of that name already.
+    /// The operator already has a state with this name, or a type cannot be decoded after encoding.
     pub fn aggregating<T: 'static, A: Aggregate<T>>(
         &mut self,
         descriptor: impl Into<StateDescriptor>,

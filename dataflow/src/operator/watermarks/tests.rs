@@ -1,4 +1,4 @@
-//! When watermarks and idleness are told, by a flow whose input is fed by hand.
+//! Tests of watermark emission, using a manually fed flow.
 
 use tidemill_model::job::{JobSettings, RuntimeMode};
 
@@ -8,7 +8,7 @@ use crate::harness::TestEvent::{self, EndOfInput, Record, Watermark};
 use crate::harness::{Bench, Harness};
 use crate::runtime::counter::Counters;
 
-/// A watermark with each record: its time.
+/// Emits each record's time as a watermark.
 #[derive(Clone)]
 struct Punctuated;
 
@@ -22,7 +22,7 @@ impl WatermarkGenerator<i64> for Punctuated {
     }
 }
 
-/// What becomes of records with these times.
+/// Returns the output events for records with these times.
 fn events(mode: RuntimeMode, times: &[i64]) -> Vec<TestEvent<i64>> {
     let mut builder = FlowBuilder::new(Counters::default());
     let mut bench = Bench::default();
@@ -48,6 +48,6 @@ fn no_record_is_late_in_batch_mode_whatever_the_generator_answers() {
     let end = [Watermark(END_OF_TIME), EndOfInput];
     let streaming = [&[late.clone(), Watermark(2_000), early.clone()], &end[..]].concat();
     assert_eq!(events(RuntimeMode::Streaming, &[2_000, 500]), streaming);
-    // That of the latest record comes behind all of them.
+    // The highest watermark follows all records.
     assert_eq!(events(RuntimeMode::Batch, &[2_000, 500]), [&[late, early, Watermark(2_000)], &end[..]].concat());
 }

@@ -1,4 +1,4 @@
-//! Windows that keep one value, which takes in each record as it comes.
+//! Windows that aggregate their records incrementally into one value.
 
 use std::marker::PhantomData;
 
@@ -11,33 +11,33 @@ use crate::function::{Aggregate, Collector, WindowContext};
 use crate::record::{Data, Timestamp};
 use crate::user_error::UserError;
 
-/// A value that takes in one record after the other.
+/// An incremental aggregation.
 pub trait Incremental<T>: Clone + Send + Sync + 'static {
-    /// What is kept while records come.
+    /// The intermediate state.
     type Accumulator: Data;
-    /// The value of a window.
+    /// The result for a window.
     type Out: Data;
 
-    /// What makes the accumulator of records.
+    /// The state kind recorded in snapshots.
     const KIND: StateKind;
 
-    /// Whether [`merge`](Self::merge) works.
+    /// Whether [`merge`](Self::merge) is supported.
     const MERGES: bool = true;
 
-    /// The accumulator of one record.
+    /// Creates an accumulator from the first record.
     fn first(&mut self, record: T) -> Self::Accumulator;
 
-    /// Takes another record in.
+    /// Adds a record to the accumulator.
     fn add(&mut self, accumulator: &mut Self::Accumulator, record: T);
 
-    /// Takes in what another accumulator has.
+    /// Merges two accumulators.
     fn merge(&mut self, into: &mut Self::Accumulator, from: Self::Accumulator);
 
-    /// The value of an accumulator.
+    /// Converts an accumulator into its result.
     fn result(&mut self, accumulator: Self::Accumulator) -> Self::Out;
 }
 
-/// A function that takes one record into another.
+/// A function that reduces one record into another.
 #[derive(Clone)]
 pub struct Reducing<F>(pub F);
 
@@ -65,16 +65,16 @@ impl<T: Data, F: FnMut(&mut T, T) + Clone + Send + Sync + 'static> Incremental<T
     }
 }
 
-/// How two folded values become one.
+/// Merges two folded values.
 pub trait Merge<V>: Clone + Send + Sync + 'static {
-    /// Whether they can.
+    /// Whether merging is supported.
     const MERGES: bool;
 
-    /// Takes one value into another.
+    /// Merges `from` into `into`.
     fn merge(&mut self, into: &mut V, from: V);
 }
 
-/// Folded values that cannot become one: each window has its own, and there are no sessions.
+/// Marks folded values as unmergeable. Windows then share no panes, and sessions are unsupported.
 #[derive(Debug, Clone, Copy)]
 pub struct NoMerge;
 
@@ -94,7 +94,7 @@ impl<V, M: FnMut(&mut V, V) + Clone + Send + Sync + 'static> Merge<V> for M {
     }
 }
 
-/// An initial value, a function that takes records into it, and perhaps one that merges two values.
+/// An initial value, a fold function and an optional merge function.
 #[derive(Clone)]
 pub struct Folding<V, F, M> {
     initial: V,
@@ -103,7 +103,7 @@ pub struct Folding<V, F, M> {
 }
 
 impl<V, F, M> Folding<V, F, M> {
-    /// Folds with `add` from `initial` on.
+    /// Folds with `add`, starting from `initial`.
     pub fn new(initial: V, add: F, merge: M) -> Self {
         Self { initial, add, merge }
     }
@@ -141,7 +141,7 @@ where
     }
 }
 
-/// The user's own [`Aggregate`].
+/// A user-defined [`Aggregate`].
 #[derive(Clone)]
 pub struct Typed<A>(pub A);
 
@@ -171,7 +171,7 @@ impl<T, A: Aggregate<T>> Incremental<T> for Typed<A> {
     }
 }
 
-/// Windows that keep one value; `finish` makes the result of key, window and value.
+/// Windows that store one value. `finish` computes the result from key, window and value.
 pub struct AggregateWindow<A, W, O> {
     aggregate: A,
     finish: W,
@@ -179,7 +179,7 @@ pub struct AggregateWindow<A, W, O> {
 }
 
 impl<A, W, O> AggregateWindow<A, W, O> {
-    /// Aggregates, then finishes.
+    /// Aggregates with `aggregate` and passes each result to `finish`.
     pub fn new(aggregate: A, finish: W) -> Self {
         Self { aggregate, finish, out: PhantomData }
     }

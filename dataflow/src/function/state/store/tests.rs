@@ -1,4 +1,4 @@
-//! States with a clock that is set by hand, against plain oracles.
+//! Tests of states with a manual clock and simple oracles.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,19 +14,19 @@ use crate::state::{FrozenState, TimeToLive, decode_entries, sections};
 
 const GROUPS: u32 = 16;
 
-/// A clock, and its hands.
+/// Returns a manual clock and its settable time.
 fn clock() -> (ProcessingClock, Arc<AtomicI64>) {
     let time = Arc::new(AtomicI64::new(1_000));
     (ProcessingClock::Manual(Arc::clone(&time)), time)
 }
 
-/// A store for all key groups in memory, and the hands of its clock.
+/// Returns an in-memory store for all key groups, and its settable time.
 fn store() -> (StateStore<u64>, Arc<AtomicI64>) {
     let (clock, time) = clock();
     (StateStore::of(KeyGroupRange::of(SubtaskIndex(0), 1, GROUPS), GROUPS, clock), time)
 }
 
-/// The same on every back-end.
+/// Returns one store per back-end, each with its settable time.
 fn stores() -> Vec<(StateStore<u64>, Arc<AtomicI64>)> {
     vec![
         store(),
@@ -68,19 +68,19 @@ fn maps(store: &mut StateStore<u64>, time_to_live: Option<TimeToLive>) -> &mut M
     store.state(index)
 }
 
-/// The first state of a store at a barrier.
+/// Freezes the store's first state, as at a barrier.
 fn freeze(store: &mut StateStore<u64>) -> Box<dyn FrozenState> {
     let frozen = store.states[0].state.freeze();
     #[cfg(feature = "rocksdb")]
     if let Owner::TestOnDisk(test) = &store.owner {
         test.store.set_aside();
-        // As the writer of the snapshot asks for them.
+        // Request the files as the snapshot writer does.
         frozen.stored().unwrap().files.files().unwrap();
     }
     frozen
 }
 
-/// How many keys the first state of a store holds, ended ones among them.
+/// Counts the keys in the store's first state, including expired keys.
 fn held(store: &mut StateStore<u64>) -> usize {
     let frozen = freeze(store);
     let groups = 0..frozen.groups().len();
@@ -148,7 +148,7 @@ fn what_has_ended_is_cleared_away_a_few_slots_at_a_time() {
         clock.store(1_010, Ordering::Relaxed);
         store.settle(1).unwrap();
         assert!(held(&mut store) >= 1_000 - SWEPT_PER_RECORD, "no more than the budget at once");
-        // Slots are at most eight times as many as keys, and groups are passed without a slot.
+        // There are at most eight slots per key, and moving to the next group also uses budget.
         for _ in 0..8_000 / SWEPT_PER_RECORD {
             store.settle(1).unwrap();
         }
@@ -164,7 +164,7 @@ fn the_elements_of_a_list_end_one_by_one() {
         table.extend(hash, &7, [1, 2]);
         clock.store(1_005, Ordering::Relaxed);
         table.extend(hash, &7, [3]);
-        // A clock that is set back does not bring the order of ends into disorder.
+        // Expiry times stay ordered when the clock goes backwards.
         clock.store(1_001, Ordering::Relaxed);
         table.extend(hash, &7, [4]);
         clock.store(1_010, Ordering::Relaxed);
@@ -177,7 +177,7 @@ fn the_elements_of_a_list_end_one_by_one() {
         assert!(table.clear(hash, &7).is_empty());
         table.set(hash, &7, vec![6]);
         clock.store(1_035, Ordering::Relaxed);
-        // What is not on disk yet is looked at when it is.
+        // The sweep only sees entries once they are on disk.
         drop(freeze(&mut store));
         store.state::<ListTable<u64, u8>>(0).sweep(1_000);
         assert_eq!(held(&mut store), 0);
