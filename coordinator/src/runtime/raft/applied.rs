@@ -1,24 +1,23 @@
-//! What a replica has applied, by the terms of the entries. It is decided, so a leader that has something else there leads
-//! a cluster that has lost decisions. Openraft takes for granted that there is none and compares nothing below that point.
+//! Tracks the terms of applied entries, to detect a leader whose cluster has lost committed entries.
+//! Openraft assumes that such a leader cannot exist, and compares nothing below the applied index.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::types::LogId;
 
-/// Up to where, and the terms of the entries.
 #[derive(Debug, Default)]
 pub(super) struct AppliedTerms(Mutex<Terms>);
 
 #[derive(Debug, Default)]
 struct Terms {
     last: Option<u64>,
-    /// The first known entry of each term, and the term. Nothing is known of what lies before the first of them.
+    /// Term by the index of its first known entry. The terms of earlier entries are unknown.
     begin: BTreeMap<u64, u64>,
 }
 
 impl AppliedTerms {
-    /// The entry that follows the last one was applied.
+    /// Records an applied entry. Entries must be recorded in log order.
     pub(super) fn note(&self, id: LogId) {
         let mut terms = self.terms();
         let term = term(id);
@@ -28,20 +27,19 @@ impl AppliedTerms {
         }
     }
 
-    /// A snapshot up to this entry took the place of everything.
+    /// Replaces all records after the installation of a snapshot that ends at `id`.
     pub(super) fn restart(&self, id: LogId) {
         *self.terms() = Terms { last: Some(id.index()), begin: BTreeMap::from([(id.index(), term(id))]) };
     }
 
-    /// The last entry that is applied.
     pub(super) fn last(&self) -> Option<u64> {
         self.terms().last
     }
 
-    /// Where the leader of `leader_term`, who has the entries `ids`, contradicts what is applied.
+    /// Returns the first index at which the leader's entries `ids` conflict with an applied entry.
     pub(super) fn contradicted_by(&self, leader_term: u64, ids: impl IntoIterator<Item = LogId>) -> Option<u64> {
         let terms = self.terms();
-        // A leader that was deposed may still send what was never decided.
+        // A deposed leader may still send entries that were never committed.
         let newest = *terms.begin.last_key_value()?.1;
         if leader_term < newest {
             return None;

@@ -1,4 +1,4 @@
-//! The stream of requests to a follower, in which the news of a commit travels with the entries that follow it.
+//! Piggybacks commit index updates on the next entries sent to a follower.
 
 use std::time::Duration;
 
@@ -7,21 +7,20 @@ use tokio::time::{Instant, timeout_at};
 
 use super::types::AppendEntriesRequest;
 
-/// How long the news that entries are committed waits for others to travel with. A follower only applies them that much
-/// later, and a linearizable read there waits for it; every client that writes one thing after the other saves a message,
-/// its answer and what wakes up for both.
+/// Longest time that a commit index update waits for entries. The wait delays applying and linearizable reads on
+/// followers. In return, each sequential write saves a message, its response and their wake-ups.
 const HELD_BACK: Duration = Duration::from_millis(2);
 
-/// Requests without entries wait for the next one, which says all that they say, and are not sent when it comes in time.
+/// Delays each request without entries, and discards it if the next request arrives in time and supersedes it.
 ///
-/// Openraft takes answers by what they confirm, not by their number, and counts an answer as one to the newest request
-/// that it confirms, also to one that is still held back here: a leader may believe that its lease is that much younger
-/// than it is. Only reads by the lease rely on it, as they do on clocks that run about equally fast.
+/// Openraft matches a response to the newest request that it confirms, even if that request is still delayed here. A
+/// leader may therefore overestimate its remaining lease by the delay. This affects only lease reads, which already
+/// assume bounded clock drift.
 pub(super) fn with_later_entries<S>(requests: S) -> impl Stream<Item = AppendEntriesRequest>
 where
     S: Stream<Item = AppendEntriesRequest> + Unpin,
 {
-    // Its end may be seen while a request is held back, and openraft's must not be polled again then.
+    // The stream may end while a request is delayed, and openraft's stream must not be polled after its end.
     stream::unfold(requests.fuse(), |mut requests| async {
         let mut request = requests.next().await?;
         let until = Instant::now() + HELD_BACK;
@@ -46,7 +45,6 @@ mod tests {
         LogId::new(Committed::new(1), index)
     }
 
-    /// What is committed, and which entries follow.
     fn request(committed: u64, entries: &[u64]) -> AppendEntriesRequest {
         let prev = entries.first().map_or(9, |first| first - 1);
         AppendEntriesRequest {

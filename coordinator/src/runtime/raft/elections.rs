@@ -1,5 +1,4 @@
-//! Elections that come to nothing: after each, this replica waits longer before it stands again, so that another one, or a
-//! slow disk or network, has its turn.
+//! Backs off after failed elections, to give other candidates and slow disks or networks time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,20 +8,21 @@ use uuid::Uuid;
 
 use super::raft_log::RaftLog;
 
-/// Two replicas that stood at once are mostly told apart by chance at the next try: pauses begin after so many failures.
+/// Number of failed elections before the backoff starts. Randomized time-outs usually resolve a split vote at the next
+/// try.
 const FAILURES_WITHOUT_PAUSE: u32 = 2;
 
 /// A pause is at most the election time-out times two to this power.
 const DOUBLINGS_MAX: u32 = 5;
 
-/// How long to wait after so many elections without a leader; by `chance` up to twice as long, so that replicas differ.
+/// Returns the backoff after `failures` elections. `chance` adds up to 100% jitter, to desynchronize replicas.
 fn pause(failures: u32, timeout: Duration, chance: u8) -> Duration {
     let Some(doublings) = failures.checked_sub(FAILURES_WITHOUT_PAUSE) else { return Duration::ZERO };
     let least = timeout * 2_u32.pow(doublings.min(DOUBLINGS_MAX)) / 2;
     least + least * u32::from(chance) / u32::from(u8::MAX)
 }
 
-/// Has the replica pause between its elections until Raft stops.
+/// Pauses this replica between its elections. Runs until Raft stops.
 pub(super) async fn pace_elections(log: Arc<RaftLog>, timeout: Duration) {
     let mut server = log.raft().server_metrics();
     let mut failures = 0;
@@ -40,7 +40,7 @@ pub(super) async fn pace_elections(log: Arc<RaftLog>, timeout: Duration) {
             failures = 0;
         } else if let Some(term) = stands_in.filter(|term| *term > stood_in) {
             stood_in = term;
-            // This one may still succeed, and does so sooner when no other disturbs it.
+            // The current election may still succeed, and a new election would delay it.
             let wait = pause(failures, timeout, Uuid::new_v4().as_bytes()[0]);
             if failures == FAILURES_WITHOUT_PAUSE {
                 tracing::warn!(term, failures, "no election finds a leader; are disks or the network slow?");
@@ -51,7 +51,7 @@ pub(super) async fn pace_elections(log: Arc<RaftLog>, timeout: Duration) {
                 let elected = async {
                     while server.changed().await.is_ok() && server.borrow_watched().current_leader.is_none() {}
                 };
-                // Over when there is a leader: the next election is for another reason.
+                // An elected leader ends the pause, because any later election has a new cause.
                 drop(tokio::time::timeout(wait, elected).await);
                 log.rest(false);
                 continue;

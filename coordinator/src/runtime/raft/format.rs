@@ -1,7 +1,7 @@
-//! The durable bytes of the Raft log: our own envelopes, never a library's types.
+//! The on-disk format of the Raft log, independent of openraft's types.
 //!
-//! A value is `crc32 (4 bytes, big-endian) | version | postcard of one of the structs below`. The checksum covers
-//! all that follows it. The golden tests pin the bytes: changing one is a change of format.
+//! A value is `crc32 (4 bytes, big-endian) | version | postcard of one of the structs below`. The checksum covers the
+//! remaining bytes. Golden tests pin the encoding, so a change to them is a format change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,10 +16,8 @@ use super::types::{Committed, Entry, LogId, Membership, SnapshotMeta, StoredMemb
 use crate::engine::replicated::Command;
 use crate::runtime::codec;
 
-/// The length of the checksum in front.
 const CHECKSUM_BYTES: usize = 4;
 
-/// Durable bytes that cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("decode {what}: its checksum does not match its {length} bytes; they are damaged")]
@@ -32,12 +30,12 @@ pub(crate) enum Error {
     Membership { what: &'static str, reason: String },
 }
 
-/// A value in its envelope.
+/// Encodes a value with its version and checksum.
 pub(crate) fn seal<T: Serialize>(value: &T) -> Vec<u8> {
     seal_bytes(&codec::encode(value))
 }
 
-/// Bytes that already carry their version, with a checksum in front.
+/// Prepends a checksum to bytes that already carry their version.
 pub(crate) fn seal_bytes(body: &[u8]) -> Vec<u8> {
     let mut sealed = Vec::with_capacity(CHECKSUM_BYTES + body.len());
     sealed.extend_from_slice(&crc32fast::hash(body).to_be_bytes());
@@ -45,33 +43,32 @@ pub(crate) fn seal_bytes(body: &[u8]) -> Vec<u8> {
     sealed
 }
 
-/// A value from its envelope; `what` names it in errors.
+/// Verifies and decodes a sealed value. `what` names the value in errors.
 pub(crate) fn open<T: DeserializeOwned>(what: &'static str, sealed: &[u8]) -> Result<T, Error> {
     Ok(codec::decode(what, open_bytes(what, sealed)?)?)
 }
 
-/// The checked bytes inside an envelope.
+/// Verifies the checksum and returns the bytes after it.
 pub(crate) fn open_bytes<'a>(what: &'static str, sealed: &'a [u8]) -> Result<&'a [u8], Error> {
     let damaged = || Error::Checksum { what, length: sealed.len() };
     let (checksum, body) = sealed.split_at_checked(CHECKSUM_BYTES).ok_or_else(damaged)?;
     if crc32fast::hash(body).to_be_bytes() == checksum { Ok(body) } else { Err(damaged()) }
 }
 
-/// Whose log this is.
+/// The cluster and node that own a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DurableOwner {
     pub(crate) cluster: ClusterId,
     pub(crate) node: NodeId,
 }
 
-/// How many writes of a replica were durable, and in which run of its process.
+/// A replica's count of durable writes, with the id of the process run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DurableStanding {
     pub(crate) run: u64,
     pub(crate) writes: u64,
 }
 
-/// A vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DurableVote {
     pub(crate) term: u64,
@@ -91,7 +88,7 @@ impl From<DurableVote> for Vote {
     }
 }
 
-/// An entry's place. With standard leader ids a term has one leader at most, so the term names it.
+/// A log position. With standard leader ids, a term has at most one leader, so no node id is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DurableLogId {
     pub(crate) term: u64,
@@ -110,7 +107,7 @@ impl From<DurableLogId> for LogId {
     }
 }
 
-/// A membership: one set of voters, or two while it changes, and everybody's addresses.
+/// One voter set, or two during joint consensus, and the addresses of all members.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct DurableMembership {
     pub(crate) configs: Vec<BTreeSet<u64>>,
@@ -135,14 +132,12 @@ impl DurableMembership {
     }
 }
 
-/// One entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DurableEntry {
     pub(crate) id: DurableLogId,
     pub(crate) payload: DurablePayload,
 }
 
-/// What an entry carries.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum DurablePayload {
     Blank,
@@ -172,7 +167,6 @@ impl DurableEntry {
     }
 }
 
-/// What a snapshot contains.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct DurableSnapshotMeta {
     pub(crate) last_log_id: Option<DurableLogId>,

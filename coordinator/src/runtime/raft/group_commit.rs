@@ -1,4 +1,4 @@
-//! How a replica's writes become durable: in groups, by one thread, with notes that travel along.
+//! Group commit: one thread syncs a replica's writes in batches.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,11 +17,11 @@ use super::storage::{Database, META};
 use super::types::IoFlushed;
 use crate::runtime::clock::Clock;
 
-/// A replica that has written nothing for so long has time for its notes.
+/// Idle time after which pending notes are written.
 const IDLE: Duration = Duration::from_millis(20);
 
-/// Values of the family `meta` that need no fsync of their own: an older one is as true. They are written with the next
-/// entries, and at the latest when nothing else is to be done.
+/// Values of the column family `meta` that need no fsync, because an older value is still correct. They are written
+/// with the next entries, or when the replica is idle.
 #[derive(Default)]
 pub(super) struct Notes(Mutex<BTreeMap<&'static str, Vec<u8>>>);
 
@@ -30,7 +30,7 @@ impl Notes {
         self.unwritten().insert(key, sealed);
     }
 
-    /// Adds them to what is about to be written.
+    /// Moves the pending notes into `batch`.
     pub(super) fn write_with(&self, database: &Database, batch: &mut WriteBatch) {
         let Some(family) = database.cf_handle(META) else { return };
         for (key, sealed) in std::mem::take(&mut *self.unwritten()) {
@@ -38,7 +38,7 @@ impl Notes {
         }
     }
 
-    /// Without fsync. One that cannot be written is missed by nobody: the next append fails as well.
+    /// Writes the pending notes without fsync. A failure is only logged, because the next append fails as well.
     pub(super) fn write(&self, database: &Database) {
         let mut batch = WriteBatch::default();
         self.write_with(database, &mut batch);
@@ -54,17 +54,17 @@ impl Notes {
     }
 }
 
-/// What waits for the next fsync.
+/// A write that waits for the next fsync.
 pub(crate) enum Pending {
     Append(IoFlushed),
     Write(oneshot::Sender<io::Result<()>>),
 }
 
-/// What the thread needs that makes writes durable.
+/// State of the sync thread.
 pub(super) struct Syncing {
     pub(super) database: Arc<Database>,
     pub(super) notes: Arc<Notes>,
-    /// RocksDB's number of the last write that a sync covered.
+    /// RocksDB sequence number of the last synced write.
     pub(super) durable: Arc<AtomicU64>,
     pub(super) times: Histogram,
     pub(super) clock: Clock,
@@ -72,8 +72,8 @@ pub(super) struct Syncing {
 }
 
 impl Syncing {
-    /// Group commit: everything queued while one fsync ran is covered by the next one. After a failed fsync nothing
-    /// is known of the pages, so every later one fails too.
+    /// Runs the sync loop. Each fsync covers all writes queued during the previous fsync. A failed fsync leaves the
+    /// pages in an unknown state, so all later writes fail too.
     pub(super) fn run(&self, waiting: &Receiver<Pending>) {
         let mut broken: Option<String> = None;
         let mut pace = DiskPace::default();
@@ -93,7 +93,7 @@ impl Syncing {
                 let result = broken.clone().map_or(Ok(()), |reason| Err(io::Error::other(reason)));
                 match pending {
                     Pending::Append(flushed) => flushed.io_completed(result),
-                    // Whoever asked may have gone.
+                    // The caller may have stopped waiting.
                     Pending::Write(sender) => drop(sender.send(result)),
                 }
             }
@@ -124,11 +124,11 @@ impl Syncing {
     }
 }
 
-/// The average of the last syncs from which on the disk counts as slow, and below which it does no more.
+/// The disk counts as slow once the average sync time exceeds `SLOW`, until it drops to `USUAL`.
 const SLOW: Duration = Duration::from_millis(50);
 const USUAL: Duration = Duration::from_millis(25);
 
-/// Whether the disk is slow: one late sync says nothing.
+/// Detects a slow disk by a moving average, because a single slow sync is inconclusive.
 #[derive(Debug, Default)]
 struct DiskPace {
     average: Duration,
@@ -142,7 +142,7 @@ enum Pace {
 }
 
 impl DiskPace {
-    /// Takes one more sync into account; what the disk has become by it.
+    /// Records a sync time. Returns the new pace, or `None` if it is unchanged.
     fn note(&mut self, took: Duration) -> Option<Pace> {
         self.average = (self.average * 7 + took) / 8;
         let slow = self.average > if self.slow { USUAL } else { SLOW };
@@ -152,7 +152,7 @@ impl DiskPace {
     }
 }
 
-/// The next to wait for an fsync; none: nobody can come any more.
+/// Waits for the next write to sync, and writes notes when idle. Returns `None` once all senders are dropped.
 fn next_or_idle(database: &Database, notes: &Notes, waiting: &Receiver<Pending>) -> Option<Pending> {
     match waiting.recv_timeout(IDLE) {
         Ok(first) => Some(first),

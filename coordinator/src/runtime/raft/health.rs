@@ -1,5 +1,4 @@
-//! What keeps a replica from its work, or will: peers that refuse it, a log that has stopped, data that are not the
-//! cluster's, an address at which the others do not look for it, a clock that is wrong, a disk with little room.
+//! A replica's alarms: refusing peers, a stopped log, diverged data, a wrong address or clock, and low disk space.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +11,7 @@ use super::leadership::Failure;
 use super::raft_log::RaftLog;
 use crate::runtime::spawn::spawn;
 
-/// What a replica can work with, and a person should look at.
+/// A problem that needs an administrator's attention, but does not stop the replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Concern {
     /// The machine's wall clock is wrong.
@@ -21,42 +20,42 @@ pub enum Concern {
     Room,
 }
 
-/// None: nothing is the matter.
+/// A replica's current problems. In each field, `None` means no problem.
 #[derive(Debug, Default)]
 pub(super) struct Health {
-    /// Why the log has stopped for good.
+    /// Cause of the log's permanent stop.
     pub(super) failure: watch::Sender<Option<Failure>>,
-    /// How the state differs from that of other replicas.
+    /// Description of a state mismatch with other replicas.
     difference: watch::Sender<Option<String>>,
-    /// Why this replica must not take part in elections.
+    /// Reason for excluding this replica from elections.
     withheld: watch::Sender<Option<String>>,
     concerns: Mutex<BTreeMap<Concern, String>>,
-    /// Whether it is known that it may.
+    /// Whether this replica has been admitted to elections.
     admitted: AtomicBool,
-    /// Whether it waits after elections that failed.
+    /// Whether this replica is backing off after failed elections.
     rests: AtomicBool,
 }
 
 impl RaftLog {
-    /// Which run of this replica's process it is: no other, of whichever copy of its data directory, has its number.
+    /// Returns the id of this process run. It is unique even among copies of the data directory.
     #[must_use]
     pub fn run(&self) -> u64 {
         self.standings().run()
     }
 
-    /// Peers that this replica and they refuse each other, and why.
+    /// Returns the peers that refuse this replica or are refused by it, with the reasons.
     #[must_use]
     pub fn refusals(&self) -> BTreeMap<NodeId, String> {
         self.noted_refusals().list(&self.members())
     }
 
-    /// Why the log has stopped for good, once it has.
+    /// Subscribes to the cause of the log's permanent stop. The value is `None` until the log fails.
     #[must_use]
     pub fn failure(&self) -> watch::Receiver<Option<Failure>> {
         self.health().failure.subscribe()
     }
 
-    /// What a person must look at on this coordinator.
+    /// Returns this coordinator's problems that need an administrator's attention.
     #[must_use]
     pub fn alarms(&self) -> Vec<String> {
         let failure = self.health().failure.borrow().as_ref().map(|why| format!("the replica has stopped: {why}"));
@@ -68,7 +67,7 @@ impl RaftLog {
         failure.into_iter().chain(difference).chain(withheld).chain(refusals).chain(concerns).collect()
     }
 
-    /// Notes what a person should look at, or that it is over. It is written to the log when it begins.
+    /// Raises a concern, or clears it if `reason` is `None`. Logs only the transitions.
     pub fn note_concern(&self, concern: Concern, reason: Option<String>) {
         let mut concerns = self.health().concerns.lock().unwrap_or_else(PoisonError::into_inner);
         match reason {
@@ -86,7 +85,7 @@ impl RaftLog {
         }
     }
 
-    /// Notes that this replica's state is not that of others; none: it is.
+    /// Records a state mismatch with other replicas, or clears it if `difference` is `None`.
     pub fn note_difference(&self, difference: Option<String>) {
         let noted = self.health().difference.send_replace(difference.clone());
         if let Some(difference) = difference.filter(|difference| noted.as_ref() != Some(difference)) {
@@ -94,13 +93,14 @@ impl RaftLog {
         }
     }
 
-    /// Why this replica neither votes nor leads; none: it may.
+    /// Returns the reason why this replica neither votes nor leads, or `None` if it is not excluded.
     #[must_use]
     pub fn withheld(&self) -> Option<String> {
         self.health().withheld.borrow().clone()
     }
 
-    /// Keeps this replica out of elections for a reason, or lets it take part. It stands for none before the first call.
+    /// Excludes this replica from elections, or admits it if `reason` is `None`. The replica does not campaign before
+    /// the first call.
     pub fn withhold(&self, reason: Option<String>) {
         self.health().admitted.store(reason.is_none(), Ordering::Relaxed);
         self.let_stand();
@@ -112,7 +112,7 @@ impl RaftLog {
         }
     }
 
-    /// Keeps this replica from standing for election for a while.
+    /// Suspends or resumes campaigning.
     pub(super) fn rest(&self, rests: bool) {
         self.health().rests.store(rests, Ordering::Relaxed);
         self.let_stand();
@@ -123,7 +123,7 @@ impl RaftLog {
         self.raft().runtime_config().elect(admitted.load(Ordering::Relaxed) && !rests.load(Ordering::Relaxed));
     }
 
-    /// Stops this replica for good, since what it has is not what the cluster has.
+    /// Stops this replica permanently, because its data has diverged from the cluster's.
     pub fn give_up(&self, reason: String) {
         let failure = self.with_metrics(|metrics| Failure::diverged(reason, metrics));
         let first = self.health().failure.send_if_modified(|known| {

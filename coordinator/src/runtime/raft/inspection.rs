@@ -1,4 +1,4 @@
-//! The log and its replica as an observer sees them: for the admin port, and for checks from outside.
+//! Read-only views of the log and its replica, for the admin port and external checkers.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,65 +14,58 @@ use super::raft_log::RaftLog;
 use super::types::{Entry, LogId};
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 
-/// Numbers about the log, for `/metrics` and `/ready`.
+/// Log statistics for `/metrics` and `/ready`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftStatus {
     /// The newest term seen.
     pub term: u64,
-    /// Who leads, as far as is known here.
+    /// Current leader; `None` if unknown.
     pub leader: Option<NodeId>,
-    /// The end of the log.
     pub last_log_index: u64,
-    /// Up to where a quorum has it.
     pub committed_index: u64,
-    /// Up to where it is applied here.
     pub applied_index: u64,
-    /// Up to where the newest snapshot goes.
+    /// Last index in the newest snapshot.
     pub snapshot_index: u64,
-    /// How long ago a quorum answered this leader; none when this is no leader.
+    /// Time since a quorum acknowledged this leader; `None` if this replica does not lead.
     pub since_quorum_ack: Option<Duration>,
-    /// How many commands have been proposed here.
+    /// Number of commands proposed on this replica.
     pub proposals: u64,
-    /// How many of them a later leadership made stale.
+    /// Number of proposals that a later leader epoch made stale.
     pub stale: u64,
 }
 
-/// What openraft says of this replica.
+/// This replica's state as reported by openraft.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Inspection {
     /// Leader, Follower, Candidate, Learner or Shutdown.
     pub state: String,
-    /// The vote that is on the disk: its term, whom it names, and whether that one leads.
+    /// The persisted vote: term, candidate, and whether the candidate won.
     pub vote: (u64, NodeId, bool),
-    /// Up to where the log has been dropped after a snapshot.
+    /// Last index purged after a snapshot.
     pub purged_index: u64,
-    /// Where the membership in effect stands in the log, and whether it is committed.
+    /// Log index of the effective membership.
     pub membership_index: u64,
-    /// Whether that entry is committed.
+    /// Whether the effective membership is committed.
     pub membership_committed: bool,
-    /// The sets of voters: one, or two while they change.
+    /// One voter set, or two during joint consensus.
     pub voters: Vec<BTreeSet<NodeId>>,
 }
 
-/// One entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoggedEntry {
-    /// Its place.
     pub index: u64,
-    /// The term in which it was appended.
     pub term: u64,
     /// A command's name, `Membership` or `Blank`.
     pub kind: String,
-    /// The epoch that decided it, of a command.
+    /// The command's leader epoch; `None` if the entry is not a command.
     pub epoch: Option<u64>,
-    /// The job that it is about, if it is about one.
+    /// The affected job; `None` if the entry concerns no job.
     pub job: Option<JobId>,
-    /// The rest, in words.
+    /// Human-readable payload.
     pub text: String,
 }
 
 impl RaftLog {
-    /// Numbers about the log.
     #[must_use]
     pub fn status(&self) -> RaftStatus {
         let leader = match *self.leadership().borrow() {
@@ -94,7 +87,6 @@ impl RaftLog {
         })
     }
 
-    /// What openraft says of this replica.
     #[must_use]
     pub fn inspect(&self) -> Inspection {
         self.with_metrics(|metrics| {
@@ -111,11 +103,11 @@ impl RaftLog {
         })
     }
 
-    /// The entries from `from` on that are still in the log, at most `limit`.
+    /// Returns up to `limit` retained entries, starting at index `from`.
     ///
     /// # Errors
     ///
-    /// When the log is closed or damaged.
+    /// Fails if the log is closed or damaged.
     pub async fn entries(&self, from: u64, limit: u64) -> io::Result<Vec<LoggedEntry>> {
         let closed = || io::Error::other("read log: it is closed; the coordinator is stopping");
         let mut log = LogStore::new(self.storage().upgrade().ok_or_else(closed)?);

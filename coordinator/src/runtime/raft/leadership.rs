@@ -1,4 +1,4 @@
-//! Who leads, from openraft's metrics: a leader without a quorum that answers does not lead here.
+//! Derives leadership from openraft's metrics. A leader counts as leading only while a quorum acknowledges it.
 
 use std::time::Duration;
 
@@ -14,37 +14,34 @@ use super::storage::DIVERGED;
 use super::types::{Metrics, ServerMetrics, TypeConfig};
 use crate::runtime::replicated_log::Leadership;
 
-/// A leader that has been silent for so many leases is none: this replica is cut off, or nobody leads.
+/// Number of silent lease periods after which the leader counts as unknown. This replica is then partitioned, or the
+/// cluster has no leader.
 const LEASES_OF_SILENCE: u32 = 4;
 
-/// What the watcher tells the rest of the process.
+/// Channels on which the leadership watcher publishes changes.
 #[derive(Debug)]
 pub(crate) struct Announcements {
     pub(crate) leadership: watch::Sender<Leadership>,
-    /// Why the log has stopped for good, once it has.
+    /// Cause of the log's permanent stop; `None` until the log fails.
     pub(crate) failure: watch::Sender<Option<Failure>>,
 }
 
-/// Why a replica has stopped for good, until its process is started again.
+/// A failure that stops a replica until its process restarts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
-    /// No room for what it must write. Everything that it acknowledged is on the disk.
+    /// A write failed for lack of space. All acknowledged writes are on disk.
     DiskFull {
-        /// The system's words.
+        /// The operating system's error message.
         reason: String,
     },
-    /// What this replica has is not what the cluster has.
+    /// This replica's data conflicts with the cluster's.
     Diverged {
-        /// How that showed.
         reason: String,
-        /// The command that gives its place to an empty data directory.
+        /// The command that replaces this member once its data directory is empty.
         replace: String,
     },
-    /// The disk fails, or holds what cannot be read; or a defect.
-    Broken {
-        /// What happened.
-        reason: String,
-    },
+    /// A disk failure, unreadable data or a bug.
+    Broken { reason: String },
 }
 
 impl Failure {
@@ -52,7 +49,7 @@ impl Failure {
         if reason.contains(DIVERGED) {
             return Self::diverged(reason, metrics);
         }
-        // RocksDB hands the system's words on, but not its number.
+        // RocksDB passes on the system's error message, but not the error code.
         let full = ["No space left on device", "Disk quota exceeded", "File too large"];
         if full.iter().any(|words| reason.contains(words)) {
             Self::DiskFull { reason }
@@ -83,24 +80,24 @@ impl std::fmt::Display for Failure {
     }
 }
 
-/// What openraft says of this replica.
+/// Subscriptions to openraft's metrics.
 pub(crate) struct Observed {
-    /// Everything, sent at each turn of openraft's loop: several times an entry, whether or not anything has changed.
+    /// All metrics. Openraft sends them on each loop iteration, several times per entry, even if unchanged.
     pub(crate) metrics: WatchReceiverOf<TypeConfig, Metrics>,
-    /// Of that, what an election or a membership changes.
+    /// The subset that changes with elections and membership.
     pub(crate) server: WatchReceiverOf<TypeConfig, ServerMetrics>,
 }
 
 impl Observed {
-    /// Waits until there may be something else to announce, but not longer than `tick`, since a lease lapses without an
-    /// event; false: openraft has ended. Only who is elected and waits for its first quorum looks at each turn.
+    /// Waits for a possible leadership change, for at most `tick`, because a lease expires without an event. Returns
+    /// `false` if openraft has stopped. A leader that awaits a quorum's acknowledgement wakes on every metrics update.
     async fn changed(&mut self, announced: Leadership, tick: Duration) -> bool {
         let leads = matches!(announced, Leadership::Leader { .. });
         let every_turn = {
             let metrics = self.metrics.borrow_watched();
             let server = self.server.borrow_watched();
             let elected = metrics.state == ServerState::Leader;
-            // Openraft sends the part before the whole.
+            // Openraft sends the server metrics before the full metrics.
             let place = (server.state, server.current_leader, server.vote);
             (elected && !leads) || place != (metrics.state, metrics.current_leader, metrics.vote)
         };
@@ -135,7 +132,7 @@ pub(crate) async fn watch_leadership(
         });
         if let Some(failure) = failure {
             announcements.leadership.send_replace(Leadership::Follower { leader: None });
-            // Of a replica that gave up, the reason is known.
+            // Retain the reason that `give_up` has already recorded.
             announcements.failure.send_if_modified(|known| {
                 let first = known.is_none() && failure.is_some();
                 *known = known.take().or(failure);
@@ -147,13 +144,13 @@ pub(crate) async fn watch_leadership(
             announcements.leadership.send_replace(Leadership::Follower { leader: None });
             return;
         }
-        // What it said last is looked at once more.
+        // After openraft stops, one more iteration reads its final metrics.
         running = observed.changed(leadership, tick).await;
     }
 }
 
-/// How long ago a quorum was last known to follow this leader; none when it never was. A cluster of one is its
-/// own quorum.
+/// Returns the time since a quorum acknowledged this leader, or `None` if no quorum has. A single voter is its own
+/// quorum.
 pub(crate) fn since_quorum_ack(metrics: &Metrics) -> Option<Duration> {
     if metrics.membership_config.voter_ids().eq([metrics.id]) {
         return Some(Duration::ZERO);
@@ -162,7 +159,8 @@ pub(crate) fn since_quorum_ack(metrics: &Metrics) -> Option<Duration> {
     Some(openraft::Instant::elapsed(&acked.into_inner()))
 }
 
-/// `known`: whether this replica has heard of the leader lately. Openraft remembers the last one for ever.
+/// Determines the leadership to announce. `known` is true if the leader was heard recently; openraft itself remembers
+/// the last leader indefinitely.
 fn judge(metrics: &Metrics, since_quorum_ack: Option<Duration>, lease: Duration, known: bool) -> Leadership {
     let elected = metrics.state == ServerState::Leader && metrics.current_leader == Some(metrics.id);
     if elected && since_quorum_ack.is_some_and(|since| since <= lease) {
@@ -172,7 +170,7 @@ fn judge(metrics: &Metrics, since_quorum_ack: Option<Duration>, lease: Duration,
     Leadership::Follower { leader: leader.map(NodeId) }
 }
 
-/// Whether Raft has stopped: `Some(None)` by request, `Some(Some(reason))` by a failure.
+/// Returns `None` while Raft runs, `Some(None)` after a requested stop, and `Some(Some(_))` after a failure.
 fn failure(metrics: &Metrics) -> Option<Option<Failure>> {
     let fatal: &Fatal<TypeConfig> = metrics.running_state.as_ref().err()?;
     Some(match fatal {
@@ -204,10 +202,10 @@ mod tests {
     #[test]
     fn a_leader_leads_only_while_its_quorum_answers() {
         let metrics = elected();
-        let nobody = Leadership::Follower { leader: None };
+        let no_leader = Leadership::Follower { leader: None };
         assert_eq!(judge(&metrics, Some(LEASE), LEASE, true), Leadership::Leader { term: 4 });
-        assert_eq!(judge(&metrics, Some(LEASE + Duration::from_millis(1)), LEASE, true), nobody);
-        assert_eq!(judge(&metrics, None, LEASE, true), nobody);
+        assert_eq!(judge(&metrics, Some(LEASE + Duration::from_millis(1)), LEASE, true), no_leader);
+        assert_eq!(judge(&metrics, None, LEASE, true), no_leader);
     }
 
     #[test]

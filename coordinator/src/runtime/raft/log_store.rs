@@ -1,4 +1,4 @@
-//! Openraft's log and vote in RocksDB: an append is answered after its fsync.
+//! Stores openraft's log and vote in RocksDB. Appends are acknowledged after their fsync.
 
 use std::fmt::Debug;
 use std::io;
@@ -17,15 +17,14 @@ use super::types::{Entry, IoFlushed, LogId, LogState, TypeConfig, Vote};
 
 const PURGED: &str = "purged";
 
-/// What the entries of one message may weigh together, unless it is a single one: far below the largest message, which
-/// so many specs or completed checkpoints as a message has entries would exceed.
+/// Size limit for the entries of one message; a single entry may exceed it. Without this limit, a full batch of job
+/// specs or completed checkpoints could exceed the maximum message size.
 const MESSAGE_ENTRIES_BYTES: usize = 8 << 20;
 
-/// The log half of a replica's storage.
 #[derive(Debug, Clone)]
 pub(crate) struct LogStore {
     storage: Storage,
-    /// What followers and the state machine are about to ask for.
+    /// Cache of the log's tail, for replication and the state machine.
     recent: RecentEntries,
 }
 
@@ -34,8 +33,8 @@ impl LogStore {
         Self { storage, recent: RecentEntries::default() }
     }
 
-    /// Reads the whole log before it is used: every entry is sound, and none is missing between what a snapshot holds
-    /// and what is known to be committed. A log with a hole would vote for less than it had promised.
+    /// Checks that every entry is intact, and that no entry is missing between the snapshot and the commit index. A
+    /// replica with missing entries could vote for a candidate that lacks acknowledged entries.
     pub(crate) fn verify(&self, snapshot_index: Option<u64>) -> io::Result<()> {
         let purged = self.log_id(PURGED)?.map(|id| id.index());
         let mut last = purged;
@@ -44,7 +43,7 @@ impl LogStore {
             let (key, value) = item.map_err(|error| self.storage.failed("read log", &error))?;
             let index = self.entry(&key, &value)?.index();
             let expected = last.map_or(0, |last| last + 1);
-            // Entries up to the purge marker may outlive a crash right after it was written.
+            // Purged entries may survive a crash right after the purge marker was written.
             if index > expected {
                 return Err(self.missing(expected));
             }
@@ -61,7 +60,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// The entries from `start` on, as long as they are `wanted`, by index and length, or the log has any.
+    /// Reads entries from `start` until the log ends or `wanted(index, encoded_length)` returns `false`.
     fn read(&self, start: u64, mut wanted: impl FnMut(u64, usize) -> bool) -> io::Result<Vec<Entry>> {
         if let Some(entries) = self.recent.read(start, &mut wanted) {
             return Ok(entries);
@@ -119,7 +118,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(start, |index, _| range.contains(&index))
     }
 
-    /// What one message to a follower carries.
+    /// Returns the entries for one message to a follower.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let mut total = 0;
         self.read(start, |index, bytes| {

@@ -1,8 +1,8 @@
-//! What the replicated membership says of one coordinator.
+//! A coordinator's record in the replicated membership.
 
 use serde::{Deserialize, Serialize};
 
-/// One coordinator of the cluster, as its replicas and clients reach it.
+/// A coordinator's name and addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Member {
     /// `coordinator.name`.

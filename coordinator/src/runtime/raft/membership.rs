@@ -1,4 +1,4 @@
-//! Who the replicas are, and changes of it: a new one is a learner first, voters change by joint consensus.
+//! Raft membership and its changes. A new replica starts as a learner, and voters change by joint consensus.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,65 +12,52 @@ use super::raft_log::RaftLog;
 use super::types::{Metrics, TypeConfig};
 use crate::runtime::replicated_log::Leadership;
 
-/// Ids of nodes that are added later are this plus the index of the entry that allots them: greater than all that
-/// the first membership has, and never the same twice.
+/// Base for the ids of added nodes; greater than all initial ids. Adding the index of the allotting entry makes each id
+/// unique.
 const ALLOTTED_FROM: u64 = 1000;
 
-/// How long a successor may take to be elected.
+/// Time limit for the election of a successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long the successor may take when the old leader stops in any case.
+/// Time limit for a leadership transfer during shutdown.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why the membership did not change.
+/// A failed membership change or leadership transfer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Only a leader changes it.
     #[error("change membership: this coordinator does not lead")]
     NotLeading,
-    /// Another change is under way.
     #[error("change membership: another change is under way; wait for its end, then repeat")]
     InProgress,
-    /// The leadership ended, or a newer membership came first.
+    /// Leadership ended, or a concurrent membership change took precedence.
     #[error("change membership: the outcome is unknown: {reason}; see `tidemill cluster members`, then repeat")]
-    Unknown {
-        /// What happened.
-        reason: String,
-    },
-    /// Openraft refuses.
+    Unknown { reason: String },
+    /// Openraft refused the request.
     #[error("change membership: {reason}")]
-    Refused {
-        /// Why.
-        reason: String,
-    },
-    /// Nobody took over.
+    Refused { reason: String },
     #[error(
         "hand leadership over: node {successor} was not elected within {TRANSFER_TIMEOUT:?}; see its log, then repeat"
     )]
-    NotElected {
-        /// Who should have been.
-        successor: NodeId,
-    },
-    /// There is nobody.
+    NotElected { successor: NodeId },
     #[error("hand leadership over: there is no other voter that answers; start one or add one first")]
     NoSuccessor,
 }
 
-/// One replica as another one sees it.
+/// A member as seen by this replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberView {
-    /// Its name and addresses.
     pub member: Member,
-    /// Whether it votes; else it is a learner.
+    /// `false` for a learner.
     pub voter: bool,
-    /// Up to where its log agrees with this leader's; none when this is no leader or it is not known.
+    /// Last index that matches the leader's log; `None` if unknown or if this replica does not lead.
     pub matched_index: Option<u64>,
-    /// How long ago it answered this leader; none when this is no leader, it never did, or it is this one.
+    /// Time since the member's last response; `None` on followers, for the leader itself, and before the first
+    /// response.
     pub answered: Option<Duration>,
 }
 
 impl RaftLog {
-    /// The replicas, with what this leader knows of their progress.
+    /// Returns all members, with their replication progress if this replica leads.
     #[must_use]
     pub fn member_views(&self) -> BTreeMap<NodeId, MemberView> {
         self.with_metrics(|metrics| {
@@ -88,17 +75,17 @@ impl RaftLog {
         })
     }
 
-    /// The voters, those that come and those that go included while they change.
+    /// Returns the voters. During joint consensus, this includes both voter sets.
     #[must_use]
     pub fn voters(&self) -> BTreeSet<NodeId> {
         self.with_metrics(|metrics| metrics.membership_config.voter_ids().map(NodeId).collect())
     }
 
-    /// A node id that no other node has, had or will have.
+    /// Allocates a unique node id that is never reused.
     ///
     /// # Errors
     ///
-    /// When this replica does not lead, or its leadership ends.
+    /// Fails if this replica does not lead or loses leadership.
     pub async fn allot_node(&self) -> Result<NodeId, Error> {
         let term = self.leading().map_err(|_| Error::NotLeading)?;
         let written = tokio::select! {
@@ -109,16 +96,16 @@ impl RaftLog {
         Ok(NodeId(ALLOTTED_FROM + written.map_err(|error| refused(&error))?.log_id.index()))
     }
 
-    /// Makes a node a learner: it gets the log and votes for nobody.
+    /// Adds a learner, which receives the log but does not vote.
     ///
     /// # Errors
     ///
-    /// When the change is refused, or this leadership ends.
+    /// Fails if the change is refused or leadership ends.
     pub async fn add_learner(&self, node: NodeId, member: Member) -> Result<(), Error> {
         self.change(ChangeMembers::AddNodes(BTreeMap::from([(node.0, member)]))).await
     }
 
-    /// Changes what is known of a member that nobody else has to reach.
+    /// Updates a member's record. Use only if no other replica has to reach that member.
     ///
     /// # Errors
     ///
@@ -136,7 +123,7 @@ impl RaftLog {
         self.change(ChangeMembers::AddVoterIds(BTreeSet::from([node.0]))).await
     }
 
-    /// Makes a learner a voter in the place of another member, in one step.
+    /// Promotes a learner and removes the voter `replaced` in one membership change.
     ///
     /// # Errors
     ///
@@ -200,11 +187,11 @@ impl RaftLog {
         changed.map(drop).map_err(|error| refused(&error))
     }
 
-    /// Hands leadership to `successor`, or to the voter that is furthest, and waits until it leads.
+    /// Transfers leadership and waits until the successor leads. `None` selects the most up-to-date voter.
     ///
     /// # Errors
     ///
-    /// When this replica does not lead, there is no successor, or it is not elected.
+    /// Fails if this replica does not lead, has no successor, or the successor is not elected.
     pub async fn transfer_leadership_to(&self, successor: Option<NodeId>) -> Result<NodeId, Error> {
         if !self.leads() {
             return Err(Error::NotLeading);
@@ -221,7 +208,7 @@ impl RaftLog {
         }
     }
 
-    /// Hands leadership, if it is here, to the voter that is furthest; best effort, and bounded.
+    /// Tries to transfer leadership to the most up-to-date voter, within a time limit. Does nothing on a follower.
     pub async fn transfer_leadership(&self) {
         let handed_over = tokio::time::timeout(FAREWELL_TIMEOUT, self.transfer_leadership_to(None)).await;
         match handed_over {
@@ -231,7 +218,7 @@ impl RaftLog {
         }
     }
 
-    /// The voter that is furthest, of those that answer.
+    /// Returns the most up-to-date other voter that has responded within the lease.
     fn successor(&self) -> Option<NodeId> {
         let lease = self.lease();
         self.with_metrics(|metrics| {

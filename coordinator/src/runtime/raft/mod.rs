@@ -1,7 +1,7 @@
-//! The replicated log on openraft over RocksDB: the only place that knows openraft's types.
+//! The replicated log, built on openraft and RocksDB. Only this module uses openraft's types.
 //!
-//! Durable bytes are ours ([`format`](self)'s envelopes), the wire carries openraft's messages inside a versioned
-//! frame, and everything else of the coordinator sees a [`ReplicatedLog`](super::replicated_log::ReplicatedLog).
+//! The disk holds Tidemill's own [`format`](self). The wire carries openraft's messages in a versioned frame. The rest
+//! of the coordinator sees a [`ReplicatedLog`](super::replicated_log::ReplicatedLog).
 
 mod applied;
 mod commit_news;

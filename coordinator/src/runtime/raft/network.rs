@@ -1,4 +1,4 @@
-//! Openraft's calls to the other replicas, over one lazy gRPC channel per peer.
+//! Outgoing Raft calls, over one lazy gRPC channel per peer.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -32,26 +32,25 @@ use super::types::{
 use super::votes::Reservations;
 use crate::runtime::codec;
 
-/// The largest message between replicas: a batch of entries, each far below it.
+/// Maximum size of a message between replicas. Individual entries are far smaller.
 pub(crate) const RAFT_MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// A snapshot travels in pieces of this size, so that heartbeats get in between.
+/// Snapshots are sent in chunks so that heartbeats can interleave.
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
-/// A peer that does not take the connection in this time counts as unreachable.
+/// A peer that does not accept the connection within this time counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Probes an idle connection, and gives it up when nothing comes back: 3 s after the way to a peer was cut its
-/// connection is gone, and the next dial finds the healed way at once, where the old one would wait for its next
-/// retransmission.
+/// Keep-alive probes close a connection within 3 s of a partition. A new connection works as soon as the partition
+/// heals; the old connection would wait for its next retransmission.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A channel that dials at its first use, and again after each failure.
+/// Creates a channel that connects on first use and reconnects after each failure.
 ///
 /// # Errors
 ///
-/// When `address` is not `host:port`.
+/// Fails if `address` is not `host:port`.
 pub fn peer_channel(address: &str) -> Result<Channel, tonic::transport::Error> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?
         .connect_timeout(CONNECT_TIMEOUT)
@@ -62,12 +61,12 @@ pub fn peer_channel(address: &str) -> Result<Channel, tonic::transport::Error> {
     Ok(endpoint.connect_lazy())
 }
 
-/// One lazy channel per address, shared by all calls to it. As many as there ever were coordinators.
+/// One shared lazy channel per address. Channels of former coordinators are never removed.
 #[derive(Debug, Clone, Default)]
 pub struct Channels(Arc<Mutex<BTreeMap<String, Channel>>>);
 
 impl Channels {
-    /// The channel to `address`; none when that is no address.
+    /// Returns the channel to `address`, or `None` if the address is invalid.
     #[must_use]
     pub fn to(&self, address: &str) -> Option<Channel> {
         let mut channels = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -80,7 +79,7 @@ impl Channels {
         Some(channel)
     }
 
-    /// A client of the replica at `address`; none when that is no address.
+    /// Returns a Raft client for `address`, or `None` if the address is invalid.
     pub(crate) fn client(&self, address: &str) -> Option<RaftClient<Channel>> {
         let client = RaftClient::new(self.to(address)?);
         let client = client.max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX);
@@ -88,10 +87,10 @@ impl Channels {
     }
 }
 
-/// Makes the connections to peers.
+/// Factory for peer connections.
 #[derive(Debug)]
 pub(crate) struct Network {
-    /// Made out to this replica itself.
+    /// Template addressed to this replica. Each peer gets a copy with its own node id.
     frames: Frames,
     refusals: Refusals,
     channels: Channels,
@@ -99,7 +98,6 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// The network of the replica that `frames` are made out to.
     #[must_use]
     pub(crate) fn new(frames: Frames, refusals: Refusals, channels: Channels, reservations: Reservations) -> Self {
         Self { frames, refusals, channels, reservations }
@@ -116,7 +114,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// Makes the envelopes of calls from one replica to another.
+/// Builder of frames from one replica to another.
 #[derive(Debug, Clone)]
 pub(crate) struct Frames {
     pub(crate) cluster: ClusterId,
@@ -142,7 +140,7 @@ impl Frames {
     }
 }
 
-/// The calls to one peer.
+/// Raft client for one peer.
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
     client: Option<RaftClient<Channel>>,
@@ -163,8 +161,8 @@ impl Peer {
         request
     }
 
-    /// Every failure of the transport is `Unreachable`: openraft backs off from it, but repeats after a
-    /// `NetworkError` at once.
+    /// Maps a transport failure to `Unreachable`. Openraft backs off after that error, but retries a `NetworkError`
+    /// immediately.
     fn unreachable(&self, status: &Status) -> RpcError {
         if status.code() == Code::FailedPrecondition {
             self.refusals.refused_by(self.frames.to, status.message());
@@ -220,8 +218,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let peer = &*self;
         let frames = self.frames.clone();
         Box::pin(async move {
-            // The first request is pulled before dialling: openraft's back-off sleeps inside `input.next()`, and a
-            // transport that fails without polling `input` is called again at once, for ever.
+            // Pull the first request before connecting, because openraft's backoff sleeps inside `input.next()`. A
+            // transport that fails without polling `input` is retried in a busy loop.
             let Some(first) = input.next().await else {
                 return Ok(Box::pin(stream::empty()) as BoxStream<'s, _>);
             };
@@ -245,7 +243,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let answer = self.client()?.pre_vote(self.request(&rpc, &option)).await;
         let answer = answer.map_err(|status| self.unreachable(&status))?;
         let answer: VoteResponse = self.answer("answer to a pre-vote", answer.get_ref())?;
-        // The election that follows begins with this replica's own vote.
+        // Reserve the term now, because the election starts with this replica's own vote.
         if answer.vote_granted {
             let reserved = self.reservations.reserve(rpc.vote.leader_id.term).await;
             reserved.map_err(|error| RpcError::Network(NetworkError::new(&error)))?;

@@ -1,4 +1,4 @@
-//! A replica's database while no coordinator runs on it: what it holds, and the beginning of a new cluster.
+//! Offline access to a replica's database: reading its state and seeding a new cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,27 +19,24 @@ use crate::engine::replicated::ClusterState;
 use crate::runtime::codec;
 use crate::runtime::replicated_log::SharedState;
 
-/// A new cluster's log begins so far beyond the old one's end that no epoch comes twice: the lost coordinators would
-/// have had to decide this much that nobody else has seen.
+/// Gap between the old cluster's log and the new cluster's, so that no epoch is reused. Reuse would require the lost
+/// coordinators to be this many entries ahead.
 const INDEX_JUMP: u64 = 1_000_000_000;
 
-/// How many entries are read at a time.
+/// Number of entries per read.
 const BATCH: u64 = 1000;
 
-/// Everything that one replica has, the undecided end of its log taken as decided.
+/// A surviving replica's data, with the uncommitted log tail treated as committed.
 #[derive(Debug)]
 pub struct Survivor {
-    /// The state after all of it.
+    /// The state after applying the whole log.
     pub state: ClusterState,
-    /// The newest term that it knows of.
+    /// Highest known term.
     pub term: u64,
-    /// The end of its log.
     pub last_index: u64,
-    /// Up to where it knew the log to be committed.
+    /// Last index that the replica knew to be committed.
     pub committed_index: u64,
-    /// Who the coordinators were.
     pub members: BTreeMap<NodeId, Member>,
-    /// Which of them voted.
     pub voters: BTreeSet<NodeId>,
 }
 
@@ -48,7 +45,7 @@ impl Survivor {
     ///
     /// # Errors
     ///
-    /// When it is missing, damaged, in use or somebody else's.
+    /// Fails if the database is missing, damaged, in use, or belongs to another node or cluster.
     pub async fn read(path: &Path, cluster: ClusterId, node: NodeId) -> Result<Self, Error> {
         let storage = Storage::open(path, cluster, node)?;
         let shared = SharedState::default();
@@ -90,28 +87,27 @@ impl Survivor {
     }
 }
 
-/// Where a new cluster's log begins that goes on from the end of another one.
+/// Initial log position of a cluster that is recovered from another cluster's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Beginning {
-    /// The first term.
     pub term: u64,
-    /// The index of its first snapshot; every epoch is greater.
+    /// Index of the first snapshot. Every epoch of the new cluster is greater.
     pub index: u64,
 }
 
 impl Beginning {
-    /// Beyond everything that the old cluster can have decided.
+    /// Returns a position beyond all entries that the old cluster can have committed.
     #[must_use]
     pub fn after(term: u64, last_index: u64) -> Self {
         Self { term: term + 1, index: last_index + INDEX_JUMP }
     }
 }
 
-/// Writes the database of a cluster's only member, whose log begins with this state.
+/// Writes the database of a single-member cluster, with `state` as its first snapshot.
 ///
 /// # Errors
 ///
-/// When it exists or cannot be written.
+/// Fails if the database belongs to another node or cluster, or cannot be written.
 pub async fn begin_cluster(
     path: &Path,
     (cluster, node): (ClusterId, NodeId),
@@ -129,7 +125,7 @@ pub async fn begin_cluster(
     write_snapshot(&storage, &meta, &format::seal_bytes(&codec::encode(state)))?;
     log.purge(last).await?;
     log.save_committed(Some(last)).await?;
-    // Whoever is elected next has a later term than every entry.
+    // This vote gives the next leader a higher term than every entry.
     log.save_vote(&Vote::new(beginning.term, node.0)).await?;
     let mut closed = storage.closed();
     drop((log, storage));

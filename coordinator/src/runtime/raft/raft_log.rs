@@ -33,13 +33,12 @@ use crate::engine::replicated::{Command, Response};
 use crate::runtime::replicated_log::{self, Applied, Leadership, ReplicatedLog, SharedState};
 use crate::runtime::spawn::spawn;
 
-/// Why the log does not start or is not initialised.
+/// A failure to start or initialize the log.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The settings contradict each other.
     #[error("start Raft: {0}; correct coordinator.raft.*")]
     Settings(String),
-    /// The database cannot be used.
     #[error(transparent)]
     Storage(#[from] super::storage::Error),
     /// Openraft stopped.
@@ -52,7 +51,7 @@ pub enum Error {
 
 type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
-/// One replica of the log, while it runs.
+/// A running replica of the log.
 pub struct RaftLog {
     raft: Raft,
     cluster: ClusterId,
@@ -63,13 +62,13 @@ pub struct RaftLog {
     channels: Channels,
     applied: Arc<AppliedTerms>,
     reservations: Reservations,
-    /// For observers only.
+    /// Used only for inspection.
     storage: WeakStorage,
     heard: Heard,
     lease: Duration,
     leadership: watch::Receiver<Leadership>,
     health: Health,
-    /// Closes when the database does. Nothing else in here may hold the database open.
+    /// Signals that the database has closed. No other field may keep the database open after shutdown.
     closed: watch::Receiver<()>,
     sync_times: Histogram,
     proposals: AtomicU64,
@@ -87,7 +86,7 @@ impl RaftLog {
     ///
     /// # Errors
     ///
-    /// When the settings contradict each other or the database cannot be read.
+    /// Fails if the settings are inconsistent or the database cannot be read.
     pub async fn start(
         storage: Storage,
         cluster: ClusterId,
@@ -151,7 +150,6 @@ impl RaftLog {
         Ok(log)
     }
 
-    /// The cluster that this log belongs to.
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
         self.cluster
@@ -181,7 +179,7 @@ impl RaftLog {
         &self.standings
     }
 
-    /// How long syncs of the log take, in seconds.
+    /// Returns the histogram of log sync times, in seconds.
     #[must_use]
     pub fn sync_times(&self) -> Histogram {
         self.sync_times.clone()
@@ -199,7 +197,6 @@ impl RaftLog {
         &self.health
     }
 
-    /// Makes messages to another replica.
     pub(super) fn frames_to(&self, to: NodeId) -> Frames {
         Frames { cluster: self.cluster, from: self.node, to, standings: self.standings.clone() }
     }
@@ -208,7 +205,7 @@ impl RaftLog {
         &self.heard
     }
 
-    /// How long a leader leads without an answer of its quorum.
+    /// Returns the time for which a leader remains leader without a quorum's acknowledgement.
     pub(super) fn lease(&self) -> Duration {
         self.lease
     }
@@ -217,26 +214,26 @@ impl RaftLog {
         self.leadership.clone()
     }
 
-    /// Whether this replica leads, with a quorum that answers.
+    /// Returns whether this replica leads and its lease is valid.
     #[must_use]
     pub fn leads(&self) -> bool {
         self.leading().is_ok()
     }
 
-    /// Whether the log has its first entry, here.
+    /// Returns whether this replica's log has been initialized.
     ///
     /// # Errors
     ///
-    /// When Raft has stopped.
+    /// Fails if Raft has stopped.
     pub async fn is_initialized(&self) -> Result<bool, Error> {
         self.raft.is_initialized().await.map_err(|error| Error::Fatal(error.to_string()))
     }
 
-    /// Writes the first membership; without effect when there is one.
+    /// Writes the initial membership. Does nothing if the log is already initialized.
     ///
     /// # Errors
     ///
-    /// When this node is not among the members, or Raft has stopped.
+    /// Fails if this node is not in `members`, or Raft has stopped.
     pub async fn initialize(&self, members: BTreeMap<NodeId, Member>) -> Result<(), Error> {
         let members: BTreeMap<u64, Member> = members.into_iter().map(|(id, member)| (id.0, member)).collect();
         match self.raft.initialize(members).await {
@@ -248,7 +245,7 @@ impl RaftLog {
         }
     }
 
-    /// The membership in effect.
+    /// Returns the effective membership.
     #[must_use]
     pub fn members(&self) -> BTreeMap<NodeId, Member> {
         self.with_metrics(|metrics| {
@@ -257,7 +254,7 @@ impl RaftLog {
         })
     }
 
-    /// Waits until Raft has told the membership that its log has, if it has one.
+    /// Waits until openraft's metrics show the stored membership, if the log is initialized.
     async fn until_members_are_known(&self) {
         if matches!(self.is_initialized().await, Ok(true)) {
             let mut metrics = self.raft.metrics();
@@ -280,11 +277,11 @@ impl RaftLog {
 
     pub(super) async fn leadership_ended(&self, term: u64) {
         let mut leadership = self.leadership.clone();
-        // An error means that the watcher has ended, and leadership with it.
+        // An error means that the watcher has stopped, which also ends leadership.
         drop(leadership.wait_for(|now| *now != Leadership::Leader { term }).await);
     }
 
-    /// The term in which this replica leads.
+    /// Returns the term in which this replica leads.
     pub(super) fn leading(&self) -> Result<u64, replicated_log::Error> {
         match *self.leadership.borrow() {
             Leadership::Leader { term } => Ok(term),
@@ -292,7 +289,7 @@ impl RaftLog {
         }
     }
 
-    /// How many commands were proposed here, and how many of them a later leadership made stale.
+    /// Returns the number of local proposals, and the number that a later leader epoch made stale.
     pub(super) fn proposed(&self) -> (u64, u64) {
         (self.proposals.load(Ordering::Relaxed), self.stale.load(Ordering::Relaxed))
     }

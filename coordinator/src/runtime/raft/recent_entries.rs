@@ -1,4 +1,4 @@
-//! The newest entries of the log as they were appended, so that sending and applying them reads and decodes nothing.
+//! Caches the log's tail, so that replicating and applying new entries needs no reads or decoding.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,22 +7,22 @@ use openraft::entry::RaftEntry;
 
 use super::types::Entry;
 
-/// What is kept: several times what is under way to a follower that keeps up.
+/// Cache capacity: several times the data in flight to an up-to-date follower.
 const BYTES_MAX: usize = 4 << 20;
 
-/// The newest entries. Clones share them.
+/// Clones share the cache.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RecentEntries(Arc<Mutex<Held>>);
 
 #[derive(Debug, Default)]
 struct Held {
-    /// With their lengths in the log. Invariant: without a gap, and the last one is the last of the log.
+    /// Entries with their encoded lengths. Invariant: they form a contiguous suffix of the log.
     entries: VecDeque<(Entry, usize)>,
     bytes: usize,
 }
 
 impl RecentEntries {
-    /// Holds what has been appended to the log.
+    /// Caches appended entries, and evicts the oldest entries when full.
     pub(crate) fn append(&self, appended: Vec<(Entry, usize)>) {
         let mut held = self.held();
         for (entry, bytes) in appended {
@@ -37,8 +37,8 @@ impl RecentEntries {
         }
     }
 
-    /// The entries from `start` on, as long as they are `wanted`, by index and length, or the log has any; none when the
-    /// first of them is not held.
+    /// Reads entries from `start` until the log ends or `wanted(index, encoded_length)` returns `false`. Returns `None`
+    /// on a cache miss.
     pub(crate) fn read(&self, start: u64, mut wanted: impl FnMut(u64, usize) -> bool) -> Option<Vec<Entry>> {
         let held = self.held();
         let (first, _) = held.entries.front()?;
@@ -48,7 +48,7 @@ impl RecentEntries {
         Some(read.map(|(entry, _)| entry.clone()).collect())
     }
 
-    /// Forgets everything from the index on.
+    /// Discards the entries at and after `from`.
     pub(crate) fn truncate(&self, from: u64) {
         let mut held = self.held();
         while held.entries.back().is_some_and(|(last, _)| last.index() >= from) {
@@ -57,7 +57,7 @@ impl RecentEntries {
         }
     }
 
-    /// Forgets everything up to the index.
+    /// Discards the entries up to and including `upto`.
     pub(crate) fn purge(&self, upto: u64) {
         let mut held = self.held();
         while held.entries.front().is_some_and(|(first, _)| first.index() <= upto) {

@@ -1,4 +1,4 @@
-//! Which peers and this replica refuse each other, and why.
+//! Tracks refused calls between this replica and its peers.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,7 +7,7 @@ use tidemill_model::id::NodeId;
 
 use super::member::Member;
 
-/// The refusals that are in force: another cluster's directory behind a known address, a member that was removed.
+/// Current refusals. Typical causes are a removed member, or another cluster's data directory at a known address.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Refusals(Arc<Mutex<InForce>>);
 
@@ -17,12 +17,13 @@ struct InForce {
     called: BTreeMap<NodeId, String>,
     /// Peers whose last call this replica refused.
     callers: BTreeMap<NodeId, String>,
-    /// What was last logged of each: some are refused and not refused by turns, as while one takes another's place.
+    /// Last logged reason per peer. It limits log entries when refusals alternate with successes, as during a
+    /// replacement.
     logged: BTreeMap<NodeId, String>,
 }
 
 impl Refusals {
-    /// The reasons by peer. Who is no member any more is not called again, and its refusal is nobody's concern.
+    /// Returns the reasons by peer. Omits refusals by former members, which are never called again.
     #[must_use]
     pub(crate) fn list(&self, members: &BTreeMap<NodeId, Member>) -> BTreeMap<NodeId, String> {
         let in_force = self.lock();
@@ -30,29 +31,29 @@ impl Refusals {
         called.chain(&in_force.callers).map(|(&peer, reason)| (peer, reason.clone())).collect()
     }
 
-    /// A peer refused this replica's call.
+    /// Records that a peer refused this replica's call.
     pub(crate) fn refused_by(&self, peer: NodeId, reason: &str) {
         let mut in_force = self.lock();
         in_force.called.insert(peer, reason.to_owned());
         in_force.log(peer, reason);
     }
 
-    /// This replica refused a peer's call.
+    /// Records that this replica refused a peer's call.
     pub(crate) fn refused(&self, peer: NodeId, reason: &str) {
         let mut in_force = self.lock();
         in_force.callers.insert(peer, reason.to_owned());
         in_force.log(peer, reason);
     }
 
-    /// A peer answered this replica's call.
+    /// Clears a peer's refusals after a successful call.
     pub(crate) fn answered_by(&self, peer: NodeId) {
         let mut in_force = self.lock();
         in_force.called.remove(&peer);
         in_force.callers.remove(&peer);
     }
 
-    /// A leader replicates to this replica. It is a member, then, and no candidate: it calls nobody who could take an
-    /// earlier refusal back.
+    /// Clears the refusals by all peers, because replication from `leader` proves that this replica is a member. A
+    /// follower sends no vote requests whose success could clear them.
     pub(crate) fn follows(&self, leader: NodeId) {
         let mut in_force = self.lock();
         in_force.called.clear();
@@ -95,14 +96,14 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_was_replaced_refuses_nobody() {
+    fn a_refusal_by_a_replaced_member_is_not_listed() {
         let refusals = Refusals::default();
         refusals.refused_by(OURS, "its directory is empty");
         assert_eq!(peers(&refusals, &[]), []);
     }
 
     #[test]
-    fn a_stranger_that_calls_is_named_whoever_leads() {
+    fn a_refused_caller_is_listed_under_any_other_leader() {
         let refusals = Refusals::default();
         refusals.refused(STRANGER, "it means another cluster");
         refusals.follows(OURS);

@@ -1,4 +1,4 @@
-//! The other replicas' calls, from their frames to openraft and back.
+//! Incoming Raft calls: validates frames, passes them to openraft and frames the responses.
 
 use bytes::{Bytes, BytesMut};
 use futures::future::ready;
@@ -21,63 +21,36 @@ use super::types::{
 use crate::runtime::codec;
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 
-/// A snapshot larger than this is refused: no replicated state of ours comes near.
+/// Larger snapshots are refused. The replicated state stays far below this limit.
 const SNAPSHOT_BYTES_MAX: usize = 4 << 30;
 
-/// Why a peer's call is refused.
+/// Reason for refusing a peer's call.
 #[derive(Debug, thiserror::Error)]
 pub enum RpcError {
-    /// Meant for somebody else.
+    /// Addressed to another node or cluster.
     #[error(
         "serve Raft call of node {from}: it is meant for node {to} of cluster {theirs}, but this is node {node} of \
          cluster {ours}; check coordinator.join and the data directories of both"
     )]
-    Misdirected {
-        /// The caller.
-        from: NodeId,
-        /// Whom it means.
-        to: NodeId,
-        /// In which cluster.
-        theirs: ClusterId,
-        /// Who this is.
-        node: NodeId,
-        /// In which cluster.
-        ours: ClusterId,
-    },
-    /// Its release is newer.
+    Misdirected { from: NodeId, to: NodeId, theirs: ClusterId, node: NodeId, ours: ClusterId },
+    /// The caller runs a newer release.
     #[error(transparent)]
     Version(#[from] version::Error),
-    /// It is no member any more, and has not heard of it.
+    /// The caller has not learned of its removal from the cluster.
     #[error(
         "serve Raft call of node {from}: it is not a member of cluster {cluster} any more; stop it and empty its data \
          directory, or have it added again"
     )]
-    Removed {
-        /// The caller.
-        from: NodeId,
-        /// This cluster.
-        cluster: ClusterId,
-    },
-    /// Its directory is older than it was.
+    Removed { from: NodeId, cluster: ClusterId },
+    /// The peer's data directory has lost acknowledged writes.
     #[error("talk to node {peer}: {reason}; empty that directory, then use `tidemill cluster replace`")]
-    Outdated {
-        /// Whose.
-        peer: NodeId,
-        /// How much older.
-        reason: String,
-    },
-    /// This replica is not where the others look for it.
+    Outdated { peer: NodeId, reason: String },
+    /// This replica is excluded from elections, because it is not at its registered address.
     #[error("serve Raft call of node {from}: {reason}")]
-    Withheld {
-        /// The caller.
-        from: NodeId,
-        /// Both addresses.
-        reason: String,
-    },
-    /// Only a leader can answer, and this is none.
+    Withheld { from: NodeId, reason: String },
     #[error("serve Raft call: this coordinator does not lead")]
     NotLeading,
-    /// It does not follow the contract.
+    /// The call violates the protocol.
     #[error("serve Raft call: {0}")]
     Malformed(String),
     /// This replica's Raft has stopped or cannot write.
@@ -105,7 +78,7 @@ fn stopped(error: impl std::fmt::Display) -> RpcError {
 }
 
 impl RaftLog {
-    /// Checks whom a frame is for, and whether it can be understood; the answers' frames, and its payload.
+    /// Validates a frame's recipient, version and standings. Returns the builder for response frames, and the payload.
     pub(super) fn accept(&self, frame: pb::RaftFrame) -> Result<(Frames, Bytes), RpcError> {
         let theirs = convert::cluster_id(&frame.cluster_id, "RaftFrame.cluster_id");
         let theirs = theirs.map_err(|error| RpcError::Malformed(error.to_string()))?;
@@ -127,8 +100,8 @@ impl RaftLog {
         Ok((self.frames_to(from), frame.payload))
     }
 
-    /// Refuses a peer that has lost what it had, and gives up when it is this replica that has. If the others have gone on
-    /// from what was left, nothing is won by that any more: then whoever has more is in contradiction to them.
+    /// Refuses a peer that has lost writes, and stops this replica if it has lost writes itself. Stopping is pointless
+    /// once the cluster has continued without those writes: the replicas that retain them have then diverged.
     fn check_standings(&self, from: NodeId, frame: &pb::RaftFrame) -> Result<(), RpcError> {
         let goes_on = || self.leads() || self.heard().age().is_some();
         let leader = match *self.leadership().borrow() {
@@ -150,8 +123,8 @@ impl RaftLog {
         }
     }
 
-    /// A candidacy that may be answered. A removed member goes on standing for election until it is stopped; whoever
-    /// leads knows the newest membership and tells it. Others must answer: they may not know the newest member yet.
+    /// Decodes an election message that this replica may answer. A removed member campaigns until it is stopped, so the
+    /// leader tells it of its removal. Followers must answer, because they may not know the newest membership.
     fn candidacy<T: DeserializeOwned>(
         &self,
         what: &'static str,
@@ -178,7 +151,7 @@ impl RaftLog {
         Ok((frames, message))
     }
 
-    /// A leader's entries, unless they contradict what is applied here.
+    /// Decodes the leader's entries, and refuses them if they conflict with applied entries.
     fn leaders_entries(&self, frame: pb::RaftFrame) -> Result<(Frames, AppendEntriesRequest), RpcError> {
         let (frames, rpc) = self.message::<AppendEntriesRequest>("entries", frame)?;
         self.check_applied(&rpc.vote, rpc.prev_log_id.into_iter().chain(rpc.entries.iter().map(|entry| entry.log_id)))?;
@@ -192,17 +165,17 @@ impl RaftLog {
         Err(RpcError::Raft(reason))
     }
 
-    /// A message to another replica of this cluster.
+    /// Frames a message to another replica of this cluster.
     #[must_use]
     pub fn message_to<T: Serialize>(&self, to: NodeId, message: &T) -> pb::RaftFrame {
         self.frames_to(to).frame(message)
     }
 
-    /// A message of another replica of this cluster, and who sent it; `what` names it in errors.
+    /// Decodes another replica's message and returns it with its sender. `what` names the message in errors.
     ///
     /// # Errors
     ///
-    /// When the frame is not for this replica or malformed.
+    /// Fails if the frame is misdirected or malformed.
     pub fn message_from<T: DeserializeOwned>(
         &self,
         what: &'static str,
@@ -211,17 +184,17 @@ impl RaftLog {
         self.message(what, frame).map(|(frames, message)| (frames.to, message))
     }
 
-    /// A candidate asks for this replica's vote.
+    /// Handles a vote request.
     ///
     /// # Errors
     ///
-    /// When the frame is not for this replica or malformed, or Raft has stopped; so for all of these calls.
+    /// Fails if the frame is misdirected or malformed, or Raft has stopped.
     pub async fn handle_vote(&self, frame: pb::RaftFrame) -> Result<pb::RaftFrame, RpcError> {
         let (frames, rpc) = self.candidacy("vote", frame)?;
         Ok(frames.frame(&self.raft().vote(rpc).await.map_err(stopped)?))
     }
 
-    /// A replica asks whether it would be elected.
+    /// Handles a pre-vote request, and reserves the term if the pre-vote is granted.
     ///
     /// # Errors
     ///
@@ -236,7 +209,7 @@ impl RaftLog {
         Ok(frames.frame(&answer))
     }
 
-    /// The leader's entries or heartbeat.
+    /// Handles the leader's entries or heartbeat.
     ///
     /// # Errors
     ///
@@ -253,11 +226,11 @@ impl RaftLog {
         Ok(frames.frame(&answer))
     }
 
-    /// The leader's pipelined entries: one answer for each frame.
+    /// Handles the leader's pipelined entries, with one response per frame.
     ///
     /// # Errors
     ///
-    /// As [`handle_vote`](Self::handle_vote), for the first frame; a later one that does not fit ends the stream.
+    /// As [`handle_vote`](Self::handle_vote) for the first frame. A later invalid frame ends the stream.
     pub async fn handle_stream_append(
         self: std::sync::Arc<Self>,
         mut inbound: Streaming<pb::RaftFrame>,
@@ -274,7 +247,7 @@ impl RaftLog {
         });
         let later = later.take_while(|rpc| ready(rpc.is_some())).filter_map(ready);
         let input = futures::stream::once(ready(first)).chain(later);
-        // Boxed: the returned type names the borrow of the handle although it does not use it.
+        // Boxed because the return type captures the handle's lifetime without using it.
         let answers: BoxStream<'static, _> = self.raft().stream_append(Box::pin(input)).boxed();
         let heard = self.heard().clone();
         let refusals = self.noted_refusals().clone();
@@ -288,7 +261,7 @@ impl RaftLog {
         }))
     }
 
-    /// The leader's snapshot, in pieces; installed when it is complete.
+    /// Receives the leader's snapshot in chunks, then installs it.
     ///
     /// # Errors
     ///
@@ -313,13 +286,13 @@ impl RaftLog {
         Ok(frames.frame(&installed))
     }
 
-    /// A leader that is not deposed has sent something.
+    /// Records contact from the current leader.
     fn hear(&self, leader: NodeId) {
         self.heard().note();
         self.noted_refusals().follows(leader);
     }
 
-    /// The leader hands over.
+    /// Handles a leadership transfer.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! The timers of the log, and what openraft is told of them.
+//! Raft settings and their translation into openraft's configuration.
 
 use std::time::Duration;
 
@@ -7,22 +7,20 @@ use tidemill_model::id::ClusterId;
 
 use super::raft_log::Error;
 
-/// The most log entries kept behind a snapshot, so that a replica that is a little late needs no snapshot.
+/// Maximum number of entries retained before a snapshot, so that a slightly lagging replica needs no snapshot.
 const ENTRIES_BEHIND_SNAPSHOT: u64 = 1000;
 
-/// The most entries of one message. What they weigh has a limit of its own, where they are read.
+/// Maximum number of entries per message. The log store limits their total size separately.
 const ENTRIES_PER_MESSAGE: u64 = 128;
 
-/// What `coordinator.raft.*` says.
+/// The options `coordinator.raft.*`.
 #[derive(Debug, Clone, Copy)]
 pub struct RaftSettings {
-    /// How often the leader shows that it lives.
     pub heartbeat_interval: Duration,
-    /// A replica waits at least this long without a leader before it wants to be one.
+    /// Lower bound of the time without a leader before a replica campaigns.
     pub election_timeout_min: Duration,
-    /// And at most this long.
     pub election_timeout_max: Duration,
-    /// A snapshot is taken after so many entries.
+    /// Number of entries between snapshots.
     pub snapshot_every: u64,
 }
 
@@ -34,7 +32,7 @@ impl RaftSettings {
             heartbeat_interval: millis(self.heartbeat_interval),
             election_timeout_min: millis(self.election_timeout_min),
             election_timeout_max: millis(self.election_timeout_max),
-            // Not before it is known that the replica is where the others look for it.
+            // Elections are enabled once the replica has verified its registered address.
             enable_elect: false,
             enable_pre_vote: Some(true),
             // A restarted leader must win an election again: its epoch is the index of a fresh entry.
@@ -49,8 +47,8 @@ impl RaftSettings {
         config.validate().map_err(|error| Error::Settings(error.to_string()))
     }
 
-    /// How long a leader may decide after its quorum's last answer. Others elect a leader at the earliest one
-    /// election time-out after *their* last contact has aged by the leader lease (`election_timeout_max`).
+    /// Returns the time for which a leader may decide after a quorum's last acknowledgement. Followers first wait for
+    /// openraft's leader lease (`election_timeout_max`) after *their* last contact, then for an election time-out.
     pub(super) fn lease(&self) -> Duration {
         self.election_timeout_max + self.election_timeout_min
     }

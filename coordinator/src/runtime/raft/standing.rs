@@ -1,8 +1,9 @@
-//! Whether a replica still has all that it once had. Each tells the others how much of it is durable, and they remember:
-//! a data directory that was put back from a copy, or a disk that lost what it had confirmed, has less.
+//! Detects replicas that have lost acknowledged writes.
+//! Each replica reports its standing, the count of its durable writes, and its peers store that count. A data directory
+//! restored from a copy, or a disk that lost synced writes, reports a lower count.
 //!
-//! A replica writes something before it says anything, so that a new run of its process has written more than any earlier
-//! one could say. All that is known travels with every message; a replica that was silent meanwhile has it from the others.
+//! A replica writes once before its first message, so each run's count exceeds all counts that earlier runs reported.
+//! Every message carries all known standings, so a replica catches up on them after an absence.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,18 +18,18 @@ use super::storage::{Storage, WeakStorage};
 
 const STANDINGS: &str = "standings";
 
-/// Who has lost something.
+/// The replica that has lost writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Loss {
-    /// This replica: it is told of more than it has.
+    /// This replica: a peer knows of an earlier run's writes that it lacks.
     Own(Shortfall),
-    /// This very process, which is a copy of a machine at an earlier time.
+    /// This process: its machine was rolled back to an earlier image.
     Rewound(Shortfall),
     /// The peer that sent the message.
     Peer(Shortfall),
 }
 
-/// How much a replica has, and how much it once had.
+/// A replica's current and earlier counts of durable writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Shortfall {
     has: u64,
@@ -46,7 +47,7 @@ impl std::fmt::Display for Shortfall {
     }
 }
 
-/// How much this replica and the others have.
+/// Durable write counts of this replica and its peers.
 #[derive(Clone)]
 pub(super) struct Standings {
     node: NodeId,
@@ -62,7 +63,7 @@ impl std::fmt::Debug for Standings {
 }
 
 impl Standings {
-    /// Reads what is known of others, and begins a run of its own.
+    /// Loads the peers' standings and starts a new run with a synced write.
     pub(super) async fn begin(storage: &Storage, node: NodeId) -> io::Result<Self> {
         let known = storage.get::<BTreeMap<NodeId, DurableStanding>>(STANDINGS, STANDINGS)?.unwrap_or_default();
         storage.note(STANDINGS, format::seal(&known));
@@ -72,12 +73,12 @@ impl Standings {
         Ok(Self { node, run, storage: storage.downgrade(), known: Arc::new(Mutex::new(known)) })
     }
 
-    /// Which run of this replica's process it is: no other has its number.
+    /// Returns the unique id of this process run.
     pub(super) fn run(&self) -> u64 {
         self.run
     }
 
-    /// What every message says.
+    /// Returns the standings to attach to a message.
     pub(super) fn tell(&self) -> BTreeMap<u64, pb::Standing> {
         let standing = |&DurableStanding { run, writes }: &DurableStanding| pb::Standing { run, writes };
         let mut told: BTreeMap<u64, _> = self.known().iter().map(|(node, known)| (node.0, standing(known))).collect();
@@ -87,8 +88,9 @@ impl Standings {
         told
     }
 
-    /// Takes in what a message of `from` says. An earlier release says nothing. Of others only the leader's word counts: who
-    /// comes back after a majority has gone on without something would otherwise have them refuse each other.
+    /// Checks and records the standings in a message; earlier releases send none. Only the leader's reports about third
+    /// replicas count. Otherwise, a returning replica could make a majority that continued after a loss refuse each
+    /// other.
     pub(super) fn hear(
         &self,
         from: NodeId,
@@ -111,7 +113,7 @@ impl Standings {
                 continue;
             }
             let before = known.get(&node).copied();
-            // Messages of one run may overtake each other.
+            // Messages of the same run may be reordered.
             let other_run = before.filter(|before| node == from && before.run != run);
             if let Some(shortfall) = other_run.and_then(|before| told.falls_short_of(before)) {
                 return Err(Loss::Peer(shortfall));
@@ -127,7 +129,7 @@ impl Standings {
         Ok(())
     }
 
-    /// None: the database is closed.
+    /// Returns this replica's standing, or `None` if the database is closed.
     fn own(&self) -> Option<DurableStanding> {
         Some(DurableStanding { run: self.run, writes: self.storage.upgrade()?.durable_writes() })
     }
@@ -138,7 +140,8 @@ impl Standings {
 }
 
 impl DurableStanding {
-    /// Whether a replica that has this much has less than it `had`. Another run that has as much has something else.
+    /// Returns the shortfall against `had`, or `None` if no write was lost. An equal count from another run implies
+    /// different writes.
     fn falls_short_of(self, had: Self) -> Option<Shortfall> {
         let short = self.writes < had.writes || (self.writes == had.writes && self.run != had.run);
         short.then_some(Shortfall { has: self.writes, had: had.writes })
@@ -196,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_peer_with_an_older_folder_is_found_whoever_knew_it_and_after_a_restart() {
+    async fn a_peer_with_an_older_folder_is_found_from_the_leaders_report_after_a_restart() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let (storage, standings) = begin(&dir).await;
         assert_eq!(standings.hear(PEER, None, &told(PEER, 5, 100)), Ok(()));

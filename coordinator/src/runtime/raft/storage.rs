@@ -1,4 +1,4 @@
-//! The RocksDB database of one replica, and the thread that makes its writes durable in groups.
+//! A replica's RocksDB database, and the handle to its group commit thread.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,17 +22,17 @@ use crate::runtime::clock::Clock;
 
 pub(crate) type Database = DBWithThreadMode<MultiThreaded>;
 
-/// The Raft log, by big-endian index.
+/// Column family of log entries, keyed by big-endian index.
 pub(crate) const LOG: &str = "log";
-/// The vote, the purge marker, the committed index, the owner, the snapshot's description.
+/// Column family for the vote, purge marker, commit index, owner, standings and snapshot metadata.
 pub(crate) const META: &str = "meta";
-/// The newest snapshot's state.
+/// Column family for the newest snapshot's state.
 pub(crate) const SNAPSHOT: &str = "snapshot";
 
-/// How the reason begins that stops a replica whose applied entries are not the cluster's. Openraft hands on words only.
+/// Prefix that identifies a divergence error. Openraft passes on only an error's text.
 pub(super) const DIVERGED: &str = "the leader's log differs";
 
-/// The leader has other entries from `index` on, and this replica has applied its own.
+/// Describes a conflict between the leader's log and the applied entries, starting at `index`.
 pub(super) fn diverged(index: u64, applied: u64) -> String {
     format!(
         "{DIVERGED} from entry {index} on, and this replica has applied its own up to {applied}: a coordinator has lost what \
@@ -43,51 +43,33 @@ pub(super) fn diverged(index: u64, applied: u64) -> String {
 const OWNER: &str = "owner";
 const COMMITTED: &str = "committed";
 
-/// Writes waiting for one fsync. Openraft pipelines far fewer; a full queue is the disk's back-pressure.
+/// Maximum number of writes that wait for an fsync. Openraft pipelines far fewer; a full queue applies back-pressure.
 const SYNC_QUEUE: usize = 4096;
 
-/// A write buffer of a column family: a log between two snapshots fits into it.
+/// Write buffer size per column family, large enough for the log between two snapshots.
 const WRITE_BUFFER_BYTES: usize = 16 << 20;
 
-/// The WAL may grow to this before buffers are flushed to tables.
+/// WAL size at which write buffers are flushed to tables.
 const WAL_BYTES_MAX: u64 = 64 << 20;
 
-/// Why a replica's database cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// RocksDB says no.
     #[error("open Raft log in {}: {source}; check the disk, the permissions and that the folder is complete", path.display())]
-    Open {
-        /// The database's folder.
-        path: PathBuf,
-        /// RocksDB's reason.
-        source: rocksdb::Error,
-    },
-    /// The log is gone although the directory was a member: voting from an empty log would be amnesia.
+    Open { path: PathBuf, source: rocksdb::Error },
+    /// A member's log is missing. Voting with an empty log could lose committed entries.
     #[error(
         "open Raft log in {}: it does not exist although this directory is a member of a cluster; repeat `tidemill \
          admin recover` if it was interrupted here, or empty the whole data directory, start the coordinator again and \
          give it its place by `tidemill cluster replace`", path.display()
     )]
-    Missing {
-        /// The database's folder.
-        path: PathBuf,
-    },
-    /// It belongs to another cluster or node.
+    Missing { path: PathBuf },
     #[error(
         "open Raft log in {}: it belongs to node {} of cluster {}, not to node {} of cluster {}; use the directory \
          that belongs together, or repeat `tidemill admin recover` or `restore` if it was interrupted here",
         path.display(), found.1, found.0, expected.1, expected.0
     )]
-    Owner {
-        /// The database's folder.
-        path: PathBuf,
-        /// Whose it is.
-        found: (ClusterId, NodeId),
-        /// Whose it should be.
-        expected: (ClusterId, NodeId),
-    },
-    /// A read, a write or a value that does not decode.
+    Owner { path: PathBuf, found: (ClusterId, NodeId), expected: (ClusterId, NodeId) },
+    /// A failure to read, write or decode.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -98,29 +80,29 @@ pub struct Storage {
     inner: Arc<Inner>,
 }
 
-/// A way to a database for those that must not keep it open.
+/// A handle that does not keep the database open.
 #[derive(Clone)]
 pub(crate) struct WeakStorage(Weak<Inner>);
 
 impl WeakStorage {
-    /// The database, unless it has been closed.
+    /// Returns the database, or `None` if it is closed.
     pub(crate) fn upgrade(&self) -> Option<Storage> {
         self.0.upgrade().map(|inner| Storage { inner })
     }
 }
 
 struct Inner {
-    /// Present until dropped.
+    /// `None` only during `drop`.
     pending: Option<SyncSender<Pending>>,
     sync_thread: Option<thread::JoinHandle<()>>,
-    // Dropped in this order: whoever sees the channel close finds the database closed.
+    // Drop order matters: the database must close before `_closed` signals it.
     database: Arc<Database>,
     notes: Arc<Notes>,
-    /// RocksDB's number of the last write that is known to be durable.
+    /// RocksDB sequence number of the last durable write.
     durable: Arc<AtomicU64>,
     sync_times: Histogram,
     applied: Arc<AppliedTerms>,
-    /// Up to this term a restart makes up for votes that are not on the disk.
+    /// Highest term with a synced vote or reservation. Votes up to this term need no sync.
     reserved_term: Mutex<u64>,
     _closed: watch::Sender<()>,
     path: PathBuf,
@@ -128,11 +110,11 @@ struct Inner {
 }
 
 impl Drop for Inner {
-    /// Waits for the sync thread, so that the database is closed here and not while the process ends around it.
+    /// Joins the sync thread, so that closing the database does not race with process exit.
     fn drop(&mut self) {
         self.pending = None;
         if let Some(thread) = self.sync_thread.take() {
-            // A panic there has been reported by its own thread.
+            // The thread has already reported any panic.
             drop(thread.join());
         }
     }
@@ -145,15 +127,15 @@ impl std::fmt::Debug for Storage {
 }
 
 impl Storage {
-    /// Makes the database of a node that is about to become a member, and says in it whose it is. One without a vote, a log
-    /// and a snapshot is nobody's yet.
+    /// Creates the database of a joining node and records its owner. Reassigns an existing database that has no vote,
+    /// log or snapshot.
     ///
     /// # Errors
     ///
-    /// When it cannot be written, or somebody else has used it.
+    /// Fails if the database cannot be written, or another node has used it.
     pub fn create(path: &Path, cluster: ClusterId, node: NodeId) -> Result<Self, Error> {
         let storage = Self::open_with(path, true)?;
-        // Whoever made it and then died, before anybody counted on it, is given another number when it is tried again.
+        // A node that crashed before it became a member gets a new node id on the retry.
         if storage.is_unused()? {
             let mut options = rocksdb::WriteOptions::default();
             options.set_sync(true);
@@ -169,7 +151,7 @@ impl Storage {
     ///
     /// # Errors
     ///
-    /// When it is missing, damaged, in use or somebody else's.
+    /// Fails if the database is missing, damaged, in use, or belongs to another node or cluster.
     pub fn open(path: &Path, cluster: ClusterId, node: NodeId) -> Result<Self, Error> {
         if !path.join("CURRENT").exists() {
             return Err(Error::Missing { path: path.to_owned() });
@@ -179,13 +161,12 @@ impl Storage {
         Ok(storage)
     }
 
-    /// A receiver whose sender is dropped when the database has been closed.
+    /// Returns a receiver whose sender is dropped once the database is closed.
     #[must_use]
     pub fn closed(&self) -> watch::Receiver<()> {
         self.inner.closed.clone()
     }
 
-    /// A way to this database that does not keep it open.
     pub(crate) fn downgrade(&self) -> WeakStorage {
         WeakStorage(Arc::downgrade(&self.inner))
     }
@@ -204,7 +185,7 @@ impl Storage {
         options.set_max_total_wal_size(WAL_BYTES_MAX);
         options.set_max_background_jobs(2);
         options.set_keep_log_file_num(4);
-        // A log entry that a follower acknowledged must be found again: stop at a damaged WAL, never skip over it.
+        // Acknowledged entries must survive, so recovery fails on WAL damage instead of skipping it.
         options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::TolerateCorruptedTailRecords);
         let families = [LOG, META, SNAPSHOT].map(|name| {
             let mut family = Options::default();
@@ -217,7 +198,7 @@ impl Storage {
         let (sender, closed) = watch::channel(());
         let (pending, waiting) = sync_channel(SYNC_QUEUE);
         let notes = Arc::new(Notes::default());
-        // What was found has been moved into tables, which are durable.
+        // Recovery has flushed the WAL to tables, so all existing writes are durable.
         let durable = Arc::new(AtomicU64::new(database.latest_sequence_number()));
         let times = Histogram::new(exponential_buckets(0.000_5, 2.0, 14));
         let sync_thread = thread::Builder::new().name("raft-log-sync".into());
@@ -258,7 +239,7 @@ impl Storage {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Whether it holds nothing but, perhaps, whose it is.
+    /// Returns whether the database is empty, apart from its owner record.
     fn is_unused(&self) -> io::Result<bool> {
         for name in [LOG, META, SNAPSHOT] {
             for item in self.database().iterator_cf(&self.family(name), IteratorMode::Start) {
@@ -289,44 +270,44 @@ impl Storage {
         self.inner.database.cf_handle(name).expect("every family is opened with the database")
     }
 
-    /// A sealed value of the family `meta`.
+    /// Reads and decodes a value from the column family `meta`.
     pub(crate) fn get<T: DeserializeOwned>(&self, what: &'static str, key: &str) -> io::Result<Option<T>> {
         let value = self.database().get_cf(&self.family(META), key).map_err(|error| self.failed(what, &error))?;
         value.map(|sealed| format::open(what, &sealed).map_err(|error| self.damaged(META, key, &error))).transpose()
     }
 
-    /// Notes up to where the log is known to be committed.
+    /// Queues the commit index as a note.
     pub(crate) fn note_committed(&self, mark: DurableLogId) {
         self.note(COMMITTED, format::seal(&mark));
     }
 
-    /// Puts a value into the family `meta` some time soon.
+    /// Queues a deferred write to the column family `meta`.
     pub(crate) fn note(&self, key: &'static str, sealed: Vec<u8>) {
         self.inner.notes.put(key, sealed);
     }
 
-    /// Writes what was noted, without fsync.
+    /// Writes the pending notes without fsync.
     pub(crate) fn write_notes(&self) {
         self.inner.notes.write(self.database());
     }
 
-    /// Adds what was noted to what is about to be written.
+    /// Moves the pending notes into `batch`.
     pub(crate) fn write_notes_with(&self, batch: &mut WriteBatch) {
         self.inner.notes.write_with(self.database(), batch);
     }
 
-    /// How many writes of all that this database ever had are durable. It only grows, over every restart.
+    /// Returns the number of durable writes in this database's lifetime. It never decreases, even across restarts.
     pub(crate) fn durable_writes(&self) -> u64 {
         self.inner.durable.load(Ordering::Acquire)
     }
 
-    /// Up to where the log was last known to be committed.
+    /// Returns the last entry known to be committed.
     pub(crate) fn committed(&self) -> io::Result<Option<DurableLogId>> {
         self.write_notes();
         self.get(COMMITTED, COMMITTED)
     }
 
-    /// How long syncs take, in seconds.
+    /// Returns the histogram of sync times, in seconds.
     pub(super) fn sync_times(&self) -> Histogram {
         self.inner.sync_times.clone()
     }
@@ -335,12 +316,11 @@ impl Storage {
         self.inner.reserved_term.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What is applied here.
     pub(super) fn applied(&self) -> &Arc<AppliedTerms> {
         &self.inner.applied
     }
 
-    /// Puts a completion in line for the next fsync.
+    /// Queues a completion for the next fsync.
     pub(crate) fn sync(&self, pending: Pending) -> io::Result<()> {
         let ended = || io::Error::other("sync Raft log: its thread has ended");
         self.inner.pending.as_ref().ok_or_else(ended)?.send(pending).map_err(|_| ended())
@@ -353,13 +333,13 @@ impl Storage {
         receiver.await.map_err(|_| io::Error::other("sync Raft log: its thread has ended"))?
     }
 
-    /// RocksDB refused.
+    /// Adds the operation and path to a RocksDB error.
     pub(crate) fn failed(&self, what: &str, error: &rocksdb::Error) -> io::Error {
         let path = self.inner.path.display();
         io::Error::other(format!("{what} in {path}: {error}; check the disk"))
     }
 
-    /// A value does not decode.
+    /// Builds the error for a value that cannot be decoded.
     pub(crate) fn damaged(&self, family: &str, key: impl std::fmt::Display, error: &format::Error) -> io::Error {
         let path = self.inner.path.display();
         io::Error::other(format!(

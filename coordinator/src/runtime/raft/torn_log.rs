@@ -1,23 +1,22 @@
-//! What a power cut left of RocksDB's write-ahead log: a record that reached the disk only in part is cut off.
+//! Truncates RocksDB's write-ahead log at a record that a power failure left partly written.
 //!
-//! A sync covers everything that was written before it. A sector that never reached the disk therefore lies behind the
-//! last sync, and so does every record from that one on: this replica told nobody that it has any of them. Damage of
-//! another kind is left for RocksDB to refuse, since it may concern what was acknowledged.
+//! A sync covers all earlier writes. An unwritten sector and all later records therefore follow the last sync, and were
+//! never acknowledged. Other damage may affect acknowledged writes, so it is left for RocksDB to refuse.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The log is a list of blocks. A record is in one or several pieces, none of which crosses the end of a block.
+/// The WAL consists of blocks. A record has one or more fragments, and no fragment crosses a block boundary.
 const BLOCK_BYTES: usize = 32 << 10;
 
-/// In front of each piece: the masked checksum of all that follows it (4 bytes), the content's length (2), the kind (1).
+/// Fragment header: masked checksum of type and content (4 bytes), content length (2), type (1).
 const HEADER_BYTES: usize = 7;
 
-/// What a disk writes as a whole.
+/// Unit of atomic disk writes.
 const SECTOR_BYTES: usize = 512;
 
-/// Cuts the write-ahead log in the database's folder off where its last writes are torn.
+/// Truncates the WAL in `folder` at its first torn write.
 pub(super) fn cut_off(folder: &Path) -> io::Result<()> {
     let mut logs = logs(folder)?;
     for number in 0..logs.len() {
@@ -25,7 +24,7 @@ pub(super) fn cut_off(folder: &Path) -> io::Result<()> {
         let later = logs.split_off(number + 1);
         let torn = &logs[number];
         tracing::warn!(path = %torn.display(), end, "the last writes before a power cut are incomplete: they are cut off");
-        // The newest first: an interrupted cut leaves no hole.
+        // Truncate the newest file first, so that an interruption leaves no gap.
         for path in later.iter().rev() {
             shorten(path, 0)?;
         }
@@ -34,7 +33,7 @@ pub(super) fn cut_off(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The files of the write-ahead log, oldest first.
+/// Lists the WAL files, oldest first.
 fn logs(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(folder) {
         Ok(entries) => entries,
@@ -59,7 +58,7 @@ fn shorten(path: &Path, end: usize) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Where the first piece begins that is incomplete because a sector of it, or the one that it begins in, was not written.
+/// Returns the offset of the first fragment with an unwritten sector, or `None` if no torn write is found.
 fn torn_at(log: &[u8]) -> Option<usize> {
     let mut at = 0;
     while at + HEADER_BYTES <= log.len() {
@@ -73,7 +72,7 @@ fn torn_at(log: &[u8]) -> Option<usize> {
             return (!is_unwritten(content)).then_some(at);
         }
         let end = at + HEADER_BYTES + usize::from(u16::from_le_bytes([header[4], header[5]]));
-        // A piece beyond the end of the file is one that RocksDB drops by itself.
+        // RocksDB itself discards a fragment that extends past the end of the file.
         let checked = log.get(at + 6..end)?;
         if header[..4] != masked(checksum(checked)).to_le_bytes() {
             let sectors =
@@ -86,12 +85,12 @@ fn torn_at(log: &[u8]) -> Option<usize> {
     None
 }
 
-/// File systems show what was never written as zeros.
+/// Detects unwritten bytes, which file systems read as zeros.
 fn is_unwritten(bytes: &[u8]) -> bool {
     bytes.iter().all(|&byte| byte == 0)
 }
 
-/// RocksDB stores checksums in this form, since it takes checksums of data that contain some.
+/// Masks a checksum as RocksDB does, because checksummed data may itself contain checksums.
 fn masked(checksum: u32) -> u32 {
     checksum.rotate_right(15).wrapping_add(0xa282_ead8)
 }
@@ -123,7 +122,7 @@ const TABLE: [u32; 256] = {
 mod tests {
     use super::*;
 
-    /// One piece that holds these bytes.
+    /// Encodes `content` as a single fragment.
     fn piece(content: &[u8]) -> Vec<u8> {
         let checked = [&[1], content].concat();
         let length = u16::try_from(content.len()).expect("short");

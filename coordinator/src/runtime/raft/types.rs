@@ -1,4 +1,4 @@
-//! openraft's types with our parameters filled in.
+//! Aliases for openraft's types with Tidemill's type parameters.
 
 use bytes::Bytes;
 use openraft::vote::RaftLeaderId;
@@ -7,7 +7,7 @@ use super::member::Member;
 use crate::engine::replicated::{Command, Response};
 
 openraft::declare_raft_types!(
-    /// The parameters of our Raft: standard leader ids, so that a term has one leader at most.
+    /// Raft type parameters. Standard leader ids allow at most one leader per term.
     pub(crate) TypeConfig:
         D = Command,
         R = Response,

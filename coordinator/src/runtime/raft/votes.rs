@@ -1,7 +1,7 @@
-//! Votes, durable before an election is decided by them. A candidate waits a tenth of a second for votes, and many a disk
-//! needs longer for a sync. So a replica that would vote for a candidate reserves the term on its disk before it says so:
-//! after a restart it takes part in no election up to that term, whatever it had promised, and a vote in a reserved term needs
-//! no sync of its own.
+//! Persists votes, and reserves terms so that elections do not wait for the disk.
+//! A candidate waits 100 ms for votes, and many disks need longer for a sync. A replica therefore reserves the term on
+//! disk before it grants a pre-vote. After a restart, it grants no new vote up to that term. A vote in a reserved term
+//! thus needs no sync of its own.
 
 use std::io;
 
@@ -17,12 +17,12 @@ use crate::runtime::spawn::spawn;
 const VOTE: &str = "vote";
 
 impl Storage {
-    /// The newest vote. One that names this replica itself and no leader may only reserve its term.
+    /// Returns the newest vote. An uncommitted vote for this replica itself may be just a reservation.
     pub(super) fn vote(&self) -> io::Result<Option<Vote>> {
         Ok(self.get::<DurableVote>(VOTE, VOTE)?.map(Vote::from))
     }
 
-    /// Writes a vote; it outlives a power cut when this returns.
+    /// Writes a vote. On return, the vote or a reservation that covers its term is durable.
     pub(super) async fn save_vote(&self, vote: &Vote) -> io::Result<()> {
         if self.write_vote(vote, |written, term| written <= term)? {
             return Ok(());
@@ -31,16 +31,16 @@ impl Storage {
     }
 
     async fn reserve(&self, node: NodeId, term: u64) -> io::Result<()> {
-        // The replica itself is the one for whom it never votes by request.
+        // A reservation is a vote for this replica itself, which no other candidate can request.
         if self.write_vote(&Vote::new(term, node.0), |written, term| written < term)? {
             return Ok(());
         }
         self.sync_term(term).await
     }
 
-    /// Writes the vote if it may follow the term that is written. Whether its term is on the disk already.
+    /// Writes the vote if `may_follow(stored_term, term)` holds. Returns whether the vote's term is already durable.
     fn write_vote(&self, vote: &Vote, may_follow: impl Fn(u64, u64) -> bool) -> io::Result<bool> {
-        // Held while it is written: a reservation must never take the place of a vote.
+        // Hold the lock during the write, so that a reservation never overwrites a vote.
         let reserved = self.reserved_term();
         let term = vote.leader_id.term;
         let written = self.vote()?.map_or(0, |vote| vote.leader_id.term);
@@ -82,7 +82,8 @@ impl Reservations {
     ///
     /// # Cancel safety
     ///
-    /// The term is reserved by a task of its own: who asks again finds it done, however short its patience is.
+    /// A separate task makes the reservation and survives cancellation. Retries therefore succeed even with a short
+    /// time-out.
     pub(super) async fn reserve(&self, term: u64) -> io::Result<()> {
         let closed = || io::Error::other("reserve term: the log is closed");
         let storage = self.storage.upgrade().ok_or_else(closed)?;

@@ -1,4 +1,4 @@
-//! The storage under openraft's own suite, and on a disk that lost or damaged something.
+//! Tests of the storage: openraft's suite, and lost or damaged data.
 
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
