@@ -1,6 +1,6 @@
-//! The admin part of the HTTP port: Raft as it stands, the log, and the state's checksum, as JSON.
+//! HTTP admin routes that serve the Raft status, the log and the state checksum as JSON.
 //!
-//! Read-only. Observers such as a chaos harness compare what the replicas say.
+//! The routes are read-only. Observers such as the chaos harness use them to compare replicas.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::node::{Node, Replica};
 use crate::runtime::raft::LoggedEntry;
 use crate::runtime::replicated_log::ReplicatedLog;
 
-/// How many entries `/raftlog` gives unless told otherwise, and at most.
+/// Default number of entries that `/raftlog` returns.
 const ENTRIES: u64 = 1000;
 const ENTRIES_MAX: u64 = 10_000;
 
@@ -28,7 +28,7 @@ fn json_answer(value: &Value) -> Answer {
     Ok(([(CONTENT_TYPE, "application/json")], format!("{value}\n")))
 }
 
-/// Which entries: `from=N&limit=N`, both optional.
+/// The query `from=N&limit=N`. Both parameters are optional.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Range {
     from: u64,
@@ -57,7 +57,7 @@ fn replica(node: &Node) -> Result<Replica, Refusal> {
     node.replica().ok_or_else(waiting)
 }
 
-/// `/raft`: this replica, its log and what it knows of the others.
+/// Serves `/raft`: this replica's state, log positions and view of the membership.
 pub(super) async fn raft(State(node): State<Arc<Node>>) -> Answer {
     let replica = replica(&node)?;
     let log = &replica.log;
@@ -103,7 +103,7 @@ pub(super) async fn raft(State(node): State<Arc<Node>>) -> Answer {
     }))
 }
 
-/// `/raftlog?from=&limit=`: entries, a line of JSON each. The log begins after `purged_index` of `/raft`.
+/// Serves `/raftlog?from=&limit=`: one JSON line per entry. The log starts after `purged_index` of `/raft`.
 pub(super) async fn log(State(node): State<Arc<Node>>, RawQuery(query): RawQuery) -> Answer {
     let replica = replica(&node)?;
     let range = Range::parse(&query.unwrap_or_default())?;
@@ -116,7 +116,7 @@ pub(super) async fn log(State(node): State<Arc<Node>>, RawQuery(query): RawQuery
     Ok(([(CONTENT_TYPE, "application/jsonl")], text))
 }
 
-/// `/checksum`: the state's checksum and the index up to which it is applied; equal on all replicas at one index.
+/// Serves `/checksum`: the state checksum and applied index. Replicas at the same index have the same checksum.
 pub(super) async fn checksum(State(node): State<Arc<Node>>) -> Answer {
     let replica = replica(&node)?;
     let (applied_index, checksum) = replica.log.state().checksum();

@@ -1,7 +1,7 @@
-//! The backup file: everything that the cluster knows at one moment, and its blobs.
+//! The backup file: a snapshot of the replicated state, with all blobs.
 //!
-//! `magic | length of the header (4 bytes, big-endian) | header | state | blobs, one after the other | SHA-256 of all
-//! that is before`. Header and state are of `codec`, so that each carries its version.
+//! Layout: `magic | header length (4 bytes, big-endian) | header | state | blobs | SHA-256 of all preceding bytes`. The
+//! header and state use `codec`, so each carries its version.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -25,75 +25,54 @@ use crate::engine::replicated::ClusterState;
 use crate::runtime::codec;
 use crate::runtime::replicated_log::ReplicatedLog;
 
-/// What every backup file starts with.
 const MAGIC: &[u8; 16] = b"tidemill backup\n";
 const MAGIC_BYTES: u64 = 16;
 
-/// What its end is long.
+/// Length of the trailing SHA-256.
 const DIGEST_BYTES: u64 = 32;
 
-/// The state is sent in pieces of this size.
+/// Chunk size for sending the state.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// And the file is read in such pieces.
+/// Chunk size for reading the file.
 const READ_BYTES: u64 = 1 << 20;
 
-/// A header longer than this is none.
+/// A longer header counts as damaged.
 const HEADER_BYTES_MAX: u32 = 64 << 20;
 
-/// A backup that cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The disk says no.
     #[error("read backup {}: {source}; check the path and its permissions", path.display())]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// The system's reason.
-        source: io::Error,
-    },
-    /// It is no backup, or a part of one.
+    Io { path: PathBuf, source: io::Error },
+    /// The file is damaged, truncated or not a backup.
     #[error("read backup {}: {reason}; take another copy of it", path.display())]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        reason: String,
-    },
-    /// It is of a newer release, or not to be understood.
+    Damaged { path: PathBuf, reason: String },
+    /// The content is from a newer release or cannot be decoded.
     #[error("read backup {}: {source}", path.display())]
-    Codec {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: codec::Error,
-    },
+    Codec { path: PathBuf, source: codec::Error },
     /// A blob cannot be stored.
     #[error(transparent)]
     Blob(#[from] BlobError),
 }
 
-/// What stands in front of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// Whose it is.
     pub cluster: ClusterId,
-    /// Which coordinator wrote it.
+    /// The coordinator that wrote the backup.
     pub node: NodeId,
-    /// The term and the index up to which the log is contained.
+    /// That coordinator's term at the time of the backup.
     pub term: u64,
-    /// The index up to which the log is contained.
+    /// Last log index that the state includes.
     pub index: u64,
-    /// When it was written, by that coordinator's clock.
+    /// Time of the backup, by that coordinator's wall clock.
     pub written: Timestamp,
-    /// How long the state is.
     pub state_bytes: u64,
-    /// The blobs and their lengths, in their order.
+    /// Ids and byte lengths of the blobs, in file order.
     pub blobs: Vec<(BlobId, u64)>,
 }
 
 impl Node {
-    /// The file as messages.
+    /// Streams a backup file.
     pub(super) async fn backup(
         &self,
         view: &ReadView,
@@ -127,7 +106,7 @@ impl Node {
     }
 }
 
-/// All of the file but its end.
+/// Streams the file without its trailing digest.
 fn pieces(blobs: BlobStore, header: Header, state: Bytes) -> impl Stream<Item = Result<Bytes, Status>> + Send {
     let mut head = MAGIC.to_vec();
     let encoded = codec::encode(&header);
@@ -145,7 +124,7 @@ fn pieces(blobs: BlobStore, header: Header, state: Bytes) -> impl Stream<Item = 
     stream::iter(std::iter::once(Ok(Bytes::from(head))).chain(state_pieces)).chain(stored)
 }
 
-/// The same, with the digest of all of it at its end.
+/// Appends the SHA-256 of all chunks to the stream.
 fn sealed(
     pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
 ) -> impl Stream<Item = Result<Bytes, Status>> + Send {
@@ -162,23 +141,21 @@ fn sealed(
     })
 }
 
-/// A backup file that is whole.
+/// A backup file with a verified checksum.
 #[derive(Debug)]
 pub struct Backup {
-    /// What it says of itself.
     pub header: Header,
-    /// The state.
     pub state: ClusterState,
     path: PathBuf,
     reader: BufReader<File>,
 }
 
 impl Backup {
-    /// Checks a whole file, then reads all but its blobs.
+    /// Verifies the whole file, then reads the header and state.
     ///
     /// # Errors
     ///
-    /// When it is no backup, is damaged or of a newer release.
+    /// Fails if the file is not a backup, is damaged, or is from a newer release.
     pub fn open(path: &Path) -> Result<Self, Error> {
         let io = |source| Error::Io { path: path.to_owned(), source };
         let damaged = |reason: &str| Error::Damaged { path: path.to_owned(), reason: reason.to_owned() };
@@ -217,11 +194,11 @@ impl Backup {
         Ok(Self { header, state, path: path.to_owned(), reader })
     }
 
-    /// Stores its blobs.
+    /// Copies the backup's blobs into `store`.
     ///
     /// # Errors
     ///
-    /// When the disk says no, or one is not what its id says.
+    /// Fails on an I/O error, or if a blob's hash differs from its id.
     pub async fn store_blobs(&mut self, store: &BlobStore) -> Result<(), Error> {
         for &(blob, size) in &self.header.blobs {
             let mut rest = size;

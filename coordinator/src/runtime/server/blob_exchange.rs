@@ -1,5 +1,6 @@
-//! Blobs between coordinators: on a majority before they count, fetched where they are missing, swept when nobody
-//! refers to them.
+//! Blob replication between coordinators.
+//! A blob is copied to a majority before its registration. Missing blobs are fetched, and unreferenced blobs are
+//! deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,22 +22,22 @@ use crate::runtime::raft::{Member, peer_channel};
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::spawn::spawn;
 
-/// The key under which a call about blobs names its cluster.
+/// Metadata key for a blob call's cluster.
 const CLUSTER_METADATA: &str = "tidemill-cluster-bin";
 
-/// The key under which it names the node that it is for: an address may have changed hands.
+/// Metadata key for a blob call's target node, because another node may have taken over the address.
 const NODE_METADATA: &str = "tidemill-node";
 
-/// How long a replica that is asked for its blobs waits until it knows of all that it is asked for.
+/// Time that a blob sync waits for the requested log index to be applied.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often the folder is compared with the replicated state.
+/// Interval between comparisons of the blob folder with the replicated state.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
-/// A file nobody refers to is kept this long: its registration may still be on its way.
+/// Retention time of an unreferenced blob, whose registration may still be pending.
 const UNREGISTERED_AGE_MAX: Duration = Duration::from_secs(3600);
 
-/// A copy that has made no progress for this long is given up.
+/// Time without progress after which a copy is cancelled.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl From<Error> for Status {
@@ -45,7 +46,7 @@ impl From<Error> for Status {
         match error {
             Error::TooLarge { .. } | Error::Hash { .. } => refusal::user(message),
             Error::Io { .. } | Error::Folder { .. } => {
-                // The caller cannot mend it.
+                // Log the error here, because the caller cannot fix it.
                 tracing::error!("{message}");
                 refusal::internal(message)
             }
@@ -53,7 +54,7 @@ impl From<Error> for Status {
     }
 }
 
-/// Why an upload is not taken: its sender's fault, or the store's.
+/// A failed upload, by the side at fault.
 pub(super) enum Refused {
     Sender(Status),
     Store(Error),
@@ -80,7 +81,8 @@ impl From<Refused> for Status {
     }
 }
 
-/// Takes an upload; which blob it is and its length. Bytes that are here already are not waited for.
+/// Receives an upload, and returns the blob's id and length. If the blob already exists, returns immediately with
+/// length `None`.
 pub(super) async fn receive(
     store: &BlobStore,
     mut inbound: Streaming<pb::BlobChunk>,
@@ -98,7 +100,7 @@ pub(super) async fn receive(
     Ok((blob, Some(writer.finish().await?)))
 }
 
-/// A blob as messages, the first with its id.
+/// Converts a blob's chunks to messages. The first message carries the id.
 pub(super) fn chunks(
     blob: BlobId,
     pieces: impl Stream<Item = Result<Bytes, Error>> + Send + 'static,
@@ -118,7 +120,7 @@ async fn push(store: BlobStore, blob: BlobId, to: (ClusterId, NodeId), member: M
         return Err(refusal::internal(format!("push blob {blob}: it is gone")));
     };
     let mut client = client(&member)?;
-    // A file that turns out to be damaged ends the stream early, and the receiver's hash refuses what it has.
+    // A damaged file ends the stream, and the receiver's hash check then refuses the data.
     let request = chunks(blob, pieces)
         .take_while(|chunk| std::future::ready(chunk.is_ok()))
         .filter_map(|chunk| std::future::ready(chunk.ok()));
@@ -136,7 +138,7 @@ async fn fetch_from(store: &BlobStore, blob: BlobId, from: (ClusterId, NodeId), 
     Ok(())
 }
 
-/// A request that says for which cluster and node it is; a stream of pieces has no envelope for it.
+/// Puts the target cluster and node into a request's metadata, because blob streams have no envelope.
 fn addressed<T>(message: T, (cluster, node): (ClusterId, NodeId)) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert(NODE_METADATA, MetadataValue::<Ascii>::from(node.0));
@@ -144,7 +146,7 @@ fn addressed<T>(message: T, (cluster, node): (ClusterId, NodeId)) -> Request<T> 
     request
 }
 
-/// Refuses a request for another cluster or node, or for none.
+/// Refuses a request unless it names this cluster and node.
 pub(super) fn check_cluster<T>(request: &Request<T>, replica: &Replica) -> Result<(), Status> {
     let named = request.metadata().get_bin(CLUSTER_METADATA).and_then(|named| named.to_bytes().ok());
     let node = request.metadata().get(NODE_METADATA).and_then(|node| node.to_str().ok());
@@ -169,7 +171,7 @@ impl Node {
         members
     }
 
-    /// Copies a blob that is here until a majority has it; who has it then. The other copies go on.
+    /// Copies a local blob to all peers. Returns the holders once they form a majority; the remaining copies continue.
     pub(super) async fn replicate_blob(&self, replica: &Replica, blob: BlobId) -> Result<BTreeSet<NodeId>, Status> {
         let peers = self.peers(replica);
         let (sender, mut results) = mpsc::channel(peers.len().max(1));
@@ -179,14 +181,14 @@ impl Node {
             let to = (replica.cluster, node);
             spawn("push-blob", async move {
                 let pushed = push(store, blob, to, member).await;
-                // The receiver has gone when a majority was reached without this one.
+                // The receiver is dropped once a majority has the blob.
                 let _ = sender.send((node, pushed)).await;
             });
         }
         drop(sender);
         let mut holders = BTreeSet::from([replica.node]);
         let mut failures = Vec::new();
-        // Learners get a copy too, but only voters count; who they are is looked up again with each answer.
+        // Learners get a copy too, but only voters count. The voters may change between responses.
         while !has_majority(&replica.log.voters(), &holders) {
             match results.recv().await {
                 Some((node, Ok(()))) => drop(holders.insert(node)),
@@ -202,7 +204,7 @@ impl Node {
         Ok(holders)
     }
 
-    /// Makes sure that a registered blob is here, from whichever peer has it.
+    /// Fetches a registered blob from a peer, unless it exists locally.
     pub(super) async fn obtain_blob(&self, replica: &Replica, blob: BlobId) -> Result<(), Status> {
         if self.blobs().contains(blob) {
             return Ok(());
@@ -210,7 +212,7 @@ impl Node {
         let registered = replica.log.state().read(|state| state.blobs.get(&blob).map(|blob| blob.holders.clone()));
         let Some(holders) = registered else {
             if replica.leader.borrow().is_none() {
-                // Its registration may not have reached this follower yet.
+                // The registration may not have reached this follower yet.
                 return Err(self.not_leading());
             }
             let message = format!("read blob {blob}: it has not been uploaded");
@@ -229,7 +231,7 @@ impl Node {
         Err(refusal::internal(format!("read blob {blob}: no coordinator could give it ({reasons}); try again")))
     }
 
-    /// Fetches every blob registered up to a log index that is missing here; which ones could not be had, and why.
+    /// Fetches all missing blobs registered up to log index `index`. Returns the failed blobs with their reasons.
     pub(super) async fn fetch_missing_blobs(&self, replica: &Replica, index: u64) -> Result<Vec<String>, Status> {
         let mut applied = replica.log.state().applied_index();
         let reached = async { applied.wait_for(|applied| *applied >= index).await.is_ok() };
@@ -246,11 +248,11 @@ impl Node {
         Ok(missing)
     }
 
-    /// Fetches registered blobs that are missing here, and removes old files that nothing refers to.
+    /// Fetches missing registered blobs, and removes old unreferenced files.
     ///
     /// # Errors
     ///
-    /// When the folder cannot be read.
+    /// Fails if the folder cannot be read or a file cannot be removed.
     pub async fn sweep_blobs(&self) -> Result<(), Error> {
         let Some(replica) = self.replica() else { return Ok(()) };
         let registered: BTreeSet<BlobId> = replica.log.state().read(|state| state.blobs.keys().copied().collect());
@@ -272,7 +274,7 @@ impl Node {
         Ok(())
     }
 
-    /// The blob's messages, fetched from a peer first when it is not here.
+    /// Streams a blob, after fetching it from a peer if necessary.
     pub(super) async fn blob_chunks(
         &self,
         replica: &Replica,
@@ -289,7 +291,7 @@ fn has_majority(voters: &BTreeSet<NodeId>, holders: &BTreeSet<NodeId>) -> bool {
     voters.intersection(holders).count() > voters.len() / 2
 }
 
-/// Has another replica fetch what it lacks of the blobs registered so far; what it could not get.
+/// Asks another replica to fetch its missing blobs. Returns the failed blobs with their reasons.
 pub(super) async fn ask_to_sync(replica: &Replica, node: NodeId, member: &Member) -> Result<Vec<String>, Status> {
     let registered = *replica.log.state().applied_index().borrow();
     let frame = replica.log.message_to(node, &registered);
@@ -297,7 +299,7 @@ pub(super) async fn ask_to_sync(replica: &Replica, node: NodeId, member: &Member
     Ok(replica.log.message_from::<Vec<String>>("answer about blobs", answer)?.1)
 }
 
-/// Sweeps until the process ends.
+/// Sweeps periodically until the coordinator stops.
 pub(super) async fn sweep_regularly(node: Arc<Node>) {
     let mut stopping = node.stopping();
     loop {

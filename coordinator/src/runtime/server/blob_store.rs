@@ -16,54 +16,30 @@ use uuid::Uuid;
 
 use crate::runtime::clock::Clock;
 
-/// Uploads at a time; each holds a temporary file that may grow to `blob.max-size`. Others wait.
+/// Maximum number of concurrent uploads; further uploads wait. Each holds a temporary file of up to `blob.max-size`.
 const PARALLEL_UPLOADS: usize = 8;
 
-/// A blob is read, hashed and sent in pieces of this size.
+/// Chunk size for reading, hashing and sending a blob.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Half-written files start with this; they are removed at the next start.
+/// Name prefix of incomplete files, which are removed at the next start.
 const TEMPORARY: &str = "upload-";
 
-/// Why a blob is not stored or read.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is larger than allowed.
     #[error("store blob {blob}: it has more than {limit} bytes; raise blob.max-size on every coordinator")]
     TooLarge {
-        /// Which.
         blob: BlobId,
         /// `blob.max-size`.
         limit: u64,
     },
-    /// Its bytes are not what its id says.
+    /// The content's hash differs from the blob id.
     #[error("check blob {blob}: its bytes have the hash {actual}; they were damaged on the way, send it again")]
-    Hash {
-        /// Which.
-        blob: BlobId,
-        /// What its bytes are.
-        actual: BlobId,
-    },
-    /// The disk says no.
+    Hash { blob: BlobId, actual: BlobId },
     #[error("{action} blob {blob} in {}: {source}; check the disk", path.display())]
-    Io {
-        /// What was tried.
-        action: &'static str,
-        /// With which.
-        blob: BlobId,
-        /// Where.
-        path: PathBuf,
-        /// The system's reason.
-        source: io::Error,
-    },
-    /// The folder itself.
+    Io { action: &'static str, blob: BlobId, path: PathBuf, source: io::Error },
     #[error("open blob folder {}: {source}; check the disk", path.display())]
-    Folder {
-        /// Where.
-        path: PathBuf,
-        /// The system's reason.
-        source: io::Error,
-    },
+    Folder { path: PathBuf, source: io::Error },
 }
 
 /// The folder of blobs. Cheap to clone.
@@ -72,16 +48,16 @@ pub struct BlobStore {
     path: PathBuf,
     size_max: u64,
     uploads: Arc<Semaphore>,
-    /// Held while a file's age decides about it, or changes.
+    /// Lock for checking or updating a file's modification time.
     ages: Arc<Mutex<()>>,
 }
 
 impl BlobStore {
-    /// Opens the folder and removes what interrupted uploads left.
+    /// Opens the folder and removes the files of interrupted uploads.
     ///
     /// # Errors
     ///
-    /// When the folder cannot be used.
+    /// Fails if the folder cannot be created, read or cleaned.
     pub fn open(path: &Path, size_max: u64) -> Result<Self, Error> {
         let failed = |source| Error::Folder { path: path.to_owned(), source };
         create_folder(path).map_err(failed)?;
@@ -99,35 +75,34 @@ impl BlobStore {
         })
     }
 
-    /// Whether the blob is here.
     #[must_use]
     pub fn contains(&self, blob: BlobId) -> bool {
         self.file(blob).is_file()
     }
 
-    /// Whether the blob is here; if so it is as good as stored just now, since its registration may be on its way.
+    /// Resets a blob's age, because its registration may be pending. Returns whether the blob exists and was renewed.
     #[must_use]
     pub fn renew(&self, blob: BlobId) -> bool {
         let now = SystemTime::UNIX_EPOCH + Duration::from_millis(Clock::default().wall().0);
         let _ages = self.ages.lock().unwrap_or_else(PoisonError::into_inner);
-        // One that belongs to another user cannot be renewed: it is stored again.
+        // Another user's file cannot be renewed, so the blob is stored again.
         File::open(self.file(blob)).and_then(|file| file.set_modified(now)).is_ok()
     }
 
-    /// The length of a blob that is here.
+    /// Returns a stored blob's length in bytes.
     ///
     /// # Errors
     ///
-    /// When the file cannot be read.
+    /// Fails if the file cannot be read.
     pub fn size(&self, blob: BlobId) -> Result<u64, Error> {
         fs::metadata(self.file(blob)).map(|metadata| metadata.len()).map_err(self.io("read", blob))
     }
 
-    /// Every blob that is here.
+    /// Lists the stored blobs.
     ///
     /// # Errors
     ///
-    /// When the folder cannot be read.
+    /// Fails if the folder cannot be read.
     pub fn list(&self) -> Result<Vec<BlobId>, Error> {
         let failed = |source| Error::Folder { path: self.path.clone(), source };
         let mut blobs = Vec::new();
@@ -137,15 +112,15 @@ impl BlobStore {
         Ok(blobs)
     }
 
-    /// Removes a blob that was stored longer ago than `age`; whether it was.
+    /// Removes a blob if it is older than `age`. Returns whether it was removed.
     ///
     /// # Errors
     ///
-    /// When the file cannot be removed.
+    /// Fails if the file cannot be removed.
     pub fn remove_older(&self, blob: BlobId, age: Duration) -> Result<bool, Error> {
         let _ages = self.ages.lock().unwrap_or_else(PoisonError::into_inner);
         let stored = fs::metadata(self.file(blob)).and_then(|metadata| metadata.modified());
-        // A clock that was set back makes a file from the future: as good as new.
+        // After the clock is set back, a file may be dated in the future. Such a file counts as new.
         let older = stored.is_ok_and(|stored| stored.elapsed().is_ok_and(|stored| stored > age));
         if older {
             self.remove(blob)?;
@@ -153,11 +128,11 @@ impl BlobStore {
         Ok(older)
     }
 
-    /// Removes a blob; one that is not here is fine.
+    /// Removes a blob if it exists.
     ///
     /// # Errors
     ///
-    /// When the file cannot be removed.
+    /// Fails if the file cannot be removed.
     pub fn remove(&self, blob: BlobId) -> Result<(), Error> {
         match fs::remove_file(self.file(blob)) {
             Err(source) if source.kind() != io::ErrorKind::NotFound => Err(self.io("remove", blob)(source)),
@@ -165,11 +140,11 @@ impl BlobStore {
         }
     }
 
-    /// Begins to store a blob, when fewer than the allowed number are under way.
+    /// Waits for an upload permit, then starts storing a blob.
     ///
     /// # Errors
     ///
-    /// When no file can be made.
+    /// Fails if the temporary file cannot be created.
     pub async fn begin(&self, blob: BlobId) -> Result<BlobWriter, Error> {
         let permit = Arc::clone(&self.uploads).acquire_owned().await.expect("the semaphore is never closed");
         let temporary = self.path.join(format!("{TEMPORARY}{}", Uuid::new_v4().simple()));
@@ -179,11 +154,12 @@ impl BlobStore {
         Ok(BlobWriter { store: self.clone(), blob, upload: Some(upload), temporary, _permit: permit })
     }
 
-    /// The blob's pieces, if it is here. A damaged one ends in an error and is removed, so that it is fetched anew.
+    /// Streams a blob, or returns `None` if it is missing. A damaged blob ends with an error and is removed, so that it
+    /// is fetched again.
     ///
     /// # Errors
     ///
-    /// When the file cannot be opened.
+    /// Fails if the file cannot be opened.
     pub fn read(&self, blob: BlobId) -> Result<Option<impl Stream<Item = Result<Bytes, Error>> + Send + use<>>, Error> {
         let file = match File::open(self.file(blob)) {
             Ok(file) => file,
@@ -232,7 +208,7 @@ struct Upload {
     size_bytes: u64,
 }
 
-/// Removed when it is dropped; after the rename there is nothing to remove.
+/// A file that is removed on drop, unless it has been renamed.
 #[derive(Debug)]
 struct TemporaryFile {
     path: PathBuf,
@@ -240,12 +216,12 @@ struct TemporaryFile {
 
 impl Drop for TemporaryFile {
     fn drop(&mut self) {
-        // What cannot be removed now is removed at the next start.
+        // If this fails, the next start removes the file.
         let _ = fs::remove_file(&self.path);
     }
 }
 
-/// A blob on its way to the disk; dropping it leaves nothing behind.
+/// An upload in progress. Dropping it removes the temporary file.
 #[derive(Debug)]
 pub struct BlobWriter {
     store: BlobStore,
@@ -256,11 +232,11 @@ pub struct BlobWriter {
 }
 
 impl BlobWriter {
-    /// Writes the next piece.
+    /// Writes the next chunk.
     ///
     /// # Errors
     ///
-    /// When the blob gets too large or the disk refuses.
+    /// Fails if the blob exceeds the size limit, or on an I/O error.
     pub async fn write(&mut self, piece: Bytes) -> Result<(), Error> {
         let io = self.store.io("write", self.blob);
         let Some(mut upload) = self.upload.take() else { return Err(io(io::Error::other("it has failed before"))) };
@@ -276,11 +252,11 @@ impl BlobWriter {
         Ok(())
     }
 
-    /// Checks the hash, makes the blob durable and visible; its length.
+    /// Verifies the hash, then syncs and publishes the blob. Returns its length in bytes.
     ///
     /// # Errors
     ///
-    /// When the bytes are not the blob's, or the disk refuses.
+    /// Fails if the hash differs from the blob id, or on an I/O error.
     pub async fn finish(mut self) -> Result<u64, Error> {
         let io = self.store.io("finish", self.blob);
         let Some(upload) = self.upload.take() else { return Err(io(io::Error::other("it has failed before"))) };
@@ -301,7 +277,7 @@ impl BlobWriter {
     }
 }
 
-/// Runs file work where it blocks nobody.
+/// Runs file I/O on the blocking thread pool.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
 }

@@ -1,8 +1,8 @@
-//! `InitCluster`: one cluster out of waiting coordinators, once.
+//! `InitCluster`: forms a cluster from waiting coordinators, exactly once.
 //!
-//! Directories are adopted one after the other in the order of their names, so that of two rival runs the one that
-//! adopts the first directory wins, and the other has adopted none. A run that is interrupted is finished by the
-//! next one: whatever cluster id the directories hold already is taken.
+//! Directories are adopted sequentially, in coordinator name order. Of two concurrent runs, the run that adopts the
+//! first directory wins, and the other adopts none. A retry completes an interrupted run, using the cluster id that the
+//! directories already hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,137 +19,114 @@ use super::node::{self, Node};
 use crate::runtime::raft::{self, Member, peer_channel};
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 
-/// How long a coordinator may take to say who it is.
+/// Time limit for one `Identify` or `Adopt` call.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a coordinator that was there a moment ago may fail to answer before its adoption is given up, and how
-/// soon it is asked again.
+/// Total time for which an unanswered adoption is retried.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(20);
 const ADOPTION_RETRY: Duration = Duration::from_millis(200);
 
-/// How long the first election may take.
+/// Time limit for the first election.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why there is no cluster yet.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Some are silent.
+    /// Some coordinators of `coordinator.join` could not be identified.
     #[error("make cluster: {missing}; repeat when every coordinator of coordinator.join answers")]
     Missing {
-        /// Their addresses and why.
+        /// Addresses and failure reasons.
         missing: String,
     },
-    /// This coordinator would not be a part.
     #[error("make cluster: coordinator.join ({join}) does not name this coordinator ({own}); add it everywhere")]
     NotListed {
-        /// What is listed.
         join: String,
-        /// This one's Raft address.
+        /// This coordinator's Raft address.
         own: String,
     },
-    /// The caller knows more coordinators than would be in the cluster.
+    /// The client knows more coordinators than the cluster would have.
     #[error(
         "make cluster: {known} coordinators were given, and this one, {own}, would make a cluster of {count} (coordinator.join: \
          {join}), so that jobs were lost with it; set coordinator.join to the Raft addresses of all of them on each of them, \
          start them again and repeat; for a cluster of {count} give no others"
     )]
     Fewer {
-        /// How many the caller gave.
+        /// Number of coordinators that the client knows.
         known: u32,
-        /// This one's Raft address.
+        /// This coordinator's Raft address.
         own: String,
-        /// How many there would be.
         count: usize,
-        /// What is listed.
         join: String,
     },
-    /// Names are how people tell them apart.
+    /// Names must be unique, because administrators refer to coordinators by name.
     #[error("make cluster: two coordinators are named {name:?}; give each its own coordinator.name")]
     SameName {
-        /// The name.
         name: String,
     },
-    /// They are of several clusters.
+    /// The data directories belong to different clusters.
     #[error("make cluster: {described}; use directories of one cluster, or empty ones")]
     SeveralClusters {
-        /// Who is of which.
+        /// Each coordinator's name and cluster.
         described: String,
     },
-    /// One refuses.
     #[error("make cluster: {name} refuses to become node {node} of cluster {cluster}: {reason}")]
     Refused {
-        /// Its name.
         name: String,
-        /// What it should become.
         node: NodeId,
-        /// Of which cluster.
         cluster: ClusterId,
-        /// Why not.
         reason: String,
     },
-    /// One does not answer any more.
+    /// A coordinator stopped responding after it was identified.
     #[error(
         "make cluster: {name} did not answer for {ADOPTION_TIMEOUT:?} when it was to become node {node} of cluster \
          {cluster} ({reason}); it may have become it all the same: see that it runs, then repeat"
     )]
     NoAnswer {
-        /// Its name.
         name: String,
-        /// What it should become.
         node: NodeId,
-        /// Of which cluster.
         cluster: ClusterId,
-        /// What happened last.
+        /// The last call's error.
         reason: String,
     },
-    /// It is made, without this directory.
+    /// The cluster already exists, and this directory is not a member.
     #[error(
         "make cluster: cluster {cluster} is made already and this coordinator's directory is empty; an empty directory \
          must not take a member's number, since it has forgotten that member's votes; run `tidemill cluster replace {name} \
          {address}` if it was a member, else `tidemill cluster add {address}`"
     )]
     NotAMember {
-        /// The cluster.
         cluster: ClusterId,
         /// This coordinator's name.
         name: String,
-        /// Its Raft address.
+        /// This coordinator's Raft address.
         address: String,
     },
-    /// The first election takes too long.
     #[error("make cluster {cluster}: it is made, but has no leader yet; see the coordinators' logs, then repeat")]
     NoLeader {
-        /// The cluster.
         cluster: ClusterId,
     },
-    /// Something failed here.
     #[error(transparent)]
     Node(#[from] node::Error),
-    /// The log failed here.
     #[error(transparent)]
     Raft(#[from] raft::Error),
 }
 
-/// Why a coordinator did not say who it is.
+/// A failed `Identify` call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unidentified {
-    /// It is not there, or in no state to say.
+    /// The coordinator is unreachable, or its response is unusable.
     #[error("no answer from {address} ({reason}): start it")]
     Silent {
-        /// Who was asked.
         address: String,
-        /// What came instead.
         reason: String,
     },
-    /// Something else listens there: its port for clients, most likely.
+    /// Another service listens at the address, most likely the client port.
     #[error("{address} answers, but not to coordinators: give its Raft address (coordinator.raft.port)")]
     NotRaft {
-        /// Who was asked.
         address: String,
     },
 }
 
-/// A coordinator that said who it is.
+/// A coordinator's response to `Identify`.
 #[derive(Debug, Clone)]
 pub(super) struct Identified {
     pub(super) dialled: String,
@@ -157,17 +134,17 @@ pub(super) struct Identified {
     pub(super) directory: DirectoryId,
     pub(super) belongs: Option<(ClusterId, NodeId)>,
     pub(super) initialized: bool,
-    /// Which run of its process; 0: it is no member, or of a release that does not say.
+    /// Id of the process run; 0 for a non-member, or a release that does not send it.
     pub(super) run: u64,
 }
 
 impl Node {
-    /// Makes one cluster of the coordinators in `coordinator.join`, or says which one they are already. The caller knows so
-    /// many coordinators, and wants no cluster of fewer.
+    /// Forms a cluster from the coordinators in `coordinator.join`, or returns their existing cluster. Refuses to form
+    /// a cluster with fewer than `known` members.
     ///
     /// # Errors
     ///
-    /// When not all of them can be made members; repeating it goes on where it ended.
+    /// Fails if any coordinator cannot become a member. A retry resumes the work.
     pub async fn init_cluster(&self, known: u32) -> Result<ClusterId, Error> {
         if let Some(replica) = self.replica().filter(|replica| !replica.log.members().is_empty()) {
             return self.await_leader(replica.cluster).await;
@@ -177,7 +154,8 @@ impl Node {
             Some(cluster) => cluster,
             None => self.plan_cluster(ClusterId(Uuid::new_v4())).await?,
         };
-        // A made cluster has votes behind it: an empty directory that adopted an old number would have forgotten its own.
+        // Members of an initialized cluster have voted. An empty directory with an old node id would lack that node's
+        // votes.
         if found.iter().any(|coordinator| coordinator.initialized) {
             return self.await_leader(cluster).await;
         }
@@ -239,7 +217,7 @@ impl Node {
     }
 }
 
-/// Asks one coordinator who it is.
+/// Requests a coordinator's identity.
 pub(super) async fn identify(address: &str) -> Result<Identified, Unidentified> {
     let failed = |reason: String| Unidentified::Silent { address: address.to_owned(), reason };
     let channel = peer_channel(address).map_err(|error| failed(error.to_string()))?;
@@ -273,7 +251,7 @@ fn identified(address: &str, answer: pb::IdentifyResponse) -> Result<Identified,
     Ok(Identified { dialled: address.to_owned(), member, directory, belongs, initialized, run })
 }
 
-/// The one cluster that they belong to, if any does.
+/// Returns the coordinators' common cluster, or `None` if no directory has been adopted.
 fn agreed_cluster(found: &[Identified]) -> Result<Option<ClusterId>, Error> {
     let clusters: BTreeSet<ClusterId> = found.iter().filter_map(|c| c.belongs).map(|(cluster, _)| cluster).collect();
     if clusters.len() > 1 {
@@ -286,7 +264,7 @@ fn agreed_cluster(found: &[Identified]) -> Result<Option<ClusterId>, Error> {
     Ok(clusters.into_iter().next())
 }
 
-/// Numbers from 1 in the order of names.
+/// Assigns node ids from 1, in name order.
 fn allot(found: &[Identified]) -> Result<BTreeMap<NodeId, Identified>, Error> {
     let mut by_name = BTreeMap::new();
     for coordinator in found {
@@ -298,8 +276,8 @@ fn allot(found: &[Identified]) -> Result<BTreeMap<NodeId, Identified>, Error> {
     Ok((1..).map(NodeId).zip(by_name.into_values()).collect())
 }
 
-/// Makes a coordinator's directory a member. Repeated while the coordinator does not answer: it may have been adopted
-/// by a call whose answer was lost, and adopting it again is harmless.
+/// Makes a coordinator's directory a member. Retries unanswered calls: only the response may have been lost, and
+/// adoption is idempotent.
 pub(super) async fn adopt(coordinator: &Identified, cluster: ClusterId, node: NodeId) -> Result<(), Error> {
     let name = coordinator.member.name.clone();
     let mut last = Status::unavailable("it was not asked");
@@ -331,7 +309,7 @@ async fn ask_to_adopt(coordinator: &Identified, cluster: ClusterId, node: NodeId
     answer.map_err(|_| Status::deadline_exceeded("silent"))?.map(drop)
 }
 
-/// Whether the transport failed, and not the coordinator refused.
+/// Returns whether the error is a transport failure rather than a refusal.
 fn may_pass(status: &Status) -> bool {
     convert::error_detail(status).is_none()
         && matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown)

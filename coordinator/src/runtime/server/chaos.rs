@@ -1,5 +1,4 @@
-//! The operations of the chaos harness: the way of every other request, for histories that show whether it is
-//! linearizable.
+//! Operations for the chaos harness. They use the normal request path, so their histories test its linearizability.
 
 use tidemill_proto::convert::Error as ConvertError;
 use tidemill_proto::pb;
@@ -13,7 +12,7 @@ use crate::engine::replicated::{ChaosAnswer, ChaosCommand};
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
 
-/// Carries an operation out on the leader here.
+/// Executes an operation on this leader.
 pub(super) async fn serve(
     node: &Node,
     (replica, handle): (Replica, LeaderHandle),

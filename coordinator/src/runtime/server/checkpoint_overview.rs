@@ -1,4 +1,4 @@
-//! A job's checkpoints as clients see them: what is replicated, and what the leader observes.
+//! A job's checkpoint overview for clients, from the replicated state and the leader's observations.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::engine::leader::{CheckpointActivity, CheckpointFailure, PendingObserv
 use crate::engine::replicated::JobState;
 use crate::runtime::replicated_log::ReplicatedLog;
 
-/// None: the job takes none.
+/// Builds the overview, or returns `None` if the job has checkpointing disabled.
 pub(super) fn checkpoint_overview(
     replica: &Replica,
     state: &JobState,

@@ -1,4 +1,4 @@
-//! The service for clients and the command line: convert, call, convert.
+//! The gRPC service for clients and the command line.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,16 +28,15 @@ use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::spawn::spawn;
 
-/// Attempts' states and progress are not replicated: a watched job is looked at so often for them.
+/// Poll interval for a watched job's attempt states and progress, which are not replicated.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Versions of a job's details that wait for a slow reader.
+/// Number of job updates buffered for a slow reader.
 const WATCH_QUEUE: usize = 4;
 
-/// The largest job specification: it becomes one log entry, and is sent with each deployment.
+/// Maximum size of a job spec, which becomes one log entry and is sent with each deployment.
 const SPEC_BYTES_MAX: usize = 1 << 20;
 
-/// The services' view of a node.
 #[derive(Clone)]
 pub(super) struct ClientService {
     node: Arc<Node>,
@@ -83,7 +82,7 @@ impl ClientService {
     }
 }
 
-/// Whether two answers say the same of a job, whenever and by whom they were given.
+/// Compares job details, ignoring read metadata and the newest checkpoint's age.
 fn same(one: &pb::JobDetails, other: &pb::JobDetails) -> bool {
     let timeless = |details: &pb::JobDetails| {
         let checkpoints = details.checkpoints.clone();
@@ -149,7 +148,7 @@ impl pb::client_server::Client for ClientService {
             let service = self.clone();
             spawn("watch-job", async move {
                 if let Err(status) = service.watch(job, view, details, &sender).await {
-                    // The reader may have gone.
+                    // The client may have disconnected.
                     let _ = sender.send(Err(status)).await;
                 }
             });

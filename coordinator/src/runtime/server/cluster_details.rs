@@ -1,4 +1,4 @@
-//! The cluster as clients see it: its coordinators, and what the leader knows of its task managers.
+//! The cluster status for clients: coordinators, and the leader's view of the task managers.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::engine::leader::TaskManagerObservation;
 use crate::engine::replicated::Takeover;
 use crate::runtime::replicated_log::ReplicatedLog;
 
-/// Everything about the cluster that the answering coordinator knows.
+/// Builds the cluster status from this coordinator's view.
 pub(super) async fn cluster_status(view: &ReadView) -> pb::ClusterStatusResponse {
     let replica = &view.replica;
     let handle = replica.leader.borrow().clone();
@@ -43,7 +43,7 @@ pub(super) async fn cluster_status(view: &ReadView) -> pb::ClusterStatusResponse
     })
 }
 
-/// The coordinators.
+/// Returns the status of each coordinator.
 pub(super) fn nodes(replica: &Replica) -> Vec<pb::NodeStatus> {
     let leader = replica.log.status().leader;
     let millis = |ago: Duration| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX);
@@ -61,7 +61,7 @@ pub(super) fn nodes(replica: &Replica) -> Vec<pb::NodeStatus> {
     views.map(node).collect()
 }
 
-/// What a client wants to change.
+/// Validates and converts a client's membership change.
 pub(super) fn membership_change(change: pb::MembershipChange) -> Result<MembershipChange, Status> {
     use pb::membership_change::Change;
     let given = |text: String, field: &str| {

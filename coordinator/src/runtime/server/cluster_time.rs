@@ -1,6 +1,6 @@
-//! The cluster's time on every coordinator, and whether its own wall clock agrees with it.
+//! Tracks cluster time on each coordinator, and checks the local wall clock against it.
 //!
-//! Whatever is replicated is stamped by the leader. Its followers ask it for the time, since an entry that they apply may be
+//! The leader sets all replicated timestamps. Followers ask the leader for the time, because applied entries may be
 //! old.
 
 use std::time::Duration;
@@ -16,14 +16,14 @@ use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long the leader may take to answer; a later answer would be wrong by as much.
+/// Time limit for the leader's response. It also bounds the error of the reported time.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A clock that is further than this from the cluster's time is wrong. NTP keeps machines within milliseconds.
+/// Clock offset that raises an alarm. NTP keeps machines within milliseconds.
 const FAR_SECONDS: u64 = 5;
 
 impl Replica {
-    /// How long ago the cluster's time was `then`.
+    /// Returns the cluster time elapsed since `then`.
     pub(super) fn age(&self, then: Timestamp) -> Duration {
         match &*self.leader.borrow() {
             Some(leader) => leader.age(then),
@@ -31,7 +31,8 @@ impl Replica {
         }
     }
 
-    /// Followers hear with it what else is to go on under the next leader.
+    /// Returns the leader's time, or `None` if it is unavailable. Followers also copy the counts of failed checkpoints,
+    /// so that they survive a leader change.
     async fn cluster_time(&self, channels: &Channels) -> Option<Timestamp> {
         if let Some(leader) = self.leader.borrow().as_ref() {
             return Some(leader.time());
@@ -48,7 +49,7 @@ impl Replica {
     }
 }
 
-/// Raises an alarm while the wall clock is wrong, until the process ends.
+/// Raises an alarm while the wall clock is wrong. Runs until the coordinator stops.
 pub(super) async fn watch_clock(
     name: String,
     replica: Replica,
@@ -65,7 +66,7 @@ pub(super) async fn watch_clock(
     }
 }
 
-/// What a person must know of a wall clock, if anything.
+/// Returns the alarm text, or `None` if the wall clock is close enough.
 fn judge(name: &str, wall: Timestamp, time: Timestamp) -> Option<String> {
     let ahead = wall.since(time).as_secs();
     let behind = time.since(wall).as_secs();

@@ -1,7 +1,7 @@
-//! Whether the replicas agree: each regularly compares its state with that of the others at one index of the log.
+//! Detects diverged replicas by periodically comparing state checksums at the same log index.
 //!
-//! Equal entries give equal states, so a difference means that entries were lost or that there is a defect. A replica that
-//! is in the minority stops itself; without a majority on either side all of them raise an alarm.
+//! Equal logs produce equal states, so a mismatch means lost entries or a bug. A replica that differs from a majority
+//! stops itself. Without a majority, all replicas raise an alarm.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -19,32 +19,30 @@ use super::node::Replica;
 use crate::runtime::raft::{Channels, Member};
 use crate::runtime::replicated_log::ReplicatedLog;
 
-/// How soon after its start a replica compares itself, since it may come back with something old. Each pause is twice as
-/// long as the one before, up to a limit: a hundred thousand jobs take a while to be summed up.
+/// Delay before the first comparison; short, because a replica may restart with outdated data. The delay doubles up to
+/// `PAUSE_MAX`, because a checksum over 100,000 jobs is expensive.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Replicas apply an entry some milliseconds apart: the others are asked again when they are elsewhere in the log.
+/// Number of tries to find all replicas at the same index. Replicas apply an entry a few milliseconds apart.
 const ATTEMPTS: usize = 10;
 const RETRY: Duration = Duration::from_millis(30);
 
-/// How long another coordinator may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A state at an index.
+/// Applied index and state checksum.
 type Checked = (u64, u64);
 
-/// What a comparison says of this replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Verdict {
     Agrees,
-    /// These have another state; there is no majority for it.
+    /// The listed nodes differ from this replica, but no majority shares another state.
     Differs(Vec<NodeId>),
-    /// These are a majority.
+    /// The listed nodes form a majority with another state.
     Outvoted(Vec<NodeId>),
 }
 
-/// `others` are the checksums of those voters that are known at the index of `own`.
+/// Compares checksums. `others` holds the voters that responded at the same index as `own`.
 fn judge(own: u64, others: &BTreeMap<NodeId, u64>, voters: usize) -> Verdict {
     let mut by_state: BTreeMap<u64, Vec<NodeId>> = BTreeMap::new();
     for (&node, &checksum) in others.iter().filter(|(_, checksum)| **checksum != own) {
@@ -58,14 +56,15 @@ fn judge(own: u64, others: &BTreeMap<NodeId, u64>, voters: usize) -> Verdict {
     }
 }
 
-/// Which program this process runs: only replicas of the same one encode equal states equally. 0: not known yet.
+/// Returns this executable's id, or 0 if unknown. Only identical executables are certain to encode equal states
+/// equally.
 pub(super) fn program() -> u64 {
     PROGRAM.get().copied().unwrap_or(0)
 }
 
 static PROGRAM: OnceLock<u64> = OnceLock::new();
 
-/// By length and checksum; 0: it cannot be read.
+/// Computes the executable's id from its length and checksum. Returns 0 if the file is unreadable.
 fn read_program() -> u64 {
     let summed_up = || -> io::Result<u64> {
         let mut file = File::open("/proc/self/exe")?;
@@ -84,7 +83,7 @@ fn read_program() -> u64 {
     summed_up().unwrap_or_default()
 }
 
-/// Compares until the process ends or the replica has stopped.
+/// Compares periodically until the coordinator or the replica stops.
 pub(super) async fn compare_regularly(replica: Replica, channels: Channels, mut stopping: watch::Receiver<bool>) {
     let reading = tokio::task::spawn_blocking(|| PROGRAM.get_or_init(read_program)).await;
     if reading.is_err() || program() == 0 {
@@ -137,7 +136,8 @@ async fn compare(replica: &Replica, channels: &Channels) {
     }
 }
 
-/// Up to where another replica has applied the log, and its state there; none: it does not answer, or runs another program.
+/// Requests a peer's applied index and checksum. Returns `None` if the peer does not respond or runs another
+/// executable.
 async fn ask(id: NodeId, member: &Member, replica: &Replica, channels: &Channels) -> Option<(NodeId, Checked)> {
     let mut client = ClientClient::new(channels.to(&member.client_address)?);
     let request = pb::ClusterStatusRequest { consistency: pb::ReadConsistency::Stale.into() };

@@ -1,4 +1,4 @@
-//! A running coordinator: its listeners, its node, and how it ends.
+//! Start-up, listeners and shutdown of a coordinator.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -30,47 +30,42 @@ use super::task_manager_service::TaskManagerService;
 use crate::runtime::raft::{Failure, Member, RAFT_MESSAGE_BYTES_MAX};
 use crate::runtime::spawn::spawn;
 
-/// How long connections may take to end after they were told to.
+/// Time that connections get to close during shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Heartbeats that the leader gave up before this process got to them, as after a moment without the processor. With more of
-/// them a connection is closed, and the entries that are on it come late.
+/// Limit on heartbeats that the leader cancelled before this process accepted them, as after a CPU stall. Exceeding it
+/// closes the connection, which delays the entries in flight.
 const HEARTBEATS_GIVEN_UP: usize = 1000;
 
-/// Why a coordinator does not start.
+/// A failure to start a coordinator.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A port is taken or not allowed.
+    /// A port is in use or not permitted.
     #[error("listen on {address} for {purpose}: {source}; choose another port or stop whoever has it")]
     Listen {
         /// `host:port`.
         address: String,
-        /// Who would connect.
+        /// The port's users, such as "clients".
         purpose: &'static str,
-        /// The system's reason.
         source: std::io::Error,
     },
-    /// The directory cannot be used.
     #[error(transparent)]
     Directory(#[from] data_directory::Error),
-    /// The blobs' folder cannot be used.
     #[error(transparent)]
     Blobs(#[from] blob_store::Error),
-    /// The events cannot be written.
     #[error(transparent)]
     Events(#[from] tidemill_event_log::Error),
-    /// The replica does not start.
     #[error(transparent)]
     Node(#[from] node::Error),
 }
 
-/// A coordinator that listens.
+/// A running coordinator.
 pub struct Coordinator {
     node: Arc<Node>,
     http_address: SocketAddr,
     stop: watch::Sender<bool>,
     servers: Vec<JoinHandle<()>>,
-    /// Which service has ended although nobody had told it to.
+    /// Description of a service that ended unexpectedly; `None` while all services run.
     ended: watch::Receiver<Option<String>>,
 }
 
@@ -97,11 +92,11 @@ async fn listen(host: &str, port: u16, purpose: &'static str) -> Result<TcpListe
 }
 
 impl Coordinator {
-    /// Listens, takes the data directory, and serves; with its replica when the directory is a member.
+    /// Locks the data directory, binds the ports and serves. Also starts the replica if the directory is a member.
     ///
     /// # Errors
     ///
-    /// When a port, the directory or the log cannot be used.
+    /// Fails if a port, the directory or the log cannot be used.
     pub async fn start(settings: CoordinatorSettings) -> Result<Self, Error> {
         let directory = DataDirectory::open(&settings.dir)?;
         let blobs = BlobStore::open(&settings.dir.join("blobs"), settings.blob_size_max)?;
@@ -123,19 +118,17 @@ impl Coordinator {
         Ok(Self { node, http_address, stop, servers, ended })
     }
 
-    /// What its services share.
     #[must_use]
     pub fn node(&self) -> &Arc<Node> {
         &self.node
     }
 
-    /// Where it answers health checks.
     #[must_use]
     pub fn http_address(&self) -> SocketAddr {
         self.http_address
     }
 
-    /// Waits until this process is of no use any more; why.
+    /// Waits for a failure that requires the process to exit, and returns its reason.
     pub async fn failed(&self) -> String {
         let mut ended = self.ended.clone();
         let service = async {
@@ -151,8 +144,8 @@ impl Coordinator {
         }
     }
 
-    /// Waits until the log has failed for good; why. A replica whose disk is full, or whose data is not the
-    /// cluster's, has stopped, but the process goes on and says so wherever it is asked: to start it again is no remedy.
+    /// Waits for a fatal log failure and returns its reason. A full disk or diverged data stops only the replica. The
+    /// process stays up and reports the problem, because a restart would not fix it.
     async fn log_failed(&self) -> String {
         let mut replicas = self.node.replicas();
         loop {
@@ -167,7 +160,7 @@ impl Coordinator {
                     }
                     None => {}
                 }
-                // Stopped by request: there will be no failure.
+                // The replica has stopped, so no further failure can occur.
                 std::future::pending::<()>().await;
             }
             if replicas.changed().await.is_err() {
@@ -176,7 +169,7 @@ impl Coordinator {
         }
     }
 
-    /// Hands leadership over if it is here, then stops as [`stop`](Self::stop) does.
+    /// Transfers leadership if this coordinator leads, then calls [`stop`](Self::stop).
     pub async fn shutdown(self) {
         if let Some(replica) = self.node.replica() {
             replica.log.transfer_leadership().await;
@@ -189,20 +182,21 @@ impl Coordinator {
         self.stop.send_replace(true);
         self.node.stop().await;
         for server in self.servers {
-            // A connection that does not end in time is cut when the process ends.
+            // Process exit closes any connection that outlasts the time-out.
             drop(tokio::time::timeout(DRAIN_TIMEOUT, server).await);
         }
     }
 }
 
-/// What runs as long as the process: without one of them it would look alive and serve nobody.
+/// Supervisor of essential services. A process that lost a service would look alive while unable to serve requests.
 struct Services {
     stopping: watch::Receiver<bool>,
     ended: watch::Sender<Option<String>>,
 }
 
 impl Services {
-    /// Runs a service. When it ends by itself, or panics, the process is to end, and whoever looks after it starts it again.
+    /// Runs a service. If it returns unexpectedly or panics, signals the process to exit, so that its supervisor
+    /// restarts it.
     fn run(&self, name: &'static str, service: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
         let stopping = self.stopping.clone();
         let ended = self.ended.clone();

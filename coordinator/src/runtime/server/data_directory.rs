@@ -1,4 +1,4 @@
-//! A coordinator's data directory: who may use it, and which node of which cluster it is.
+//! A coordinator's data directory: its lock and its cluster and node identity.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
@@ -11,10 +11,8 @@ use uuid::Uuid;
 
 use crate::runtime::codec;
 
-/// A directory that cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Another process has it.
     #[error(
         "lock {}: another process uses this data directory; stop it, or give this coordinator a directory of its own",
         path.display()
@@ -23,49 +21,41 @@ pub enum Error {
         /// The lock file.
         path: PathBuf,
     },
-    /// The disk says no.
     #[error("{action} {}: {source}; check the path, its permissions and the disk", path.display())]
     Io {
-        /// What was tried.
         action: &'static str,
-        /// On what.
         path: PathBuf,
-        /// The system's reason.
         source: io::Error,
     },
     /// The identity is damaged.
     #[error("read {}: {source}; empty the whole directory, start the coordinator again and give it its place by `tidemill cluster replace`", path.display())]
     Damaged {
-        /// The file.
         path: PathBuf,
-        /// What is wrong with it.
         source: codec::Error,
     },
-    /// It is another node already.
+    /// The directory already belongs to another node or cluster.
     #[error(
         "adopt directory: it is node {} of cluster {} already and cannot become node {} of cluster {}; give that \
          cluster an empty directory", found.1, found.0, wanted.1, wanted.0
     )]
     Belongs {
-        /// What it is.
         found: (ClusterId, NodeId),
-        /// What it should have become.
         wanted: (ClusterId, NodeId),
     },
 }
 
-/// Who a data directory is, as it stands in its `IDENTITY`.
+/// Content of a data directory's `IDENTITY` file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// Made when the directory was first used.
+    /// Generated when the directory is first used.
     pub directory: DirectoryId,
-    /// A cluster that an `InitCluster` here has begun to make.
+    /// Cluster id chosen by an unfinished `InitCluster` on this coordinator; otherwise `None`.
     pub planned: Option<ClusterId>,
-    /// The membership, once adopted; never changes after.
+    /// `None` until adoption. Afterwards, only disaster recovery changes it.
     pub member: Option<(ClusterId, NodeId)>,
 }
 
-/// A data directory that this process holds alone.
+/// A data directory that this process has locked exclusively.
 #[derive(Debug)]
 pub struct DataDirectory {
     path: PathBuf,
@@ -75,11 +65,11 @@ pub struct DataDirectory {
 }
 
 impl DataDirectory {
-    /// Locks the directory and reads its identity, or gives it one.
+    /// Locks the directory, and reads or creates its identity.
     ///
     /// # Errors
     ///
-    /// When another process holds it, or it cannot be read or written.
+    /// Fails if another process holds the lock, or the directory cannot be read or written.
     pub fn open(path: &Path) -> Result<Self, Error> {
         let io = |action, path: &Path| {
             let path = path.to_owned();
@@ -110,56 +100,55 @@ impl DataDirectory {
         Ok(Self { path: path.to_owned(), identity, lock: Some(lock) })
     }
 
-    /// Who it is.
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.identity
     }
 
-    /// Lets another process have the directory; nothing may be written to it after.
+    /// Releases the lock. This process must not write to the directory afterwards.
     pub fn release(&mut self) {
         self.lock = None;
     }
 
-    /// Where the Raft log lies.
     #[must_use]
     pub fn raft_path(&self) -> PathBuf {
         self.path.join("raft")
     }
 
-    /// Notes the id of a cluster about to be made, so that an interrupted `InitCluster` goes on with it.
+    /// Records a planned cluster's id, so that an interrupted `InitCluster` resumes with the same id.
     ///
     /// # Errors
     ///
-    /// When it cannot be written.
+    /// Fails if the identity cannot be written.
     pub fn plan(&mut self, cluster: ClusterId) -> Result<(), Error> {
         self.change(Identity { planned: Some(cluster), ..self.identity })
     }
 
-    /// Makes the directory a member, for good.
+    /// Makes the directory a permanent member.
     ///
     /// # Errors
     ///
-    /// When it is another member already, or cannot be written.
+    /// Fails if the directory is already another member, or the identity cannot be written.
     pub fn adopt(&mut self, cluster: ClusterId, node: NodeId) -> Result<(), Error> {
         self.may_become(cluster, node)?;
         self.change(Identity { planned: None, member: Some((cluster, node)), ..self.identity })
     }
 
-    /// Makes the directory a member of a new cluster, whatever it was: only for a quorum that is gone for good.
+    /// Makes the directory a member of a new cluster, overwriting any membership. Use only after permanent loss of
+    /// quorum.
     ///
     /// # Errors
     ///
-    /// When it cannot be written.
+    /// Fails if the identity cannot be written.
     pub fn begin_cluster(&mut self, cluster: ClusterId, node: NodeId) -> Result<(), Error> {
         self.change(Identity { planned: None, member: Some((cluster, node)), ..self.identity })
     }
 
-    /// Whether [`adopt`](Self::adopt) would agree.
+    /// Checks that [`adopt`](Self::adopt) would accept this membership.
     ///
     /// # Errors
     ///
-    /// When it is another member already.
+    /// Fails if the directory is already another member.
     pub fn may_become(&self, cluster: ClusterId, node: NodeId) -> Result<(), Error> {
         match self.identity.member {
             Some(found) if found != (cluster, node) => Err(Error::Belongs { found, wanted: (cluster, node) }),
@@ -176,7 +165,7 @@ impl DataDirectory {
     }
 }
 
-/// Writes a whole file so that after a crash either the old or the new content is there.
+/// Replaces a file atomically, so that a crash leaves either the old or the new content.
 fn write_durably(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), Error> {
     let path = folder.join(name);
     let temporary = folder.join(format!("{name}.new"));

@@ -1,6 +1,7 @@
-//! Whether the disk of the data directory has room for the programs of coming jobs.
+//! Monitors the data directory's free disk space, which new artifacts need.
 //!
-//! Clients send them to the leader, so a leader without room hands leadership over to a coordinator that has it.
+//! Clients upload artifacts to the leader. A leader with little space therefore transfers leadership to a coordinator
+//! with enough.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,22 +14,21 @@ use tokio::sync::watch;
 use super::node::Replica;
 use crate::runtime::raft::{Channels, Concern};
 
-/// Less than this is too little. Programs with their debug information have some dozens of megabytes, and the log needs room
-/// as well.
+/// Alarm threshold for free space. An artifact with debug information takes dozens of megabytes, and the log needs
+/// space too.
 const LOW_BYTES: u64 = 256 << 20;
 
-/// Who leads instead has more than that, so that leadership does not come back.
+/// Free space required of a successor. The margin prevents leadership from flapping.
 const ENOUGH_BYTES: u64 = 2 * LOW_BYTES;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// The longest pause after attempts to hand leadership over that came to nothing.
+/// Maximum backoff after failed leadership transfers.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
-/// How long another coordinator may take to say how much room it has.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Raises an alarm while there is too little room, until the process ends.
+/// Raises an alarm and tries to transfer leadership while space is low. Runs until the coordinator stops.
 pub(super) async fn watch_room(
     (name, dir): (String, PathBuf),
     replica: Replica,
@@ -56,7 +56,7 @@ pub(super) async fn watch_room(
     }
 }
 
-/// What a person must know of a disk, if anything.
+/// Returns the alarm text, or `None` if there is enough space.
 fn judge(name: &str, dir: &Path, free: u64) -> Option<String> {
     (free < LOW_BYTES).then(|| {
         format!(
@@ -67,7 +67,7 @@ fn judge(name: &str, dir: &Path, free: u64) -> Option<String> {
     })
 }
 
-/// The voter with the most room, if it has enough.
+/// Returns the responsive voter with the most free space, or `None` if no voter has enough.
 async fn with_room(replica: &Replica, channels: &Channels) -> Option<NodeId> {
     let mut best = None;
     for (id, view) in replica.log.member_views() {
@@ -79,7 +79,7 @@ async fn with_room(replica: &Replica, channels: &Channels) -> Option<NodeId> {
     best.map(|(_, id)| id)
 }
 
-/// None: it does not answer, or is of an earlier release.
+/// Requests a peer's free space. Returns `None` if the peer does not respond or runs an earlier release.
 async fn free_bytes_of(address: &str, channels: &Channels) -> Option<u64> {
     let mut client = channels.client(address)?;
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.identify(pb::IdentifyRequest {})).await.ok()?.ok()?;
