@@ -59,9 +59,7 @@ pub enum Error {
     },
     /// Names must be unique, because administrators refer to coordinators by name.
     #[error("make cluster: two coordinators are named {name:?}; give each its own coordinator.name")]
-    SameName {
-        name: String,
-    },
+    SameName { name: String },
     /// The data directories belong to different clusters.
     #[error("make cluster: {described}; use directories of one cluster, or empty ones")]
     SeveralClusters {
@@ -69,12 +67,7 @@ pub enum Error {
         described: String,
     },
     #[error("make cluster: {name} refuses to become node {node} of cluster {cluster}: {reason}")]
-    Refused {
-        name: String,
-        node: NodeId,
-        cluster: ClusterId,
-        reason: String,
-    },
+    Refused { name: String, node: NodeId, cluster: ClusterId, reason: String },
     /// A coordinator stopped responding after it was identified.
     #[error(
         "make cluster: {name} did not answer for {ADOPTION_TIMEOUT:?} when it was to become node {node} of cluster \
@@ -101,9 +94,7 @@ pub enum Error {
         address: String,
     },
     #[error("make cluster {cluster}: it is made, but has no leader yet; see the coordinators' logs, then repeat")]
-    NoLeader {
-        cluster: ClusterId,
-    },
+    NoLeader { cluster: ClusterId },
     #[error(transparent)]
     Node(#[from] node::Error),
     #[error(transparent)]
@@ -115,15 +106,10 @@ pub enum Error {
 pub enum Unidentified {
     /// The coordinator is unreachable, or its response is unusable.
     #[error("no answer from {address} ({reason}): start it")]
-    Silent {
-        address: String,
-        reason: String,
-    },
+    Silent { address: String, reason: String },
     /// Another service listens at the address, most likely the client port.
     #[error("{address} answers, but not to coordinators: give its Raft address (coordinator.raft.port)")]
-    NotRaft {
-        address: String,
-    },
+    NotRaft { address: String },
 }
 
 /// A coordinator's response to `Identify`.

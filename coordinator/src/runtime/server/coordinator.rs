@@ -41,7 +41,7 @@ const HEARTBEATS_GIVEN_UP: usize = 1000;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A port is in use or not permitted.
-    #[error("listen on {address} for {purpose}: {source}; choose another port or stop whoever has it")]
+    #[error("listen on {address} for {purpose}: {source}; choose another port or stop the process using it")]
     Listen {
         /// `host:port`.
         address: String,
@@ -267,7 +267,7 @@ mod tests {
         let (told, mut ended) = watch::channel(None);
         let services = Services { stopping, ended: told };
         let panics = services.run("sweep", async { panic!("a defect") });
-        panics.await.expect("whoever watches it goes on");
+        panics.await.expect("the supervising task survives");
         let reason = ended.borrow_and_update().clone().expect("it is said");
         assert!(reason.starts_with("its service sweep is over: ") && reason.contains("a defect"), "{reason}");
 

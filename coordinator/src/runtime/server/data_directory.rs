@@ -22,26 +22,16 @@ pub enum Error {
         path: PathBuf,
     },
     #[error("{action} {}: {source}; check the path, its permissions and the disk", path.display())]
-    Io {
-        action: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { action: &'static str, path: PathBuf, source: io::Error },
     /// The identity is damaged.
     #[error("read {}: {source}; empty the whole directory, start the coordinator again and give it its place by `tidemill cluster replace`", path.display())]
-    Damaged {
-        path: PathBuf,
-        source: codec::Error,
-    },
+    Damaged { path: PathBuf, source: codec::Error },
     /// The directory already belongs to another node or cluster.
     #[error(
         "adopt directory: it is node {} of cluster {} already and cannot become node {} of cluster {}; give that \
          cluster an empty directory", found.1, found.0, wanted.1, wanted.0
     )]
-    Belongs {
-        found: (ClusterId, NodeId),
-        wanted: (ClusterId, NodeId),
-    },
+    Belongs { found: (ClusterId, NodeId), wanted: (ClusterId, NodeId) },
 }
 
 /// Content of a data directory's `IDENTITY` file.

@@ -1,4 +1,4 @@
-//! Task managers that are to be left: whom a caller means, and the decision.
+//! Handles requests to drain a task manager.
 
 use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::{TaskManagerId, TaskManagerName};
@@ -10,7 +10,7 @@ use super::refusal;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
 
-/// Has a task manager drain, or lets it be used again.
+/// Starts or stops draining a task manager.
 pub(super) async fn set_draining(
     node: &Node,
     (replica, handle): (Replica, LeaderHandle),
@@ -26,12 +26,12 @@ pub(super) async fn set_draining(
     Ok(pb::DrainingSet { id: convert::uuid_bytes(id.0), name: name.0, log_index })
 }
 
-/// One that is here, by its id or its name.
+/// Finds a registered task manager by id or name.
 fn find(named: &str, registered: impl Iterator<Item = TaskManagerLocation>) -> Option<TaskManagerLocation> {
     registered.into_iter().find(|location| location.id.to_string() == named || location.name.0 == named)
 }
 
-/// One that drains and is not here; only its id is known.
+/// Finds a disconnected draining task manager by id. The id also stands in for its unknown name.
 fn remembered(named: &str, replica: &Replica) -> Option<(TaskManagerId, TaskManagerName)> {
     let draining = replica.log.state().read(|state| state.draining.keys().copied().collect::<Vec<_>>());
     draining.into_iter().find(|id| id.to_string() == named).map(|id| (id, TaskManagerName(id.to_string())))

@@ -13,7 +13,6 @@ use super::{admin, metrics};
 use crate::runtime::raft::RaftLog;
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 
-/// The HTTP service of a coordinator.
 pub(super) fn router(node: Arc<Node>) -> Router {
     Router::new()
         .route("/health", get(async || "ok\n"))

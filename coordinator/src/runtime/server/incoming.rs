@@ -1,4 +1,4 @@
-//! Connections of clients, task managers and other coordinators: so many at a time, and none that says nothing.
+//! Accepts gRPC connections, with a limit on their number and a time-out for the first byte.
 
 use std::future::Future;
 use std::io;
@@ -14,27 +14,26 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Sleep, sleep};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-/// How long to wait when the process has no descriptors left for another connection.
+/// Pause after a failed accept, as when the process runs out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long a connection may say nothing at first: every client begins by itself.
+/// Time limit for a connection's first byte. Clients always send first.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// How many connections a port may have: the log, the programs and the other ports need descriptors, too.
+/// Returns the connection limit per port. It leaves file descriptors for the log, blobs and other ports.
 fn places() -> usize {
     let descriptors = rlimit::Resource::NOFILE.get_soft().unwrap_or(1024);
     usize::try_from(descriptors / 4).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS)
 }
 
-/// An accepted connection.
 pub(super) struct Connection {
     stream: TcpStream,
-    /// Until it has said something.
+    /// Time-out for the first read; `None` afterwards.
     silence: Option<Pin<Box<Sleep>>>,
     _place: OwnedSemaphorePermit,
 }
 
-/// Accepts connections as long as somebody wants them.
+/// Accepts connections until the stream is dropped.
 pub(super) fn incoming(listener: TcpListener, purpose: &'static str) -> impl Stream<Item = io::Result<Connection>> {
     accept(listener, purpose, Limits { places: places(), silence: SILENCE_MAX })
 }
@@ -47,13 +46,13 @@ struct Limits {
 
 fn accept(listener: TcpListener, purpose: &'static str, limits: Limits) -> impl Stream<Item = io::Result<Connection>> {
     let places = Arc::new(Semaphore::new(limits.places));
-    // Trouble is told once each time that it begins.
+    // `told` limits a series of failures to one warning.
     stream::unfold((listener, places, false), move |(listener, places, mut told)| async move {
         loop {
             let trouble = match listener.accept().await {
                 Ok((stream, _)) => match Arc::clone(&places).try_acquire_owned() {
                     Ok(place) => {
-                        // A connection that has ended already says so when it is read.
+                        // If the connection is already closed, the first read reports it.
                         let _ = stream.set_nodelay(true);
                         let silence = Some(Box::pin(sleep(limits.silence)));
                         let connection = Connection { stream, silence, _place: place };

@@ -1,4 +1,4 @@
-//! A job as clients see it: its replicated state, and what the leader observes of it.
+//! Job details for clients, from the replicated state and the leader's observations.
 
 use tidemill_model::checkpoint::{CompletedCheckpoint, RestoreFrom};
 use tidemill_model::execution::{AttemptReport, ExecutionState, TerminalState};
@@ -11,7 +11,6 @@ use crate::engine::leader::AttemptObservation;
 use crate::engine::replicated::JobState;
 use crate::runtime::leader::JobObservation;
 
-/// Everything about one job.
 pub(super) fn details(replica: &Replica, state: &JobState, observation: Option<JobObservation>) -> pb::JobDetails {
     let job = state.spec.id;
     let observation = observation.unwrap_or_default();
@@ -36,7 +35,7 @@ pub(super) fn details(replica: &Replica, state: &JobState, observation: Option<J
     }
 }
 
-/// Everything about one of its completed checkpoints.
+/// Describes a completed checkpoint of a job, for use as a savepoint.
 pub(super) fn savepoint(job: JobId, state: &JobState, chosen: Option<&CompletedCheckpoint>) -> pb::SavepointDetails {
     let restore =
         |checkpoint: &CompletedCheckpoint| RestoreFrom { checkpoint: checkpoint.id, states: checkpoint.states.clone() };
@@ -52,7 +51,6 @@ pub(super) fn savepoint(job: JobId, state: &JobState, chosen: Option<&CompletedC
     }
 }
 
-/// One line about it.
 pub(super) fn summary(state: &JobState) -> pb::JobSummary {
     pb::JobSummary {
         id: convert::uuid_bytes(state.spec.id.0),
@@ -62,8 +60,8 @@ pub(super) fn summary(state: &JobState) -> pb::JobSummary {
     }
 }
 
-/// The last schedule's attempts, of a job that nobody observes any more. Those whose end was not recorded were
-/// stopped with the job.
+/// Derives attempts from the last schedule when no observations are available. In an ended job, attempts without a
+/// recorded end count as cancelled.
 fn recorded(job: JobId, state: &JobState) -> Vec<AttemptObservation> {
     let Some(schedule) = &state.schedule else { return Vec::new() };
     let attempts = schedule.attempt_ids(job).map(|(attempt, slot)| {

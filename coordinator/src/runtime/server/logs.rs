@@ -1,4 +1,4 @@
-//! What the processes of jobs wrote: the task managers keep it, and the leader asks them for it.
+//! Relays requests for executor logs from the leader to the task managers that store them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,30 +18,30 @@ use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::spawn::spawn;
 
-/// Questions that wait for one task manager, which answers them one after the other; with more, clients wait.
+/// Queue length per task manager, which answers requests sequentially. Clients wait when the queue is full.
 const QUESTIONS_MAX: usize = 16;
 
-/// How long a task manager may take for an answer: a disk may be slow, but a client must hear of one that hangs.
+/// Time limit for a task manager's response. It tolerates a slow disk, but reports a hung disk to the client.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long after its session's begin a task manager may take to open its stream for logs.
+/// Time to wait for a task manager to open its log stream after its session starts.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a task manager may take to say who it is.
+/// Time limit for the stream's first message, which identifies the task manager.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What one task manager is asked.
+/// A queued request to a task manager.
 pub(super) struct Asked {
     question: pb::LogQuestion,
     reply: oneshot::Sender<pb::LogAnswer>,
 }
 
-/// The task managers that answer questions about logs here.
+/// Request queues of the task managers with a log stream to this coordinator.
 #[derive(Default)]
 pub(super) struct LogReaders(watch::Sender<BTreeMap<TaskManagerId, mpsc::Sender<Asked>>>);
 
 impl LogReaders {
-    /// Takes the place of an earlier stream of the same task manager, which ends.
+    /// Registers a task manager's stream, and ends its previous stream.
     fn enter(&self, task_manager: TaskManagerId) -> mpsc::Receiver<Asked> {
         let (sender, inbox) = mpsc::channel(QUESTIONS_MAX);
         self.0.send_modify(|readers| {
@@ -51,7 +51,7 @@ impl LogReaders {
         inbox
     }
 
-    /// A task manager's answer, or why there is none.
+    /// Sends a request to a task manager and waits for the response.
     async fn ask(&self, task_manager: TaskManagerId, question: pb::LogQuestion) -> Result<pb::LogAnswer, String> {
         let mut readers = self.0.subscribe();
         let reader = async {
@@ -76,14 +76,14 @@ impl LogReaders {
     }
 }
 
-/// Takes a task manager's stream: questions go out, answers come in, one at a time.
+/// Serves a task manager's log stream, with one request in flight at a time.
 pub(super) async fn serve(
     node: &Node,
     mut answers: Streaming<pb::LogMessage>,
 ) -> Result<ReceiverStream<Result<pb::LogQuestion, Status>>, Status> {
     node.leading()?;
     let first = tokio::time::timeout(HELLO_TIMEOUT, answers.message()).await;
-    let first = first.map_err(|_| refusal::user("serve logs: nobody said in time who serves them"))??;
+    let first = first.map_err(|_| refusal::user("serve logs: the task manager did not send its id in time"))??;
     let Some(Message::TaskManagerId(id)) = first.and_then(|first| first.message) else {
         return Err(refusal::user("serve logs: the first message does not say who serves them"));
     };
@@ -110,7 +110,7 @@ async fn pump(
         if questions.send(Ok(question)).await.is_err() {
             return;
         }
-        // One that nobody waits for any more is taken all the same: the next answer is that of the next question.
+        // Responses are matched by order, so read this response even if the caller has stopped waiting.
         let Ok(Some(pb::LogMessage { message: Some(Message::Answer(answer)) })) = answers.message().await else {
             return;
         };
@@ -118,7 +118,7 @@ async fn pump(
     }
 }
 
-/// Which logs of a job there are, by task manager.
+/// Lists a job's logs by task manager.
 pub(super) async fn list(
     node: &Node,
     (replica, handle): (Replica, LeaderHandle),
@@ -150,14 +150,14 @@ pub(super) async fn list(
     Ok(pb::ListLogsResponse { task_managers })
 }
 
-/// Where a job runs, or has run last.
+/// Returns the task managers in a job's latest schedule.
 fn scheduled(state: &ClusterState, job: JobId) -> BTreeSet<TaskManagerName> {
     let schedule = state.jobs.get(&job).and_then(|job| job.schedule.as_ref());
     let locations = schedule.into_iter().flat_map(|schedule| schedule.task_managers.values());
     locations.map(|location| location.name.clone()).collect()
 }
 
-/// A piece of one log.
+/// Reads a chunk of one log.
 pub(super) async fn read(
     node: &Node,
     handle: LeaderHandle,

@@ -1,8 +1,8 @@
-//! Changes of who the coordinators are: carried out by the leader, one at a time, each step repeatable.
+//! Membership changes. The leader runs one change at a time, and each step is idempotent.
 //!
-//! A new coordinator is identified, given a node id of its own, adopted, made a learner, waited for until it has the
-//! log and every registered blob, and only then made a voter. Whoever repeats an interrupted change goes on where it
-//! ended: what a directory has become stands in its `IDENTITY`, and the rest in the membership.
+//! A new coordinator is identified, assigned a node id, adopted and added as a learner. It becomes a voter once it has
+//! the log and every registered blob. A retry resumes an interrupted change, because the directory's `IDENTITY` and the
+//! membership record its progress.
 
 use std::sync::Arc;
 
@@ -20,39 +20,36 @@ mod learner;
 pub use error::Error;
 use learner::{catch_up, settle_in};
 
-/// What shall change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MembershipChange {
     /// Make the waiting coordinator at this Raft address a voter.
     Add(String),
     /// Remove a member, by name or node id.
     Remove(String),
-    /// Put the waiting coordinator at a Raft address in a member's place.
+    /// Replace a member with a waiting coordinator.
     Replace {
-        /// Whose, by name or node id.
+        /// Name or node id of the member to replace.
         member: String,
-        /// The Raft address.
+        /// Address of the replacement.
         raft_address: String,
     },
-    /// Hand leadership over, to this member or to whoever is furthest.
+    /// Transfer leadership to this member. `None` selects the most up-to-date voter.
     TransferLeader(Option<String>),
 }
 
-/// Who was added, removed or now leads.
+/// The member that was added, removed or made leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Changed {
-    /// Its number.
     pub node: NodeId,
-    /// Its name.
     pub name: String,
 }
 
 impl Node {
-    /// Carries a change out, in a task of its own: a caller that goes away leaves nothing half done.
+    /// Performs a change in a separate task, so that a disconnecting client does not interrupt it.
     ///
     /// # Errors
     ///
-    /// When it is refused or interrupted; repeating it goes on where it ended.
+    /// Fails if the change is refused or interrupted. A retry resumes the change.
     pub async fn change_membership(self: &Arc<Self>, change: MembershipChange) -> Result<Changed, Error> {
         let node = Arc::clone(self);
         let changing = spawn("change-membership", async move {
@@ -75,7 +72,7 @@ async fn carry_out(node: &Node, replica: &Replica, change: MembershipChange) -> 
     match change {
         MembershipChange::Add(address) => {
             let (id, found) = admit(node, replica, &address, None).await?;
-            // A member that is added again has a number and everything already.
+            // A re-added member already has its node id and data.
             replica.log.promote(id).await?;
             settle_in(replica, id, &found).await;
             Ok(Changed { node: id, name: found.member.name })
@@ -104,7 +101,7 @@ async fn carry_out(node: &Node, replica: &Replica, change: MembershipChange) -> 
             if let Some((_, view)) = wanted.as_ref().filter(|(_, view)| !view.voter) {
                 return Err(Error::Learner { name: view.member.name.clone() });
             }
-            // Whoever hands over leads no more, whether or not its successor is there.
+            // A transfer ends this leadership even if the successor is down, so check first.
             if let Some((id, view)) = &wanted
                 && !answers(replica, *id, view).await
             {
@@ -118,7 +115,7 @@ async fn carry_out(node: &Node, replica: &Replica, change: MembershipChange) -> 
     }
 }
 
-/// A member by its name or its node id.
+/// Finds a member by name or node id.
 fn find(replica: &Replica, name: &str) -> Result<(NodeId, MemberView), Error> {
     let views = replica.log.member_views();
     let by_name = views.iter().find(|(_, view)| view.member.name == name);
@@ -127,7 +124,7 @@ fn find(replica: &Replica, name: &str) -> Result<(NodeId, MemberView), Error> {
     found.ok_or_else(|| Error::Unknown { name: name.to_owned() })
 }
 
-/// A leader that is to go hands over first; its successor carries the change out.
+/// Transfers leadership if the leader itself is leaving. The error redirects the change to the successor.
 async fn step_aside(replica: &Replica, going: NodeId) -> Result<(), Error> {
     if going != replica.node {
         return Ok(());
@@ -136,14 +133,15 @@ async fn step_aside(replica: &Replica, going: NodeId) -> Result<(), Error> {
     Err(Error::NotLeading)
 }
 
-/// Whether a member is there, with its own directory. It is asked: what was heard of it a moment ago proves nothing.
+/// Checks that a member is running on its own data directory. Sends a new request, because earlier heartbeats prove
+/// nothing.
 async fn answers(replica: &Replica, id: NodeId, view: &MemberView) -> bool {
     let found = identify(&view.member.raft_address).await;
     found.is_ok_and(|found| found.belongs == Some((replica.cluster, id)))
 }
 
-/// Those that stay must be able to decide without whoever goes: a change that has begun needs their majority to end,
-/// and nothing else is decided before.
+/// Checks that a majority of the remaining voters responds. Without that majority, the change could not finish and
+/// would block all later commits.
 async fn check_quorum_without(replica: &Replica, going: NodeId, view: &MemberView) -> Result<(), Error> {
     if !view.voter {
         return Ok(());
@@ -163,7 +161,7 @@ async fn check_quorum_without(replica: &Replica, going: NodeId, view: &MemberVie
     Ok(())
 }
 
-/// Makes the coordinator at an address a learner that has everything.
+/// Adds the coordinator at `address` as a learner, and waits until it has caught up.
 async fn admit(
     node: &Node,
     replica: &Replica,
@@ -182,7 +180,7 @@ async fn admit(
     Ok((id, found))
 }
 
-/// A member that has moved leaves the membership, to come back with its new address.
+/// Removes a member whose address has changed, so that it can be added with the new address.
 async fn forget_address(replica: &Replica, id: NodeId, found: &Identified) -> Result<(), Error> {
     let Some(view) = replica.log.member_views().remove(&id) else { return Ok(()) };
     let address = view.member.raft_address.clone();
@@ -199,7 +197,7 @@ async fn forget_address(replica: &Replica, id: NodeId, found: &Identified) -> Re
     Ok(replica.log.remove_member(id).await?)
 }
 
-/// Which node the coordinator is or becomes.
+/// Returns the coordinator's existing node id, or allocates a new id.
 async fn number(
     replica: &Replica,
     found: &Identified,
@@ -231,7 +229,7 @@ async fn number(
     Ok(replica.log.allot_node().await?)
 }
 
-/// Finishes what an earlier leader had begun, at each beginning of a leadership here.
+/// Finishes an earlier leader's membership change whenever this coordinator becomes leader.
 pub(super) async fn settle_regularly(replica: Replica) {
     let mut leader = replica.leader.clone();
     while leader.wait_for(Option::is_some).await.is_ok() {

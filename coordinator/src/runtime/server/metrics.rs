@@ -1,4 +1,4 @@
-//! The numbers behind `/metrics`, gathered when they are asked for.
+//! The coordinator's `/metrics` page, collected on each request.
 
 mod jobs;
 
@@ -12,11 +12,11 @@ use crate::runtime::leader::LeaderHandle;
 use crate::runtime::raft::Failure;
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 
-/// What no job is at the moment is shown as 0: an alert on an increase would miss the first one otherwise.
+/// Statuses without jobs are exported as 0. Otherwise, an alert on an increase would miss the first job.
 const STATUSES: [&str; 9] =
     ["CREATED", "RUNNING", "RESTARTING", "CANCELLING", "FAILING", "COMMITTING", "FINISHED", "CANCELED", "FAILED"];
 
-/// The metrics in Prometheus' text format.
+/// Renders the metrics in Prometheus' text format.
 pub(super) async fn render(node: &Node) -> String {
     let mut page = Page::new("tidemill_coordinator");
     let leader_changes = node.leader_changes();
@@ -88,7 +88,7 @@ fn register_state(page: &mut Page, replica: &Replica) {
     page.gauges("jobs", "Jobs by status, those in the history included", jobs);
 }
 
-/// The members of the Raft group as the leader sees them.
+/// Adds each member's lag and silence, as seen by the leader.
 fn register_members(page: &mut Page, replica: &Replica, leader: &LeaderHandle) {
     let end = replica.log.status().last_log_index;
     let lasts = leader.lasts();
@@ -100,7 +100,7 @@ fn register_members(page: &mut Page, replica: &Replica, leader: &LeaderHandle) {
             (0, Duration::ZERO)
         } else {
             let matched = view.matched_index.unwrap_or(0);
-            // Who has not answered this leader may have answered the last one a moment before.
+            // Cap the silence at this leadership's duration: the member may just have responded to the previous leader.
             (end.saturating_sub(matched), view.answered.map_or(lasts, |ago| ago.min(lasts)))
         };
         lags.push((labels.clone(), lag));
@@ -117,7 +117,7 @@ async fn register_task_managers(page: &mut Page, leader: &LeaderHandle) {
     let count = u64::try_from(task_managers.len()).unwrap_or(u64::MAX);
     page.gauge("task_managers", "Task managers with a session here", count);
     page.gauge("task_slots", "Their slots", total);
-    page.gauge("task_slots_free", "Slots that nobody holds", free);
+    page.gauge("task_slots_free", "Free task slots", free);
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -1,5 +1,5 @@
-//! The newest checkpoints of unfinished jobs, as they lie in the checkpoint storage: a cluster that begins anew goes on from
-//! those, and not from the ones that its state names, whose files may have been deleted since.
+//! Finds the newest checkpoints of unfinished jobs in the checkpoint storage.
+//! A recovered cluster restores from these, because the checkpoints in its outdated state may have been deleted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,10 +11,11 @@ use tidemill_storage::{CheckpointStorage, Error, FoundCheckpoints};
 
 use crate::engine::replicated::{ClusterState, JobState};
 
-/// How long the folder of one job may take to answer.
+/// Time limit for scanning one job's folder.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Has each unfinished job go on from the newest complete checkpoint in its folder; answers from which, in words.
+/// Points each unfinished job at the newest complete checkpoint in its folder. Returns a description of each restore
+/// point.
 pub(super) async fn go_on_from_newest(state: &mut ClusterState) -> BTreeMap<JobId, String> {
     state.jobs.values_mut().filter(|job| !job.status.is_terminal()).for_each(JobState::skip_attempts);
     let folders = state.jobs.values().filter_map(|job| {
@@ -56,6 +57,6 @@ pub(super) async fn go_on_from_newest(state: &mut ClusterState) -> BTreeMap<JobI
 }
 
 async fn find(directory: &str, job: JobId, retained: usize) -> Result<FoundCheckpoints, Error> {
-    // As a savepoint's: a folder that is not mounted here is to be told, and not to be made.
+    // Open it as a savepoint, so that an unmounted folder is reported instead of created.
     CheckpointStorage::open_savepoint(directory)?.job(job).find_checkpoints(retained).await
 }

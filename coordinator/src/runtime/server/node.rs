@@ -23,51 +23,36 @@ use crate::runtime::raft::{self, Channels, Member, RaftLog, Storage, StorageErro
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 use crate::runtime::spawn::spawn;
 
-/// Why a node does not start or become a member.
+/// A failure to start a node or adopt its directory.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The directory refuses.
     #[error(transparent)]
     Directory(#[from] data_directory::Error),
-    /// The log's database refuses.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The log does not start.
     #[error(transparent)]
     Raft(#[from] raft::Error),
-    /// It is about to end.
     #[error("adopt directory: this coordinator is stopping; start it again, then repeat")]
     Stopping,
-    /// The adopting task ended by panic.
+    /// The adoption task panicked.
     #[error("adopt directory: {reason}; see this coordinator's log, restart it, then repeat")]
-    Interrupted {
-        /// What happened.
-        reason: String,
-    },
-    /// The caller means another directory.
+    Interrupted { reason: String },
+    /// The request names another directory.
     #[error("adopt directory {wanted}: this coordinator's directory is {found}; run `tidemill cluster init` again")]
-    OtherDirectory {
-        /// Which was meant.
-        wanted: DirectoryId,
-        /// Which this is.
-        found: DirectoryId,
-    },
+    OtherDirectory { wanted: DirectoryId, found: DirectoryId },
 }
 
-/// This coordinator's part of the cluster.
+/// This coordinator's replica in the cluster.
 #[derive(Clone)]
 pub struct Replica {
-    /// The log.
     pub log: Arc<RaftLog>,
-    /// The leadership, while it is here.
+    /// Handle to the leader's actors; `None` unless this coordinator leads.
     pub leader: watch::Receiver<Option<LeaderHandle>>,
-    /// Who it is.
     pub node: NodeId,
-    /// Of which cluster.
     pub cluster: ClusterId,
 }
 
-/// What all services of a coordinator share.
+/// State shared by all services of a coordinator.
 pub struct Node {
     settings: CoordinatorSettings,
     own: Member,
@@ -77,21 +62,20 @@ pub struct Node {
     stopping: watch::Receiver<bool>,
     leader_changes: Arc<AtomicU64>,
     events: EventLog,
-    /// Held by the one change of membership that is under way.
+    /// Lock that allows one membership change at a time.
     membership: Mutex<()>,
-    /// To the other coordinators.
+    /// Channels to the other coordinators.
     channels: Channels,
-    /// The task managers that serve logs here.
     log_readers: LogReaders,
     clock: Clock,
 }
 
 impl Node {
-    /// A node over its directory; starts its replica when the directory is a member.
+    /// Creates the node, and starts its replica if the directory is a member.
     ///
     /// # Errors
     ///
-    /// When the replica does not start.
+    /// Fails if the replica cannot start.
     pub async fn start(
         settings: CoordinatorSettings,
         own: Member,
@@ -123,79 +107,73 @@ impl Node {
         Ok(Arc::new(node))
     }
 
-    /// The settings it was started with.
     #[must_use]
     pub fn settings(&self) -> &CoordinatorSettings {
         &self.settings
     }
 
-    /// Its own addresses, as others should know them.
+    /// Returns this coordinator's name and advertised addresses.
     #[must_use]
     pub fn own(&self) -> &Member {
         &self.own
     }
 
-    /// Its blobs.
     #[must_use]
     pub fn blobs(&self) -> &BlobStore {
         &self.blobs
     }
 
-    /// This process's clocks.
     #[must_use]
     pub fn clock(&self) -> Clock {
         self.clock
     }
 
-    /// Channels to the other coordinators.
     pub(super) fn channels(&self) -> &Channels {
         &self.channels
     }
 
-    /// The task managers that serve logs here.
     pub(super) fn log_readers(&self) -> &LogReaders {
         &self.log_readers
     }
 
-    /// Held by the one change of membership that is under way.
     pub(super) fn membership_lock(&self) -> &Mutex<()> {
         &self.membership
     }
 
-    /// Its replica, once it is a member.
+    /// Returns the replica, or `None` until the directory is adopted.
     #[must_use]
     pub fn replica(&self) -> Option<Replica> {
         self.replica.borrow().clone()
     }
 
-    /// Its replica, and when it becomes one.
+    /// Subscribes to the value of [`replica`](Self::replica).
     #[must_use]
     pub fn replicas(&self) -> watch::Receiver<Option<Replica>> {
         self.replica.subscribe()
     }
 
-    /// True once the process ends: streams end then.
+    /// Subscribes to the shutdown flag. Streams end when it becomes `true`.
     #[must_use]
     pub fn stopping(&self) -> watch::Receiver<bool> {
         self.stopping.clone()
     }
 
-    /// How often another leader was seen.
+    /// Returns the number of leader changes seen by this process.
     #[must_use]
     pub fn leader_changes(&self) -> u64 {
         self.leader_changes.load(Ordering::Relaxed)
     }
 
-    /// Who its directory is.
+    /// Returns the data directory's identity.
     pub async fn identity(&self) -> Identity {
         self.directory.lock().await.identity()
     }
 
-    /// The cluster that an `InitCluster` here makes: the one it once began to make, or a fresh one.
+    /// Persists and returns the cluster id for `InitCluster`: an interrupted run's id, or else `fresh`.
     ///
     /// # Errors
     ///
-    /// When the plan cannot be written.
+    /// Fails if the identity cannot be written.
     pub async fn plan_cluster(&self, fresh: ClusterId) -> Result<ClusterId, Error> {
         let mut directory = self.directory.lock().await;
         let planned = directory.identity().planned.unwrap_or(fresh);
@@ -203,15 +181,15 @@ impl Node {
         Ok(planned)
     }
 
-    /// Makes the directory a member and starts its replica; without effect when it is that member already.
+    /// Makes the directory a member and starts its replica. Idempotent.
     ///
     /// # Errors
     ///
-    /// When another directory is meant, this one is another member, or the replica does not start.
+    /// Fails if `wanted` is another directory, this directory is another member, or the replica cannot start.
     ///
     /// # Cancel safety
     ///
-    /// The work is done in a task of its own: a caller that goes away does not leave a member without a replica.
+    /// A separate task does the work, so cancellation cannot leave a member without a replica.
     pub async fn adopt(self: &Arc<Self>, wanted: DirectoryId, cluster: ClusterId, id: NodeId) -> Result<(), Error> {
         let node = Arc::clone(self);
         let adopting = spawn("adopt", async move { node.become_member(wanted, cluster, id).await });
@@ -231,16 +209,16 @@ impl Node {
         if self.replica.borrow().is_some() {
             return Ok(());
         }
-        // The log first: a member whose log is missing is refused at its next start, for it would vote with amnesia.
+        // Create the log first. A member without a log refuses to start, because it may have lost votes.
         let storage = Storage::create(&directory.raft_path(), cluster, id)?;
         directory.adopt(cluster, id)?;
         tracing::info!(cluster_id = %cluster, node_id = %id, "adopted");
         self.run(storage, cluster, id).await
     }
 
-    /// Stops the replica, closes its database and lets go of the directory.
+    /// Stops the replica, closes its database and releases the directory.
     pub async fn stop(&self) {
-        // First, so that nothing is adopted meanwhile.
+        // Lock first, to prevent a concurrent adoption.
         let mut directory = self.directory.lock().await;
         if let Some(replica) = self.replica() {
             replica.log.shutdown().await;

@@ -17,7 +17,6 @@ use super::refusal;
 use crate::runtime::raft::RaftLog;
 use crate::runtime::replicated_log::ReplicatedLog;
 
-/// What peers may call.
 #[derive(Clone)]
 pub(super) struct RaftService {
     node: Arc<Node>,

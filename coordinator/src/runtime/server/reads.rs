@@ -1,4 +1,4 @@
-//! Reads on any coordinator: as consistent as they ask for, and with what only the leader observes where it answers.
+//! Serves reads on any coordinator at the requested consistency, with the leader's observations when available.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use crate::runtime::leader;
 use crate::runtime::raft::ReadIndexPolicy;
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 
-/// How long a follower waits for what only the leader observes; then it answers without.
+/// Time that a follower waits for the leader's observations before it answers without them.
 const OBSERVATION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A state that is as fresh as a read asked for.
+/// A replica whose state satisfies the requested consistency.
 #[derive(Clone)]
 pub(super) struct ReadView {
     pub(super) replica: Replica,
@@ -25,7 +25,7 @@ pub(super) struct ReadView {
 }
 
 impl Node {
-    /// Waits until the state here is as fresh as `consistency` says.
+    /// Waits until the local state satisfies `consistency`.
     pub(super) async fn read(&self, consistency: i32, default: pb::ReadConsistency) -> Result<ReadView, Status> {
         let unknown = || refusal::user(format!("read: consistency {consistency} is not known to this release"));
         let consistency = match pb::ReadConsistency::try_from(consistency).map_err(|_| unknown())? {
@@ -46,8 +46,8 @@ impl Node {
         Ok(ReadView { replica, consistency })
     }
 
-    /// A job, and whether it has ended. What is not replicated comes from the leader, here or elsewhere, if the read
-    /// is not a stale one.
+    /// Returns a job's details and whether the job has ended. A follower requests unreplicated details from the leader,
+    /// except for a stale read.
     pub(super) async fn read_job(&self, view: &ReadView, job: JobId) -> Result<(pb::JobDetails, bool), Status> {
         let handle = view.replica.leader.borrow().clone();
         let observation = match &handle {
@@ -62,7 +62,7 @@ impl Node {
         let (mut details, ended, index) = found.ok_or_else(unknown)?;
         details.read = Some(view.info(index));
         if handle.is_none() && !ended && view.consistency != pb::ReadConsistency::Stale {
-            // The leader's word counts only if it knows all that this replica knows.
+            // Use the leader's response only if it is at least as recent as the local state.
             let observed = self.observed_by_leader(&view.replica, job).await;
             let observed = observed.filter(|observed| observed.read.is_some_and(|read| read.applied_index >= index));
             if let Some(observed) = observed {
@@ -73,7 +73,7 @@ impl Node {
         Ok((details, ended))
     }
 
-    /// One of a job's retained checkpoints, or the newest that was taken as a savepoint.
+    /// Reads a job's retained checkpoint. `None` selects the newest savepoint.
     pub(super) fn read_savepoint(
         &self,
         view: &ReadView,
@@ -95,7 +95,8 @@ impl Node {
         })
     }
 
-    /// What the leader says of a job, asked as it stands there: a follower that it may be never asks on.
+    /// Requests a job's details from the leader. Uses a stale read, so that a deposed leader does not forward the
+    /// request again.
     async fn observed_by_leader(&self, replica: &Replica, job: JobId) -> Option<pb::JobDetails> {
         let leader = match *replica.log.leadership().borrow() {
             Leadership::Follower { leader } => leader?,
@@ -113,7 +114,7 @@ impl Node {
 }
 
 impl ReadView {
-    /// What an answer from the state at `index` rests on.
+    /// Returns the metadata of a read at applied index `index`.
     pub(super) fn info(&self, index: u64) -> pb::ReadInfo {
         let millis = |age: Duration| u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         pb::ReadInfo {

@@ -1,8 +1,8 @@
-//! A new cluster out of what is left of an old one: from a backup, or from one survivor of a lost quorum.
+//! Disaster recovery: creates a new cluster from a backup, or from one survivor of a lost quorum.
 //!
-//! Both are offline, say first what may be lost or repeated, and begin a cluster with an id of its own, so that nothing
-//! of the old one ever talks to it: its other coordinators, should they come back, and its task managers, until they
-//! are restarted. The new log begins far beyond the old one's end, so that every epoch is greater than all before.
+//! Both procedures run offline, and first report possible data loss and duplicates. The new cluster id excludes the old
+//! coordinators, and the old task managers until they restart. The new log starts far beyond the old log's end, so that
+//! epochs keep increasing.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -23,78 +23,48 @@ use crate::engine::replicated::{ClusterState, JobState};
 use crate::runtime::clock::Clock;
 use crate::runtime::raft::{Beginning, Member, Storage, StorageError, Survivor, begin_cluster};
 
-/// The folder in which the new database is made.
+/// Folder in which the new database is built.
 const FRESH: &str = "raft.new";
 
-/// What the folder of the old database is called, before the new cluster's id.
+/// Name prefix of the retained old database. The new cluster's id follows it.
 const KEPT: &str = "raft.before-";
 
-/// The number of the one coordinator that a recovered cluster begins with.
+/// Node id of a recovered cluster's initial coordinator.
 const FIRST_NODE: NodeId = NodeId(1);
 
-/// Unfinished jobs that a report names.
+/// Maximum number of unfinished jobs that a report lists.
 const JOBS_NAMED: usize = 20;
 
-/// Why nothing was recovered.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The directory refuses.
     #[error(transparent)]
     Directory(#[from] data_directory::Error),
-    /// The database refuses.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The backup refuses.
     #[error(transparent)]
     Backup(#[from] backup::Error),
-    /// The blobs refuse.
     #[error(transparent)]
     Blobs(#[from] blob_store::Error),
-    /// There is nothing to recover.
     #[error("recover {}: this directory is not a member of a cluster; name the data directory of a survivor", dir.display())]
-    NoMember {
-        /// The directory.
-        dir: PathBuf,
-    },
-    /// There is something to lose.
+    NoMember { dir: PathBuf },
+    /// Restoring would overwrite a member's data.
     #[error("restore into {}: this directory is a member of cluster {cluster} already; name an empty one", dir.display())]
-    NotEmpty {
-        /// The directory.
-        dir: PathBuf,
-        /// Of which cluster it is.
-        cluster: ClusterId,
-    },
-    /// The operator did not type what was asked for.
+    NotEmpty { dir: PathBuf, cluster: ClusterId },
+    /// The administrator did not enter the confirmation phrase.
     #[error("begin a new cluster: not confirmed; nothing was changed. To go on, type or pass --confirm {phrase:?}")]
-    NotConfirmed {
-        /// What to type.
-        phrase: String,
-    },
-    /// A folder cannot be moved.
+    NotConfirmed { phrase: String },
     #[error("move {} to {}: {source}; check the permissions and the disk", from.display(), to.display())]
-    Move {
-        /// From where.
-        from: PathBuf,
-        /// To where.
-        to: PathBuf,
-        /// The system's reason.
-        source: io::Error,
-    },
-    /// What an interrupted recovery left cannot be removed.
+    Move { from: PathBuf, to: PathBuf, source: io::Error },
+    /// An interrupted recovery's folder cannot be removed.
     #[error("remove {}: {source}; check the permissions and the disk", folder.display())]
-    Remove {
-        /// Which folder.
-        folder: PathBuf,
-        /// The system's reason.
-        source: io::Error,
-    },
+    Remove { folder: PathBuf, source: io::Error },
 }
 
-/// What would be done, and what it costs.
+/// A prepared recovery that awaits confirmation.
 pub struct Plan {
-    /// For the operator to read.
+    /// Description of the consequences, for the administrator.
     pub report: String,
-    /// What the operator has to type.
+    /// Confirmation phrase that the administrator must enter.
     pub phrase: String,
     directory: DataDirectory,
     dir: PathBuf,
@@ -104,23 +74,22 @@ pub struct Plan {
     backup: Option<Backup>,
 }
 
-/// The cluster that was begun.
+/// The cluster that a recovery created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Begun {
-    /// Its id.
     pub cluster: ClusterId,
-    /// Its only coordinator.
+    /// The cluster's only coordinator.
     pub member: Member,
-    /// Where the old database is kept, if there was one.
+    /// Location of the retained old database; `None` if the directory had no database.
     pub kept: Option<PathBuf>,
 }
 
 impl Plan {
-    /// Of the directory of one survivor. What an earlier recovery has moved before it was interrupted is put back.
+    /// Plans a recovery from a survivor's data directory. First rolls back any interrupted recovery.
     ///
     /// # Errors
     ///
-    /// When it is no member, is in use or damaged.
+    /// Fails if the directory is not a member, is in use, or is damaged.
     pub async fn recover(dir: &Path) -> Result<Self, Error> {
         let directory = DataDirectory::open(dir)?;
         let no_member = || Error::NoMember { dir: dir.to_owned() };
@@ -143,11 +112,11 @@ impl Plan {
         })
     }
 
-    /// Of a backup, into an empty directory of a coordinator with these addresses.
+    /// Plans restoring a backup into the empty data directory of `member`.
     ///
     /// # Errors
     ///
-    /// When the backup is damaged, or the directory is a member already.
+    /// Fails if the backup is damaged, or the directory is already a member.
     pub async fn restore(file: &Path, dir: &Path, member: Member) -> Result<Self, Error> {
         let mut backup = Backup::open(file)?;
         let directory = DataDirectory::open(dir)?;
@@ -168,11 +137,11 @@ impl Plan {
         })
     }
 
-    /// Carries it out, if the operator typed the phrase.
+    /// Executes the plan if `typed` matches the confirmation phrase.
     ///
     /// # Errors
     ///
-    /// When it was not typed, or the disk says no.
+    /// Fails if the phrase does not match, or on an I/O error.
     pub async fn carry_out(mut self, typed: &str) -> Result<Begun, Error> {
         if typed.trim() != self.phrase {
             return Err(Error::NotConfirmed { phrase: self.phrase });
@@ -201,13 +170,13 @@ impl Plan {
     }
 }
 
-/// Undoes the moves of a recovery that ended before it changed the directory's identity: the member's database lies
-/// aside then, and in its place, if anything, is one that no coordinator has ever run on.
+/// Rolls back a recovery that stopped before it changed the directory's identity. The member's database was moved
+/// aside, and any database in its place has never been used.
 fn put_back(dir: &Path, raft: &Path, (cluster, node): (ClusterId, NodeId)) -> Result<(), Error> {
     let opened = |folder: &Path| Storage::open(folder, cluster, node).map(drop);
     match opened(raft) {
         Err(StorageError::Missing { .. } | StorageError::Owner { .. }) => {}
-        // What is wrong with it is said when it is read.
+        // The later read reports any error.
         Ok(()) | Err(StorageError::Open { .. } | StorageError::Io(_)) => return Ok(()),
     }
     let unreadable = |source| data_directory::Error::Io { action: "read", path: dir.to_owned(), source };
@@ -225,7 +194,7 @@ fn put_back(dir: &Path, raft: &Path, (cluster, node): (ClusterId, NodeId)) -> Re
     Ok(())
 }
 
-/// Removes what an interrupted recovery left, if there is anything.
+/// Removes an interrupted recovery's folder if it exists.
 fn remove_folder(folder: &Path) -> Result<(), Error> {
     match fs::remove_dir_all(folder) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
@@ -239,7 +208,7 @@ fn move_folder(from: &Path, to: &Path) -> Result<(), Error> {
     fs::rename(from, to).map_err(|source| Error::Move { from: from.to_owned(), to: to.to_owned(), source })
 }
 
-/// Registered blobs that are not in the folder.
+/// Returns the registered blobs that are missing from the store.
 fn missing(state: &ClusterState, blobs: &BlobStore) -> Vec<BlobId> {
     state.blobs.keys().copied().filter(|&blob| !blobs.contains(blob)).collect()
 }
@@ -298,7 +267,7 @@ fn restore_report(backup: &Backup, now: Timestamp, jobs: &BTreeMap<JobId, String
     text + &jobs_report(&backup.state, jobs) + AFTERWARDS
 }
 
-/// In the largest unit of which there are two.
+/// Formats an age in the largest unit that gives a count of at least two.
 fn ago(age: Duration) -> String {
     const HOUR: u64 = 60;
     const DAY: u64 = 24 * HOUR;
@@ -319,7 +288,7 @@ they run is not this cluster's.\n\
 After: start this coordinator, then the task managers (they join the new cluster), then new coordinators with empty \
 directories, and add those with `tidemill cluster add`. Empty the directories of the old ones.\n";
 
-/// The unfinished jobs, and from where those go on that take checkpoints.
+/// Lists the unfinished jobs, with the restore points of jobs that take checkpoints.
 fn jobs_report(state: &ClusterState, from: &BTreeMap<JobId, String>) -> String {
     let line = |job: &JobState| {
         let from = from.get(&job.spec.id).map(|from| format!("; {from}")).unwrap_or_default();

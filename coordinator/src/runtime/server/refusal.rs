@@ -1,4 +1,4 @@
-//! Refusals of services: who must react, and whom to ask instead.
+//! Maps errors to gRPC statuses, with an error kind and a leader hint.
 
 use tidemill_proto::convert;
 use tidemill_proto::pb::ErrorKind;
@@ -12,18 +12,18 @@ use crate::runtime::leader::{self, LeaderHandle};
 use crate::runtime::raft::MembershipError;
 use crate::runtime::replicated_log::{self, Leadership, ReplicatedLog};
 
-/// A defect or an external fault here.
+/// Builds the status for a bug or an external fault on this coordinator.
 pub(super) fn internal(message: impl Into<String>) -> Status {
     convert::status(ErrorKind::Internal, message, None)
 }
 
-/// The caller's fault.
+/// Builds the status for an invalid request.
 pub(super) fn user(message: impl Into<String>) -> Status {
     convert::status(ErrorKind::User, message, None)
 }
 
 impl Node {
-    /// This coordinator's replica of an initialised cluster.
+    /// Returns the replica if the cluster is initialized.
     pub(super) fn initialized(&self) -> Result<Replica, Status> {
         self.replica().filter(|replica| !replica.log.members().is_empty()).ok_or_else(|| {
             let message = "ask coordinator: it is not part of a cluster yet; run `tidemill cluster init` once to make one, \
@@ -32,14 +32,14 @@ impl Node {
         })
     }
 
-    /// The leader, if it is here.
+    /// Returns the replica and leader handle if this coordinator leads.
     pub(super) fn leading(&self) -> Result<(Replica, LeaderHandle), Status> {
         let replica = self.initialized()?;
         let handle = replica.leader.borrow().clone();
         handle.map(|handle| (replica.clone(), handle)).ok_or_else(|| self.not_leading())
     }
 
-    /// Who is to be asked instead of this coordinator.
+    /// Builds the status that redirects a client to the leader, if the leader is known.
     pub(super) fn not_leading(&self) -> Status {
         let replica = match self.initialized() {
             Ok(replica) => replica,
@@ -62,7 +62,7 @@ impl Node {
         }
     }
 
-    /// A client sends its uploads to the leader only: another one may have what this one lacks.
+    /// Converts an upload failure. Clients upload only to the leader, so a disk error suggests transferring leadership.
     pub(super) fn refused_upload(&self, refused: Refused) -> Status {
         let disk = matches!(refused, Refused::Store(BlobError::Io { .. } | BlobError::Folder { .. }));
         let status = Status::from(refused);
@@ -79,7 +79,7 @@ impl Node {
             leader::Error::NotLeader => self.not_leading(),
             leader::Error::Refused { .. } => user(error.to_string()),
             leader::Error::UnknownJob(_) => convert::status(ErrorKind::NotFound, error.to_string(), None),
-            // Every request is idempotent, so that trying again is right in both cases.
+            // Every request is idempotent, so a retry is safe in both cases.
             leader::Error::Unknown { .. } | leader::Error::Stopped { .. } => {
                 convert::status(ErrorKind::UnknownOutcome, error.to_string(), None)
             }

@@ -1,4 +1,4 @@
-//! What a coordinator is told at its start.
+//! A coordinator's start-up settings.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -10,20 +10,19 @@ use crate::engine::leader::SlotPlacement;
 use crate::runtime::leader::LeaderSettings;
 use crate::runtime::raft::RaftSettings;
 
-/// Settings that do not fit together.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Others could reach the coordinator although nothing keeps strangers out.
+    /// The bind address would expose the unauthenticated ports.
     #[error(
         "listen on {host}: it is not a loopback address, and this release has neither encryption nor authentication: \
-         whoever reaches the port can run programs; bind to 127.0.0.1, or say --insecure when the network keeps \
+         any client of the port can run programs; bind to 127.0.0.1, or say --insecure when the network keeps \
          strangers out"
     )]
     Exposed {
         /// `coordinator.bind-host`.
         host: String,
     },
-    /// Nobody could be told where the coordinator is.
+    /// The bind address is a wildcard, and no advertised host is set.
     #[error(
         "advertise {host}: it is the address of every interface and no place to dial; set coordinator.host to the \
          name or address under which others reach this coordinator"
@@ -37,51 +36,47 @@ pub enum Error {
 /// The coordinator's part of the configuration.
 #[derive(Debug, Clone)]
 pub struct CoordinatorSettings {
-    /// For people; none: host and Raft port.
+    /// Display name; `None` uses the host and Raft port.
     pub name: Option<String>,
-    /// Where to listen.
     pub bind_host: String,
-    /// What others dial.
+    /// Advertised host.
     pub host: String,
-    /// The ports; 0: whichever the system chooses.
+    /// Port for clients and task managers. For each port, 0 lets the system choose.
     pub client_port: u16,
-    /// For the other coordinators.
+    /// Port for the other coordinators.
     pub raft_port: u16,
-    /// For health checks and metrics.
+    /// Port for health checks and metrics.
     pub http_port: u16,
     /// The data directory.
     pub dir: PathBuf,
-    /// Where to write events; none: nowhere.
+    /// Folder of the event log; `None` disables it.
     pub events_dir: Option<PathBuf>,
-    /// The Raft addresses that `InitCluster` makes one cluster of; empty: this coordinator alone.
+    /// Raft addresses of the initial members for `InitCluster`. If empty, this coordinator is the only member.
     pub join: Vec<String>,
-    /// The log's timers.
     pub raft: RaftSettings,
-    /// The leader's timers.
     pub leader: LeaderSettings,
     /// The largest blob, in bytes.
     pub blob_size_max: u64,
     /// The largest message of clients and task managers, in bytes.
     pub message_size_max: usize,
-    /// Whether the operations of the chaos harness are let in.
     pub chaos_api: ChaosApi,
 }
 
-/// Whether the operations of the chaos harness are let in (`coordinator.chaos-api`).
+/// Whether operations of the chaos harness are accepted (`coordinator.chaos-api`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChaosApi {
-    /// In production.
+    /// Refused, as in production.
     Closed,
-    /// Under test.
+    /// Accepted, for tests.
     Open,
 }
 
 impl CoordinatorSettings {
-    /// Reads them from a validated configuration; `insecure` lifts the limit to loopback addresses.
+    /// Reads the settings from a validated configuration. `insecure` allows non-loopback bind addresses.
     ///
     /// # Errors
     ///
-    /// When the address to listen on is exposed or cannot be advertised.
+    /// Fails if the bind address is exposed or cannot be advertised.
     pub fn new(configuration: &Configuration, insecure: bool) -> Result<Self, Error> {
         let bind_host = configuration.get(&config::COORDINATOR_BIND_HOST);
         let host = configuration.get(&config::COORDINATOR_HOST);
@@ -139,9 +134,9 @@ fn is_loopback(host: &str) -> bool {
     host == "localhost" || bare_host(host).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
-/// HTTP/2 keep-alive of every server: an idle connection is probed so often,
+/// Interval between HTTP/2 keep-alive probes of the gRPC servers.
 pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// and given up when nothing comes back for so long.
+/// Time after which an unanswered probe closes the connection.
 pub(super) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

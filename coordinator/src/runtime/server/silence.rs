@@ -1,4 +1,4 @@
-//! Coordinators that do not answer their leader: said once when one falls silent, and once when it is back.
+//! Logs once when a member stops responding to the leader, and once when it responds again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,16 +10,15 @@ use tokio::sync::watch;
 use super::node::Replica;
 use crate::runtime::clock::Clock;
 
-/// Who has not answered for so long is silent. A restart takes less.
+/// Time without a response after which a member counts as silent. A restart takes less time.
 const SILENT: Duration = Duration::from_secs(2);
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Who is silent, when that was noticed, and how long it had been so by then.
+/// Silent members, with the time of detection and the length of the silence at that time.
 #[derive(Debug, Default)]
 struct Silence(BTreeMap<NodeId, (Instant, Duration)>);
 
-/// What has changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Change {
     Fell(NodeId),
@@ -27,9 +26,10 @@ enum Change {
 }
 
 impl Silence {
-    /// `silent`: how long ago each member answered this leader, or how long that has led.
+    /// Updates the silent members and returns the changes. `silent` holds the time since each member's last response,
+    /// capped at this leadership's duration.
     fn look(&mut self, now: Instant, silent: &BTreeMap<NodeId, Duration>) -> Vec<Change> {
-        // Who is no member any more does not return.
+        // Forget removed members without reporting a return.
         self.0.retain(|node, _| silent.contains_key(node));
         let mut changes = Vec::new();
         for (&node, &silent) in silent {
@@ -46,7 +46,7 @@ impl Silence {
     }
 }
 
-/// Writes it to the log while this replica leads, until the process ends.
+/// Logs the changes while this replica leads. Runs until the coordinator stops.
 pub(super) async fn watch_silence(replica: Replica, clock: Clock, mut stopping: watch::Receiver<bool>) {
     let mut leading: Option<(Instant, Silence)> = None;
     while tokio::time::timeout(INTERVAL, stopping.wait_for(|stopping| *stopping)).await.is_err() {

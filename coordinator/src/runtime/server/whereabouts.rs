@@ -1,5 +1,6 @@
-//! Whether this coordinator is where the membership has its node. The others reach none that has moved, and a copy of a
-//! machine that votes or leads under its original's number breaks what a majority is for.
+//! Checks that this coordinator runs at its address in the membership.
+//! Peers cannot reach a node that has moved. A cloned machine that votes or leads with the original's node id breaks
+//! quorum safety.
 
 use std::time::Duration;
 
@@ -10,42 +11,43 @@ use super::bootstrap::identify;
 use super::node::Replica;
 use crate::runtime::raft::Member;
 
-/// How often a replica looks who answers at its address,
+/// Interval between address checks.
 const INTERVAL: Duration = Duration::from_secs(30);
-/// and how often while something is wrong with that.
+/// Interval between address checks while the address is wrong.
 const SOON: Duration = Duration::from_secs(1);
 
-/// Who answers at the address that the membership has for this node.
+/// The process that responds at this node's registered address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Answer {
-    /// This process, by whatever name it is called there.
+    /// This process, possibly under another host name.
     Itself,
     /// Another process with a copy of this data directory.
     Another,
-    /// None of this node.
-    Nobody,
+    /// No response, or a response from a different node.
+    Absent,
 }
 
-/// Why a node must neither vote nor lead, if it must not.
+/// Returns the reason to exclude this node from elections, or `None` if it may take part.
 fn judge(node: NodeId, known: &Member, own: &Member, answer: Answer) -> Option<String> {
     let there = &known.raft_address;
     let here = &own.raft_address;
     let place = format!("the cluster has node {node} ({}) at {there}, and this coordinator is at {here}", known.name);
     match answer {
         Answer::Itself => None,
-        Answer::Nobody if there == here => None,
+        Answer::Absent if there == here => None,
         Answer::Another => Some(format!(
             "{place}, with a copy of the data directory that another process has there: it neither votes nor leads; stop it, \
              and empty its data directory before it is started again"
         )),
-        Answer::Nobody => Some(format!(
+        Answer::Absent => Some(format!(
             "{place}: it neither votes nor leads; if it has moved, run `tidemill cluster add {here}`, and if it is a copy of \
              another machine, stop it and empty its data directory"
         )),
     }
 }
 
-/// Lets the replica take part in elections when it is where the others look for it, until the process ends.
+/// Admits the replica to elections while it runs at its registered address. Runs until the coordinator or replica
+/// stops.
 pub(super) async fn watch_address(own: Member, replica: Replica, mut stopping: watch::Receiver<bool>) {
     let log = &replica.log;
     while log.failure().borrow().is_none() {
@@ -56,17 +58,17 @@ pub(super) async fn watch_address(own: Member, replica: Replica, mut stopping: w
     }
 }
 
-/// Whether to look again soon.
+/// Checks the address once. Returns whether to check again soon.
 async fn look(own: &Member, replica: &Replica) -> bool {
     let log = &replica.log;
     let Some(known) = log.members().remove(&replica.node) else {
-        // Not a member yet, or not any more: then the others say so.
+        // This node is not yet a member, or was removed. In the latter case, its peers tell it.
         log.withhold(None);
         return false;
     };
     let moved = known.raft_address != own.raft_address;
     if log.voters().iter().eq([&replica.node]) {
-        // Nobody else has to find it, and nobody else could write down where it is.
+        // No other voter needs to reach the only voter, and only this node can commit its new address.
         log.withhold(None);
         let wrong = moved || known.client_address != own.client_address;
         if log.leads() && wrong {
@@ -77,15 +79,15 @@ async fn look(own: &Member, replica: &Replica) -> bool {
         }
         return wrong;
     }
-    // Most are where they were, and need not wait until they have heard themselves.
+    // In the common case of an unchanged address, admit the replica without waiting for the probe.
     if !moved && log.withheld().is_none() {
         log.withhold(None);
     }
     let answer = match identify(&known.raft_address).await {
-        Ok(found) if found.belongs != Some((replica.cluster, replica.node)) => Answer::Nobody,
+        Ok(found) if found.belongs != Some((replica.cluster, replica.node)) => Answer::Absent,
         Ok(found) if found.run == log.run() => Answer::Itself,
         Ok(_) => Answer::Another,
-        Err(_) => Answer::Nobody,
+        Err(_) => Answer::Absent,
     };
     let reason = judge(replica.node, &known, own, answer);
     let withheld = reason.is_some();
@@ -108,13 +110,13 @@ mod tests {
     #[test]
     fn a_node_takes_part_from_where_the_others_reach_it() {
         assert_eq!(judged("c2:6124", Answer::Itself), "takes part");
-        assert_eq!(judged("c2:6124", Answer::Nobody), "takes part", "not every machine can dial itself");
+        assert_eq!(judged("c2:6124", Answer::Absent), "takes part", "not every machine can dial itself");
         assert_eq!(judged("10.0.0.2:6124", Answer::Itself), "takes part", "another name for the same place");
     }
 
     #[test]
     fn a_copy_and_a_node_that_moved_are_told_both_addresses_and_what_to_do() {
-        let moved = judged("c9:6124", Answer::Nobody);
+        let moved = judged("c9:6124", Answer::Absent);
         assert!(moved.contains("c2:6124") && moved.contains("`tidemill cluster add c9:6124`"), "{moved}");
         for here in ["c9:6124", "c2:6124"] {
             let copy = judged(here, Answer::Another);

@@ -1,4 +1,4 @@
-//! What `/metrics` says of each job, on the leader.
+//! Per-job metrics, exported by the leader.
 
 use std::time::Duration;
 
@@ -13,11 +13,10 @@ use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::node::Replica;
 
-/// How long a job that has failed is shown. Others that have ended are not: their number would grow for ever in what
-/// Prometheus keeps.
+/// Time for which a failed job is exported. Other ended jobs are omitted, to bound the number of time series.
 const FAILED_SHOWN: Duration = Duration::from_secs(3600);
 
-/// How many characters of a job's name are shown: it stands in each of its lines.
+/// Length limit for the job name label, which every line of the job repeats.
 const NAME_CHARS: usize = 200;
 
 struct Job {
@@ -25,7 +24,7 @@ struct Job {
     name: String,
     status: &'static str,
     restarts: u64,
-    /// None: it takes none, or has ended.
+    /// `None` if checkpointing is disabled or the job has ended.
     checkpoints: Option<Checkpoints>,
 }
 
@@ -34,7 +33,7 @@ struct Checkpoints {
     completed: u64,
     failed: u64,
     newest: Option<Newest>,
-    /// Since the newest one, or since the job began to run.
+    /// Time since the newest checkpoint, or else since the first schedule; `None` before that.
     age: Option<Duration>,
 }
 
@@ -45,7 +44,7 @@ struct Newest {
 }
 
 impl Job {
-    /// None: it has ended.
+    /// Collects a job's metrics. Returns `None` for an ended job, unless it failed recently.
     fn of(state: &JobState, leader: &LeaderHandle, failed: &FailedCheckpoints) -> Option<Self> {
         let ended = state.status.is_terminal();
         let lately = || state.history.last().is_some_and(|entry| leader.age(entry.at) < FAILED_SHOWN);
@@ -112,7 +111,7 @@ fn register_checkpoints(page: &mut Page, jobs: &[Job]) {
     page.gauges("job_checkpoint_size_bytes", "State that the newest checkpoint stands for", size);
 }
 
-/// Names of the first release: without the job's name, in milliseconds, and totals as gauges.
+/// Adds the deprecated metrics, which lack the job name, use milliseconds, and export totals as gauges.
 fn register_deprecated(page: &mut Page, jobs: &[Job]) {
     type Value = fn(&Checkpoints) -> Option<u64>;
     let metrics: [(&str, &str, Value); 5] = [
