@@ -1,4 +1,4 @@
-//! A stream as a type: a source, or a chain's input, followed by operators, to be fused with what comes next.
+//! Streams as types: a source or chain input followed by operators, ready for fusion.
 
 use std::marker::PhantomData;
 
@@ -10,31 +10,31 @@ use crate::record::Data;
 use crate::runtime::exchange::gate::{ChainIntake, InputGate, InputTask};
 use crate::runtime::task::{Task, TaskSetup};
 
-/// The description of a chain up to some point; each sub-task fuses a copy of it into one loop.
+/// Describes the prefix of a chain. Each sub-task fuses a copy into one loop.
 pub trait Pipe: Send + Sync + Sized + 'static {
-    /// The records that come out.
+    /// The output record type.
     type Out: Data;
 
-    /// The same pipe when its last operator may run in a vertex of its own.
+    /// The pipe's type after `place`, when its last operator may be in a separate vertex.
     type Placed: Pipe<Out = Self::Out>;
 
-    /// The chain that ends in `next`, ready to run on this thread.
+    /// Fuses this pipe and `next` into a task for the current thread.
     ///
     /// # Errors
     /// An input or output cannot be opened.
     fn fuse<N: Push<Self::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure>;
 
-    /// Whether the chain's operators can go on with the state that the context has for them; nothing is run.
+    /// Checks that the chain's operators can restore the state in `setup`, without running the chain.
     ///
     /// # Errors
-    /// One cannot.
+    /// An operator cannot restore its state.
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure>;
 
-    /// Gives the last operator its own parallelism, which may move it to a vertex of its own.
+    /// Sets the last operator's parallelism, which may move the operator to a new vertex.
     fn place(self, placement: &mut Placement<'_>) -> Self::Placed;
 }
 
-/// Where the last operator of a stream is to run.
+/// The placement of a stream's last operator.
 pub struct Placement<'a> {
     builder: &'a mut FlowBuilder,
     vertex: VertexIndex,
@@ -42,33 +42,34 @@ pub struct Placement<'a> {
     chaining: Chaining,
 }
 
-/// Whether an operator may stay in one chain with what precedes it.
+/// Whether an operator may be chained to its predecessor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Chaining {
-    /// When the parallelism is the same.
+    /// Chain the operators if their parallelism is equal.
     Allowed,
-    /// Never.
+    /// Always start a new chain.
     Broken,
 }
 
 impl<'a> Placement<'a> {
-    /// `vertex` is the one that the stream ends in.
+    /// Creates a placement for a stream that currently ends in `vertex`.
     pub fn new(builder: &'a mut FlowBuilder, vertex: VertexIndex, parallelism: u32, chaining: Chaining) -> Self {
         Self { builder, vertex, parallelism, chaining }
     }
 
-    /// The vertex that the stream ends in now.
+    /// Returns the vertex in which the stream now ends.
     #[must_use]
     pub fn vertex(&self) -> VertexIndex {
         self.vertex
     }
 
-    /// For an operator that begins its vertex.
+    /// Places the first operator of a vertex by setting the vertex's parallelism.
     pub(crate) fn whole_vertex(&mut self) {
         self.builder.set_parallelism(self.vertex, self.parallelism);
     }
 
-    /// For an operator that follows `upstream` in its chain: equal parallelism keeps them together.
+    /// Places an operator that follows `upstream`. They stay fused if chaining is allowed and their parallelism is
+    /// equal.
     pub(crate) fn after<P: Pipe>(&mut self, upstream: P) -> Upstream<P> {
         if self.builder.is_alone(self.vertex) {
             self.whole_vertex();
@@ -86,11 +87,11 @@ impl<'a> Placement<'a> {
     }
 }
 
-/// What precedes an operator whose parallelism was set: the same chain, or an exchange.
+/// The input of an operator with explicit parallelism: the same chain, or an exchange.
 pub enum Upstream<P: Pipe> {
-    /// In one loop with it.
+    /// The upstream operators run in the same loop.
     Fused(P),
-    /// In another vertex.
+    /// The upstream operators run in another vertex.
     Exchanged(Input<P::Out>),
 }
 
@@ -124,7 +125,7 @@ pub struct Input<T> {
 }
 
 impl<T> Input<T> {
-    /// The input of a vertex.
+    /// Creates the input of a vertex.
     #[must_use]
     pub fn new() -> Self {
         Self { records: PhantomData }

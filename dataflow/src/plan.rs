@@ -1,4 +1,4 @@
-//! The flow as plain data: what a running sub-task may ask about its job.
+//! The flow as plain data, for lookups by running sub-tasks.
 
 mod output;
 
@@ -16,7 +16,7 @@ use crate::runtime::counter::Counters;
 #[derive(Clone)]
 pub(crate) struct Plan {
     pub(crate) graph: JobGraph,
-    /// By the index of the graph's edge.
+    /// Indexed like the graph's edges.
     pub(crate) edges: Vec<EdgePlan>,
     /// `Batch` or `Streaming`.
     pub(crate) mode: RuntimeMode,
@@ -29,11 +29,11 @@ pub(crate) struct Plan {
     pub(crate) ignores_watermarks: bool,
 }
 
-/// What the runtime knows of an edge beyond the graph.
+/// Runtime properties of an edge that the graph omits.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct EdgePlan {
     pub(crate) port: OutputPort,
-    /// Whether a producer gives records event times that something behind the edge needs.
+    /// Whether event times are assigned upstream and needed downstream of the edge.
     pub(crate) timed: bool,
 }
 
@@ -50,42 +50,40 @@ impl Plan {
         &self.operator_uids[operator.0]
     }
 
-    /// The graph's edge of this index.
+    /// Returns the graph edge at `index`.
     ///
     /// # Panics
-    /// There is none: indices come from this plan.
+    /// `index` is not an edge of this plan.
     pub(crate) fn edge(&self, index: u32) -> JobEdge {
         self.graph.edges[usize::try_from(index).expect("a u32 fits")]
     }
 
-    /// Whether records carry their event times over this edge.
+    /// Returns whether records on this edge carry event times.
     pub(crate) fn is_timed(&self, index: u32) -> bool {
         self.edges[usize::try_from(index).expect("a u32 fits")].timed
     }
 
-    /// By which output of its source records come to this edge.
+    /// Returns the source vertex's output port for this edge.
     pub(crate) fn port(&self, index: u32) -> OutputPort {
         self.edges[usize::try_from(index).expect("a u32 fits")].port
     }
 
-    /// The edges on which records leave a vertex by this port.
     pub(crate) fn output_edges(&self, vertex: JobVertexId, port: OutputPort) -> impl Iterator<Item = u32> {
         let edges = (0u32..).zip(self.graph.edges.iter().zip(&self.edges));
         edges.filter(move |(_, (edge, plan))| edge.source == vertex && plan.port == port).map(|(index, _)| index)
     }
 
-    /// The edges on which records arrive at a vertex.
     pub(crate) fn input_edges(&self, vertex: JobVertexId) -> impl Iterator<Item = u32> {
         (0u32..).zip(&self.graph.edges).filter(move |(_, edge)| edge.target == vertex).map(|(index, _)| index)
     }
 
-    /// The consumers on this edge of what a producer sends.
+    /// Returns the sub-tasks that producer `from` sends to on this edge.
     pub(crate) fn consumers(&self, index: u32, from: SubtaskIndex) -> Range<u32> {
         let edge = self.edge(index);
         edge.partitioning.consumers(from, self.parallelism(edge.source), self.parallelism(edge.target))
     }
 
-    /// The producers on this edge of what a consumer gets.
+    /// Returns the sub-tasks that consumer `to` receives from on this edge.
     pub(crate) fn producers(&self, index: u32, to: SubtaskIndex) -> Range<u32> {
         let edge = self.edge(index);
         edge.partitioning.producers(to, self.parallelism(edge.source), self.parallelism(edge.target))
@@ -95,7 +93,7 @@ impl Plan {
         self.graph.vertex(vertex).map_or(1, |vertex| vertex.parallelism)
     }
 
-    /// How many key groups a vertex has.
+    /// Returns a vertex's number of key groups.
     pub(crate) fn max_parallelism(&self, vertex: JobVertexId) -> u32 {
         self.graph.vertex(vertex).map_or(1, |vertex| vertex.max_parallelism)
     }

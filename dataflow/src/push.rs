@@ -1,4 +1,4 @@
-//! The inner form of a chain: each operator pushes into the next, and the compiler makes one loop of it.
+//! The fused form of a chain: each operator pushes into the next, and the compiler inlines them into one loop.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -13,20 +13,20 @@ use crate::record_text::record_text;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stopped;
 
-/// Takes records of one type with their event times, and control between them.
+/// Consumes records with their event times, interleaved with control events.
 ///
 /// # To ensure correctness
 ///
-/// - Control is passed on after everything that the records before it caused.
-/// - After `Control::EndOfInput` nothing is pushed.
+/// - A control event is forwarded after all output of the preceding records.
+/// - Nothing is pushed after `Control::EndOfInput`.
 pub trait Push<T> {
-    /// Takes one record; its time is [`NO_TIME`] when it was given none.
+    /// Processes one record. `time` is [`NO_TIME`] if the record has no event time.
     ///
     /// # Errors
-    /// The task was stopped: the caller returns at once.
+    /// The task was stopped. The caller must return immediately.
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped>;
 
-    /// Takes a batch and leaves it empty, for reuse.
+    /// Processes a batch and leaves it empty for reuse.
     ///
     /// # Errors
     /// The task was stopped.
@@ -39,38 +39,38 @@ pub trait Push<T> {
         batch.records.drain(..).zip(times).try_for_each(|(record, time)| self.push(record, time))
     }
 
-    /// Takes control.
+    /// Handles a control event.
     ///
     /// # Errors
     /// The task was stopped.
     fn control(&mut self, control: Control) -> Result<(), Stopped>;
 
-    /// The task has run out of input for the moment: whatever is held back to fill a batch goes out now.
+    /// Sends partially filled batches. Called when the task temporarily runs out of input.
     ///
     /// # Errors
     /// The task was stopped.
     fn flush(&mut self) -> Result<(), Stopped>;
 }
 
-/// Whose user code panicked, on what.
+/// The operator and record that caused a panic in user code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Blamed {
     pub(crate) operator: Rc<str>,
-    /// The record as text, when the code only looked at it.
+    /// The record as text; `None` if it is unavailable.
     pub(crate) record: Option<String>,
 }
 
 thread_local! {
-    /// Whose user code is unwinding this thread.
+    /// The attribution of this thread's current panic.
     static BLAMED: RefCell<Option<Blamed>> = const { RefCell::new(None) };
 }
 
 thread_local! {
-    /// The record that the code that is unwinding this thread has taken.
+    /// The text of the record that the panicking code consumed.
     static SHOWN: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// The innermost blame stands.
+/// Attributes the current panic, unless an inner guard already has.
 #[cold]
 fn set_blamed(operator: &Rc<str>, record: impl FnOnce() -> Option<String>) {
     if BLAMED.with(|blamed| blamed.borrow().is_none()) {
@@ -80,7 +80,7 @@ fn set_blamed(operator: &Rc<str>, record: impl FnOnce() -> Option<String>) {
     }
 }
 
-/// Names the operator when it is dropped by a panic; forgotten otherwise.
+/// A guard that records the operator during unwinding. Forgotten on normal return.
 struct Blame<'a>(&'a Rc<str>);
 
 impl Drop for Blame<'_> {
@@ -92,8 +92,7 @@ impl Drop for Blame<'_> {
 
 /// Calls user code, so that a panic in it is attributed to `operator`.
 ///
-/// It costs nothing on the way through: the guard exists in the unwinding path only, where the compiler has a
-/// landing pad for the record anyway.
+/// The normal path has no overhead. The guard runs only during unwinding, where the record needs a landing pad anyway.
 #[inline(always)]
 pub(crate) fn blame<R>(operator: &Rc<str>, user_code: impl FnOnce() -> R) -> R {
     let guard = Blame(operator);
@@ -102,7 +101,7 @@ pub(crate) fn blame<R>(operator: &Rc<str>, user_code: impl FnOnce() -> R) -> R {
     result
 }
 
-/// Names the operator, and shows the record, when it is dropped by a panic; forgotten otherwise.
+/// A guard that records the operator and the record during unwinding. Forgotten on normal return.
 struct BlameOn<'a, T: Serialize>(&'a Rc<str>, &'a T);
 
 impl<T: Serialize> Drop for BlameOn<'_, T> {
@@ -112,9 +111,9 @@ impl<T: Serialize> Drop for BlameOn<'_, T> {
     }
 }
 
-/// Calls user code that only looks at `record`, so that a panic in it is attributed to `operator` and this record.
+/// Calls user code that borrows `record`, so that a panic is attributed to `operator` and the record.
 ///
-/// It costs as little as [`blame`]: the record becomes text in the unwinding path only.
+/// As cheap as [`blame`]: the record is formatted only during unwinding.
 #[inline(always)]
 pub(crate) fn blame_on<T: Serialize, R>(operator: &Rc<str>, record: &T, user_code: impl FnOnce() -> R) -> R {
     let guard = BlameOn(operator, record);
@@ -123,10 +122,10 @@ pub(crate) fn blame_on<T: Serialize, R>(operator: &Rc<str>, record: &T, user_cod
     result
 }
 
-/// The largest record of which a copy is kept while user code has it.
+/// Maximum size of a record that is copied for panic reports.
 const KEPT_BYTES: usize = 64;
 
-/// Shows the record when it is dropped by a panic; forgotten otherwise.
+/// A guard that formats the record during unwinding. Forgotten on normal return.
 struct Shown<'a, T: Serialize>(&'a T);
 
 impl<T: Serialize> Drop for Shown<'_, T> {
@@ -136,9 +135,8 @@ impl<T: Serialize> Drop for Shown<'_, T> {
     }
 }
 
-/// Calls user code that takes `record`, within [`blame`], so that a panic in it shows the record, if it can be had for
-/// nothing: a copy of a small record that owns no memory is needed in the unwinding path only. A record that owns
-/// memory is gone with the code that took it.
+/// Calls user code that consumes `record`, and includes the record in a panic report if that is free. Use within
+/// [`blame`]. Only small records that own no memory qualify, because only the unwinding path needs their copy.
 #[inline(always)]
 pub(crate) fn showing<T: Clone + Serialize, R>(record: T, user_code: impl FnOnce(T) -> R) -> R {
     if std::mem::needs_drop::<T>() || size_of::<T>() > KEPT_BYTES {
@@ -151,7 +149,7 @@ pub(crate) fn showing<T: Clone + Serialize, R>(record: T, user_code: impl FnOnce
     result
 }
 
-/// What the last panic on this thread was attributed to.
+/// Returns and clears the attribution of this thread's last panic.
 pub(crate) fn take_blamed() -> Option<Blamed> {
     BLAMED.with(|blamed| blamed.borrow_mut().take())
 }

@@ -5,30 +5,30 @@ use std::time::Duration;
 
 use crate::id::OutputIndex;
 
-/// What becomes of a sink's files.
+/// The publication mode of a sink's files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FileOutput {
-    /// A file a sub-task; all appear at once when the job has finished.
+    /// One file per sub-task. All files are published together when the job finishes.
     Staged(StagedOutput),
-    /// Any number of files, each of which appears when it is complete.
+    /// Any number of files, each published when complete.
     Rolling(RollingOutput),
 }
 
-/// An output and whether it may replace what is there.
+/// An output that is published when the job finishes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StagedOutput {
-    /// Where it appears.
+    /// The destination path.
     pub path: PathBuf,
-    /// Whether it replaces an earlier output.
+    /// Whether to replace an existing output.
     pub overwrite: bool,
 }
 
-/// A folder that fills with parts.
+/// An output that is written to a folder in parts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RollingOutput {
-    /// Which of the program's outputs it is: hidden names say it, so that several can share a folder.
+    /// The output's index. Hidden file names include it, so that several outputs can share a folder.
     pub output: OutputIndex,
-    /// The folder; others may write into it, too.
+    /// The destination folder, possibly shared with other writers.
     pub folder: PathBuf,
     /// The size at which a part is complete.
     pub bytes: u64,

@@ -1,4 +1,4 @@
-//! What value, list and map states have in common, and where they get their tables.
+//! The common interface of value, list and map states, and their table factory.
 
 use std::any::Any;
 
@@ -15,36 +15,35 @@ use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data};
 use crate::user_error::UserError;
 
-/// A state, whatever it keeps.
+/// A type-erased keyed state.
 pub(crate) trait AnyState<K>: Any {
-    /// These keys are used next.
+    /// Prepares the state for the keys that are processed next.
     fn prepare(&mut self, keys: &[(KeyHash, K)]);
 
-    /// The key of this hash is used soon.
+    /// Hints that the key with this hash is accessed soon.
     fn prefetch(&self, _hash: KeyHash) {}
 
-    /// Looks at so many slots for values whose time is over.
+    /// Scans up to `budget` slots and removes expired values.
     fn sweep(&mut self, budget: usize);
 
-    /// A batch is done.
+    /// Ends a batch and reports deferred storage errors.
     fn settle(&mut self) -> Result<(), UserError>;
 
-    /// All values as they are now.
+    /// Takes a snapshot of all values.
     fn freeze(&mut self) -> Box<dyn FrozenState>;
 
-    /// Takes in a section of a snapshot, in which values had this time to live: they get times, or lose them, if that is
-    /// otherwise now.
+    /// Restores a snapshot section written with the time to live `was`. Adds or removes expiry times if the setting has
+    /// changed.
     fn restore(&mut self, section: &Section, was: Option<StoredTimeToLive>) -> Result<(), record::Error>;
 }
 
-/// Makes the table of a state, on whichever back-end.
+/// Creates a state's table on any back-end.
 pub(crate) enum Tables<'a> {
-    /// The back-end of a task, for a state of this name.
+    /// A task's back-end and the state's id.
     Of(&'a StateBackend, StateId),
-    /// Memory, whatever the back-end.
     #[cfg(test)]
     InMemory(&'a KeyGroupRange, u32),
-    /// A test's store on disk, for a state of this name.
+    /// A test's disk store and the state's name.
     #[cfg(all(test, feature = "rocksdb"))]
     OnDisk(&'a TestStore, String),
 }

@@ -1,4 +1,4 @@
-//! Makes the tables of one sub-task's keyed state, on the heap or in RocksDB.
+//! Creates the tables of one sub-task's keyed state, on the heap or in RocksDB.
 
 #[cfg(feature = "rocksdb")]
 use std::rc::Rc;
@@ -31,13 +31,13 @@ impl StateBackend {
         }
     }
 
-    /// Keeps the tables that are made from now on in this store.
+    /// Uses `store` for all tables created afterwards.
     #[cfg(feature = "rocksdb")]
     pub(crate) fn store_in(&mut self, store: Rc<RocksStore>) {
         self.store = Some(store);
     }
 
-    /// Makes the table of a state. The caller restores the sections of a snapshot.
+    /// Creates a state's table. The caller restores the snapshot sections.
     #[cfg_attr(not(feature = "rocksdb"), expect(unused_variables, reason = "tables on the heap have no names"))]
     pub(crate) fn table<K: Key, V: Data>(&self, id: &StateId) -> KeyedTable<K, V> {
         #[cfg(feature = "rocksdb")]
@@ -47,7 +47,7 @@ impl StateBackend {
         KeyedTable::of(&self.key_groups, self.max_parallelism)
     }
 
-    /// Sets the store's files aside for the snapshot of a barrier that has passed the whole chain.
+    /// Retains the store's files for a snapshot. Called after the barrier has passed the whole chain.
     pub(crate) fn set_aside(&self) {
         #[cfg(feature = "rocksdb")]
         if let Some(store) = &self.store {

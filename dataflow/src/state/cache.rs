@@ -1,8 +1,8 @@
-//! What is in use of a state that is on disk: its entries are in the tables of [`Groups`], and this says which.
+//! The cache of a disk-backed state. It tracks which entries are resident in the tables of [`Groups`].
 //!
-//! Entries come into memory all of a hash together, a batch of hashes at a time. Changed ones are written back when room is
-//! needed, or handed to the writer of a snapshot: their tables are shared with it. What was not used for the longest time,
-//! about, goes first (second chance).
+//! All entries of a hash are loaded together, and hashes are loaded in batches. Dirty entries are written back when
+//! memory runs short, or handed to the snapshot writer in shared tables. Eviction approximates LRU with the
+//! second-chance algorithm.
 
 use std::rc::Rc;
 
@@ -26,54 +26,52 @@ mod residency;
 pub(crate) use self::disk::Disk;
 pub(crate) use self::memory::CacheMemory;
 
-/// By how many bytes a value that points to memory is taken to grow when it is lent for change, until it is written back
-/// and its size is known.
+/// Estimated growth per mutable access of a value that owns heap memory. Write-back corrects the estimate.
 const GROWTH_BYTES: u32 = 64;
 
-/// How many hashes are read from disk at a time when all are gone through.
+/// Number of hashes read at a time during a full scan.
 const SCANNED_AT_ONCE: usize = 4096;
 
-/// How many sizes that the writer of a snapshot has found are taken note of in a batch.
+/// Number of size corrections from the snapshot writer applied per batch.
 const SIZES_AT_ONCE: usize = 256;
 
-/// How many slots of memory cost as much to look at as one hash on disk.
+/// Number of in-memory slots that cost as much to scan as one hash on disk.
 const SLOTS_PER_SCAN: usize = 16;
 
-/// Which entries of a state are in memory, and the disk that all others are on.
+/// Tracks a state's resident entries, and owns the disk that holds the rest.
 pub(crate) struct Cache<K, V> {
     disk: Box<dyn Disk<K, V>>,
     resident: Table<(), Residency>,
-    /// How many snapshots have been taken, and one more. Invariant: what was changed in an earlier epoch is written back,
-    /// or handed over.
+    /// Number of snapshots taken, plus one. Invariant: changes from earlier epochs have been written back or handed
+    /// over.
     epoch: u32,
-    /// The hashes that have been changed in this epoch. Invariant: each as often as in `evicted`, and once more if it is
-    /// changed and not written back.
+    /// Hashes changed in this epoch. Invariant: each occurs as often as in `evicted`, plus once if it is dirty.
     changed: Vec<KeyHash>,
-    /// Those of them that were written back when they left memory.
+    /// Hashes in `changed` that were written back on eviction.
     evicted: Vec<KeyHash>,
-    /// The sizes of what was handed over, once they are known.
+    /// Sizes of the handed-over entries, filled in by the snapshot writer.
     sizes: Sizes,
-    /// About how much memory the resident hashes take.
+    /// Estimated memory of the resident hashes.
     bytes: usize,
-    /// How much of it does not count, since it belongs to large hashes in use; with room for half as much more, so that they
-    /// are measured only now and then while they grow.
+    /// The part of `bytes` that is exempt from the limit because it belongs to large, active hashes. Includes 50%
+    /// headroom, so that growing hashes are measured only occasionally.
     spared_bytes: usize,
     memory: Share,
-    /// Where eviction goes on; `None` while the whole state has fitted.
+    /// The eviction cursor; `None` until the first eviction.
     hand: Option<usize>,
-    /// Where [`retain_some`](Self::retain_some) goes on.
+    /// The cursor of [`retain_some`](Self::retain_some).
     scanned_to: KeyHash,
     missing: Vec<KeyHash>,
 }
 
-/// As tables keep hashes.
+/// Maps hash 0 to 1, as tables do.
 #[inline(always)]
 fn kept(hash: KeyHash) -> KeyHash {
     KeyHash(hash.0.max(1))
 }
 
 impl<K: Key, V: Data> Cache<K, V> {
-    /// Nothing of a disk is in memory yet; at most about its share of `memory` will be.
+    /// Creates an empty cache, limited to roughly its share of `memory`.
     pub(crate) fn new(disk: Box<dyn Disk<K, V>>, memory: &Rc<CacheMemory>) -> Self {
         Self {
             disk,
@@ -91,10 +89,10 @@ impl<K: Key, V: Data> Cache<K, V> {
         }
     }
 
-    /// Whether entries point to memory of their own.
+    /// Whether entries own heap memory.
     const ON_HEAP: bool = std::mem::needs_drop::<(K, V)>();
 
-    /// The slots of a hash. Tables have up to twice as many as entries, unless eviction keeps them full.
+    /// Slot memory per hash. Tables have up to twice as many slots as entries, unless eviction keeps them full.
     const SLOT_BYTES: usize =
         (Table::<K, V>::slot_bytes() + Table::<(), Residency>::slot_bytes()) * if Self::ON_HEAP { 2 } else { 1 };
 
@@ -128,7 +126,7 @@ impl<K: Key, V: Data> Cache<K, V> {
         self.missing.clear();
     }
 
-    /// Writes what was changed.
+    /// Writes all dirty entries to disk.
     fn write_back(&mut self, groups: &Groups<K, V>) {
         self.disk.settle();
         let mut changed = std::mem::take(&mut self.changed);
@@ -149,7 +147,7 @@ impl<K: Key, V: Data> Cache<K, V> {
         self.evicted.clear();
     }
 
-    /// Takes note of how much some of what was handed over really takes.
+    /// Replaces some size estimates with the sizes that the snapshot writer measured.
     #[inline]
     fn take_sizes(&mut self) {
         if Self::ON_HEAP {
@@ -221,14 +219,14 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
 
     fn retain_some(&mut self, budget: usize, groups: &mut Groups<K, V>, keep: &mut dyn FnMut(&K, &mut V) -> bool) {
         if !self.disk.is_settled() {
-            // Some other time.
+            // Skip this sweep instead of waiting for the snapshot writer.
             return;
         }
         let resident = &mut self.resident;
         let mut in_memory = Vec::new();
         let mut rewritten = Vec::new();
         let mut left = budget.div_ceil(SLOTS_PER_SCAN);
-        // From the beginning again when the end was reached.
+        // Wrap around once at the end.
         for _ in 0..2 {
             let mut seen = 0;
             let next = self.disk.scan(self.scanned_to, left, &mut |hash, mut entries| {

@@ -1,11 +1,11 @@
-//! What a program says of a state when it asks for it, and what is recorded of it.
+//! State descriptors for registration, and the schemas of registered states.
 
 use super::TimeToLive;
 use crate::engine::state_shape::StateKind;
 
-/// The name of a state, and for how long it keeps values.
+/// A state's name and time to live.
 ///
-/// A plain name is one: `states.value("count")`.
+/// A plain name converts into a descriptor: `states.value("count")`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateDescriptor {
     pub(crate) name: String,
@@ -13,13 +13,13 @@ pub struct StateDescriptor {
 }
 
 impl StateDescriptor {
-    /// A state of this name, unique in its operator, that keeps its values until they are taken away.
+    /// Describes a state whose values never expire. The name must be unique within the operator.
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), time_to_live: None }
     }
 
-    /// The same with values, list elements or map entries that end by themselves.
+    /// Sets a time to live for values, list elements or map entries.
     #[must_use]
     pub fn with_time_to_live(self, time_to_live: TimeToLive) -> Self {
         Self { time_to_live: Some(time_to_live), ..self }
@@ -38,13 +38,13 @@ impl From<String> for StateDescriptor {
     }
 }
 
-/// What is known of a state that was asked for: enough to tell whether an old one fits it.
+/// Describes a registered state, for compatibility checks against stored state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateSchema {
-    /// Its name, unique in the operator.
+    /// The state's name, unique within the operator.
     pub name: String,
-    /// What it keeps.
+    /// The kind of state, such as value, list or map.
     pub kind: StateKind,
-    /// The Rust types of what it keeps; a map's are those of its keys and values.
+    /// The Rust types of the contents. For a map, the key and value types.
     pub types: Vec<&'static str>,
 }

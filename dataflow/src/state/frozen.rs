@@ -1,4 +1,4 @@
-//! A state as it was at one moment: what a snapshot writes, and what a restore reads.
+//! Point-in-time views of a state, and the section format for snapshots and restores.
 //!
 //! ```text
 //! section := chunk*            one for each key group
@@ -17,28 +17,30 @@ use super::table::Table;
 use crate::engine::snapshot::Form;
 use crate::record::{self, Data};
 
-/// How many entries are encoded together: enough that the encoder's set-up costs nothing beside them.
+/// Large enough to make the encoder's setup cost negligible.
 const ENTRIES_PER_CHUNK: usize = 1024;
 
-/// The bytes of a chunk's length.
+/// Size of a chunk's length prefix.
 const LENGTH_BYTES: usize = 4;
 
-/// The values of one state in one sub-task at one moment, to be written on another thread.
+/// A point-in-time view of one state in one sub-task, for writing on another thread.
 ///
 /// # To ensure correctness
 ///
-/// While two snapshots of one running task show one version for a key group, its values have not changed between them.
+/// If two snapshots of a running task report the same version for a key group, the group's values must be unchanged.
 pub trait FrozenState: Send {
-    /// The key groups in order, each with its version.
+    /// Returns the key groups in order, each with its version.
     fn groups(&self) -> Vec<(KeyGroup, u64)>;
 
-    /// Appends the entries of the group at this place of [`groups`](Self::groups) in a form; answers how many there are.
+    /// Appends the entries of the group at `index` in [`groups`](Self::groups), encoded in `form`. Returns the number
+    /// of entries.
     ///
     /// # Errors
     /// A key or value cannot be encoded.
     fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error>;
 
-    /// Where the values are in the files of the sub-task's store, of which a checkpoint can keep copies instead.
+    /// Returns the state's location in the sub-task's store, whose files a checkpoint can copy instead of encoding
+    /// entries. `None`: the state is not in a store.
     fn stored(&self) -> Option<&StoredState> {
         None
     }
@@ -58,33 +60,31 @@ pub(crate) struct FrozenTable<K, V> {
     first: u32,
     #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only back-ends on disk do this"))]
     max_parallelism: u32,
-    /// Each with its version.
+    /// Each key group's version and table.
     groups: Vec<(u64, Arc<Table<K, V>>)>,
 }
 
 impl<K, V> FrozenTable<K, V> {
-    /// The tables of groups from a first one on, of so many that there are.
+    /// `groups` holds consecutive key groups, starting at `first`.
     pub(super) fn new((first, max_parallelism): (u32, u32), groups: Vec<(u64, Arc<Table<K, V>>)>) -> Self {
         Self { first, max_parallelism, groups }
     }
 
-    /// The version and the table of the group at this place.
+    /// Returns the version and table of the group at `index`.
     pub(super) fn group(&self, index: usize) -> (u64, &Table<K, V>) {
         let (version, table) = &self.groups[index];
         (*version, table)
     }
 
-    /// The key groups in order, each with its version.
     pub(super) fn versions(&self) -> Vec<(KeyGroup, u64)> {
         (self.first..).map(KeyGroup).zip(self.groups.iter().map(|(version, _)| *version)).collect()
     }
 
-    /// How many groups there are.
+    /// Returns the number of key groups.
     pub(super) fn count(&self) -> usize {
         self.groups.len()
     }
 
-    /// The table of a hash.
     #[cfg(feature = "rocksdb")]
     pub(super) fn table(&self, hash: KeyHash) -> &Table<K, V> {
         let group = KeyGroup::of(hash, self.max_parallelism).0 - self.first;
@@ -102,7 +102,7 @@ impl<K: Key, V: Data> FrozenState for FrozenTable<K, V> {
     }
 }
 
-/// Appends entries to a section; answers how many there were.
+/// Appends entries to a section and returns their number.
 pub(crate) fn encode_entries<'a, K: Key, V: Data>(
     entries: impl Iterator<Item = (&'a K, &'a V)>,
     form: Form,
@@ -140,20 +140,20 @@ pub(super) fn encode_converted<'a, K: Key, V: Data>(
     }
 }
 
-/// All entries of a section, with the hashes of their keys.
+/// Decodes all entries of a section, with their key hashes.
 ///
 /// # Errors
-/// The bytes are something else, or a key does not belong into the section.
+/// The section cannot be decoded, or a key belongs to another key group.
 pub(super) fn entries_of<K: Key, V: Data>(section: &Section) -> Result<Vec<(KeyHash, K, V)>, record::Error> {
     let mut entries = Vec::new();
     decode_entries(section, |key: K, value| entries.push((key.key_hash(), key, value)))?;
     Ok(entries)
 }
 
-/// Shows each entry of a section.
+/// Decodes a section and passes each entry to `entry`.
 ///
 /// # Errors
-/// The bytes are something else, or a key does not belong into the section.
+/// The section cannot be decoded, or a key belongs to another key group.
 pub(crate) fn decode_entries<K: Key, V: Data>(
     section: &Section,
     mut entry: impl FnMut(K, V),

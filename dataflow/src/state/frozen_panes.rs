@@ -1,4 +1,4 @@
-//! Panes as they were at one moment, written as other windows keep them: what each key holds.
+//! Snapshots of panes, encoded in the general per-key window form.
 
 use std::cell::OnceCell;
 
@@ -16,15 +16,15 @@ use crate::record::{self, Data};
 /// The panes of one sub-task's windows at one moment.
 pub(super) struct FrozenPanes<K, A> {
     layout: Panes,
-    /// What event time had reached.
+    /// The watermark at the time of the snapshot.
     passed: i64,
     first: u32,
     max_parallelism: u32,
-    /// Of each key group.
+    /// Version of each key group.
     versions: Vec<u64>,
-    /// Each with its start. Those with few keys have them all in one group.
+    /// Each pane's start and tables. Small panes store all keys in one table.
     panes: Vec<(i64, FrozenTable<K, A>)>,
-    /// The keys of those with few: group, place of the pane, hash.
+    /// Sorted index of the small panes' keys: key group, pane index, hash.
     few: OnceCell<Vec<(u32, usize, KeyHash)>>,
 }
 
@@ -42,7 +42,7 @@ impl<K, A> FrozenPanes<K, A> {
         pane.count() < self.versions.len()
     }
 
-    /// The keys of a group in panes with few keys, by their places.
+    /// Returns a key group's keys in small panes, ordered by pane index.
     fn few_of(&self, group: u32) -> &[(u32, usize, KeyHash)] {
         let few = self.few.get_or_init(|| {
             let panes = self.panes.iter().enumerate().filter(|(_, (_, table))| self.has_few(table));

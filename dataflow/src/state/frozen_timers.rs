@@ -15,19 +15,19 @@ use crate::record;
 
 /// Keys with the times of their timers, shared with the queue until it changes them.
 ///
-/// Whoever writes them sorts them by key group: the queue has them in the order of their times. Windows set at most two a
-/// key and leave none, as their state tells them.
+/// The queue is ordered by time, so the snapshot writer sorts the timers by key group. Windows set at most two timers
+/// per key and store none, because their state determines them.
 pub(crate) struct FrozenTimers<K> {
     range: Range<u32>,
     max_parallelism: u32,
     version: u64,
     runs: Vec<Arc<VecDeque<SetTimer<K>>>>,
-    /// For each group, the run and place of its timers.
+    /// For each key group, the run and position of each timer.
     by_group: OnceCell<Vec<Vec<(usize, usize)>>>,
 }
 
 impl<K: Key> FrozenTimers<K> {
-    /// The timers of a queue; no other snapshot of it may have this version.
+    /// Freezes a queue's timers. `version` must be unique among the queue's snapshots.
     pub(crate) fn new(queue: &mut TimerQueue<K>, version: u64, range: Range<u32>, max_parallelism: u32) -> Self {
         Self { range, max_parallelism, version, runs: queue.share(), by_group: OnceCell::new() }
     }

@@ -1,8 +1,8 @@
 //! The tables of the key groups that one sub-task owns, which it shares with snapshots.
 //!
-//! To copy a table of a large state takes milliseconds, and after a snapshot all groups are changed within moments. So what
-//! is changed of a shared table goes into a small one beside it (as in a log-structured tree), entry by entry, and comes
-//! back when the snapshot is written. Where there are many changes the tables are copied, too, but one after the other.
+//! Copying a large table takes milliseconds, and all groups change right after a snapshot. Changes to a shared table
+//! therefore go into a small overlay, as in a log-structured tree. They are merged back once the snapshot is written.
+//! Under heavy writes the tables are also copied, but one at a time.
 
 mod one_by_one;
 
@@ -14,46 +14,46 @@ use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
 use super::frozen::{FrozenTable, first_version};
 use super::table::Table;
 
-/// Up to how many slots a shared table is copied at once: it takes as long as some changes beside it.
+/// Shared tables up to this size are copied immediately, which costs as much as a few overlay changes.
 const COPIED_SLOTS: usize = 512;
 
-/// How many slots of shared tables may be copied for each change beside one, which takes about as long as the change. With
-/// few changes a second there are long pauses between two copies; with many all tables are soon the task's own again.
+/// Copy budget, in slots, that each overlay change earns. Copying them takes about as long as the change. With few
+/// changes, copies are rare. With many changes, the task soon owns all tables again.
 const COPIED_PER_CHANGE: usize = 64;
 
-/// When more than this part of a shared table is changed, it is copied in any case.
+/// A shared table is copied regardless of the budget once more than `1 / CHANGED_PART` of it has changed.
 const CHANGED_PART: usize = 4;
 
-/// How many changes come back with each further one, when the snapshot is written.
+/// Number of overlay hashes merged back per change, once the snapshot is written.
 const BROUGHT_BACK_TOGETHER: usize = 16;
 
 /// The table of one key group.
 #[derive(Debug)]
 struct Group<K, V> {
-    /// Which of the states that the group has gone through this is; it grows with the first change after a snapshot.
+    /// Incremented by the first change after a snapshot.
     version: u64,
     table: Holding<K, V>,
 }
 
-/// A tag of its own is cheaper to test than a niche.
+/// An explicit tag is cheaper to test than a niche.
 #[derive(Debug)]
 #[repr(u8)]
 enum Holding<K, V> {
-    /// Nobody else looks at it.
+    /// Owned exclusively by the task.
     Own(Table<K, V>),
-    /// A snapshot has it, too: it does not change.
+    /// Shared with a snapshot, and immutable.
     Shared(Arc<Table<K, V>>),
-    /// The same, and it was changed since.
+    /// Shared with a snapshot, with later changes in an overlay.
     Changed(Box<Changed<K, V>>),
 }
 
-/// A table as a snapshot has it, and what was changed since.
+/// A snapshot's table with an overlay of later changes.
 #[derive(Debug)]
 struct Changed<K, V> {
     before: Arc<Table<K, V>>,
-    /// The hashes whose entries are in `now`, and not what they are in `before`.
+    /// The hashes for which `now` supersedes `before`.
     hashes: Table<KeyHash, ()>,
-    /// Invariant: those of `hashes`, and some that were.
+    /// Invariant: contains all of `hashes`, and possibly hashes that were already merged back.
     order: Vec<KeyHash>,
     now: Table<K, V>,
 }
@@ -76,7 +76,7 @@ impl<K, V> Changed<K, V> {
     }
 }
 
-/// Puts what has been changed of a hash, if anything, back into the table that it was taken from.
+/// Merges a hash's overlay changes, if any, back into `before`.
 fn bring_back<K, V>(
     hash: KeyHash,
     (hashes, now): (&mut Table<KeyHash, ()>, &mut Table<K, V>),
@@ -91,7 +91,7 @@ fn bring_back<K, V>(
 }
 
 impl<K: Clone, V: Clone> Changed<K, V> {
-    /// The table in which a hash is changed.
+    /// Returns the table in which to modify a hash's entries.
     fn open(&mut self, hash: KeyHash) -> &mut Table<K, V> {
         if let Some(before) = Arc::get_mut(&mut self.before) {
             let changed = (&mut self.hashes, &mut self.now);
@@ -106,19 +106,19 @@ impl<K: Clone, V: Clone> Changed<K, V> {
                 self.now.add(hash, key.clone(), value.clone());
             }
         }
-        // Two looks: one could not be given away.
+        // The borrow checker rejects returning the borrow from above, so look the hash up again.
         if self.is_changed(hash) { &mut self.now } else { Arc::make_mut(&mut self.before) }
     }
 
-    /// Whether nothing is left to bring back, or so much is changed that a copy is better.
+    /// Returns whether the overlay is empty, or so large that a copy is cheaper.
     fn is_over(&self) -> bool {
         let is_shared = Arc::strong_count(&self.before) > 1;
         self.order.is_empty() || is_shared && self.hashes.len() > self.before.len() / CHANGED_PART
     }
 
-    /// Everything in one table.
+    /// Merges the base table and the overlay into one table.
     fn whole(mut self) -> Table<K, V> {
-        // A snapshot that is written by now has let go of it.
+        // A completed snapshot has released the table, which avoids the copy.
         let mut table = Arc::try_unwrap(self.before).unwrap_or_else(|before| (*before).clone());
         for hash in self.order {
             bring_back(hash, (&mut self.hashes, &mut self.now), &mut table);
@@ -143,7 +143,7 @@ impl<K, V> Group<K, V> {
 }
 
 impl<K: Clone, V: Clone> Group<K, V> {
-    /// The slots of the table, if a snapshot looks at it.
+    /// Returns the table's slot count, or `None` if no snapshot shares the table.
     fn shared_slots(&self) -> Option<usize> {
         let shared = match &self.table {
             Holding::Own(_) => return None,
@@ -153,14 +153,14 @@ impl<K: Clone, V: Clone> Group<K, V> {
         (Arc::strong_count(shared) > 1).then(|| shared.slot_count())
     }
 
-    /// The table of a hash, to be changed, when it is not simply the group's own.
+    /// Returns the table in which to modify a hash's entries. This is the slow path for shared tables.
     fn open(&mut self, hash: KeyHash) -> &mut Table<K, V> {
         self.table = match self.take() {
             Holding::Own(table) => Holding::Own(table),
             Holding::Shared(shared) => {
                 self.version += 1;
                 match Arc::try_unwrap(shared) {
-                    // A snapshot that is written by now has let go of it.
+                    // The snapshot has completed and released the table.
                     Ok(table) => Holding::Own(table),
                     Err(shared) if shared.slot_count() <= COPIED_SLOTS => Holding::Own((*shared).clone()),
                     Err(shared) => Holding::Changed(Box::new(Changed::new(shared))),
@@ -176,7 +176,7 @@ impl<K: Clone, V: Clone> Group<K, V> {
         }
     }
 
-    /// The table with all changes, the group's own.
+    /// Returns an exclusively owned table that includes all changes.
     fn whole(&mut self) -> &mut Table<K, V> {
         self.table = Holding::Own(match self.take() {
             Holding::Own(table) => table,
@@ -192,12 +192,12 @@ impl<K: Clone, V: Clone> Group<K, V> {
         }
     }
 
-    /// The table, if it can be changed without a copy.
+    /// Returns the table if it can be modified without a copy.
     fn free(&mut self) -> Option<&mut Table<K, V>> {
         self.shared_slots().is_none().then(|| self.whole())
     }
 
-    /// The table as it is now, and the version that it will keep.
+    /// Shares the current table with a snapshot, and returns the version and table.
     fn share(&mut self) -> (u64, Arc<Table<K, V>>) {
         let shared = match self.take() {
             Holding::Own(table) => Arc::new(table),
@@ -225,17 +225,17 @@ pub(crate) struct Groups<K, V> {
     groups: Vec<Group<K, V>>,
     first: u32,
     max_parallelism: u32,
-    /// How many slots of shared tables may be copied now.
+    /// Remaining budget for copying shared tables, in slots.
     copyable: usize,
 }
 
 impl<K, V> Groups<K, V> {
-    /// The groups of a range, empty.
+    /// Creates empty tables for a key group range.
     pub(super) fn of(range: &KeyGroupRange, max_parallelism: u32) -> Self {
         Self::with_room(range, max_parallelism, |_| 0)
     }
 
-    /// The same, with room for so many keys in each group.
+    /// Creates empty tables, each with capacity for `keys(index)` keys.
     pub(super) fn with_room(
         KeyGroupRange(range): &KeyGroupRange,
         max_parallelism: u32,
@@ -248,10 +248,10 @@ impl<K, V> Groups<K, V> {
         Self { groups, first: range.start, max_parallelism, copyable: 0 }
     }
 
-    /// The place of the group that a hash belongs to.
+    /// Returns the index of a hash's key group.
     ///
     /// # Panics
-    /// The group is another sub-task's: the key has another hash here than where it was sent from.
+    /// The group belongs to another sub-task, because the sender computed a different hash for the key.
     #[inline(always)]
     fn index(&self, hash: KeyHash) -> usize {
         let index = KeyGroup::of(hash, self.max_parallelism).0.wrapping_sub(self.first) as usize;
@@ -261,13 +261,12 @@ impl<K, V> Groups<K, V> {
         index
     }
 
-    /// The table of a hash.
     #[inline(always)]
     pub(super) fn table(&self, hash: KeyHash) -> &Table<K, V> {
         self.groups[self.index(hash)].table(hash)
     }
 
-    /// All tables: what they take, and not what they mean together.
+    /// Returns all base and overlay tables, for measuring memory. Their entries may overlap.
     #[cfg(all(test, feature = "rocksdb"))]
     pub(super) fn tables(&self) -> impl Iterator<Item = &Table<K, V>> {
         self.groups.iter().flat_map(|group| match &group.table {
@@ -279,7 +278,7 @@ impl<K, V> Groups<K, V> {
 }
 
 impl<K: Clone, V: Clone> Groups<K, V> {
-    /// The table in which the entries of a hash are, all of them, to be changed.
+    /// Returns the mutable table that holds all entries of a hash.
     #[inline(always)]
     pub(super) fn table_mut(&mut self, hash: KeyHash) -> &mut Table<K, V> {
         let index = self.index(hash);
@@ -306,15 +305,15 @@ impl<K: Clone, V: Clone> Groups<K, V> {
         }
     }
 
-    /// Everything as it is now.
+    /// Shares all tables with a snapshot.
     pub(super) fn share(&mut self) -> FrozenTable<K, V> {
         self.copyable = 0;
         let groups = self.groups.iter_mut().map(Group::share).collect();
         FrozenTable::new((self.first, self.max_parallelism), groups)
     }
 
-    /// Looks at the slots from a group and slot on, as many as `budget` has left, and takes out what `keep` refuses;
-    /// answers where to go on. Groups that a snapshot looks at are left for later.
+    /// Scans up to `budget` slots from a cursor, and removes entries that `keep` rejects. Returns the next cursor.
+    /// Skips groups that a snapshot shares.
     pub(super) fn retain_from(
         &mut self,
         (mut index, mut slot): (usize, usize),
@@ -323,7 +322,7 @@ impl<K: Clone, V: Clone> Groups<K, V> {
     ) -> (usize, usize) {
         let mut left = budget;
         let count = self.groups.len();
-        // Small tables are not gone through twice.
+        // Stop after one round, even if budget remains.
         for _ in 0..=count {
             let Some(group) = self.groups.get_mut(index).filter(|_| left > 0) else { break };
             let next = group
@@ -334,13 +333,13 @@ impl<K: Clone, V: Clone> Groups<K, V> {
         (index, slot)
     }
 
-    /// Shows each key with its value, which may be changed, group by group.
+    /// Visits each key and its mutable value, group by group.
     pub(super) fn revise<E>(&mut self, each: &mut dyn FnMut(KeyHash, &K, &mut V) -> Result<bool, E>) -> Result<(), E> {
         let mut entries = self.groups.iter_mut().flat_map(|group| group.whole().iter_mut());
         entries.try_for_each(|(hash, key, value)| each(hash, key, value).map(|_| ()))
     }
 
-    /// Empties all groups, in their order, and shows what was in them.
+    /// Empties all groups in order, passing their entries to `each`.
     pub(super) fn drain<E>(&mut self, each: &mut dyn FnMut(KeyHash, K, V) -> Result<(), E>) -> Result<(), E> {
         (0..self.groups.len()).try_for_each(|index| self.take(index).try_each(&mut *each))
     }

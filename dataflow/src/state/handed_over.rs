@@ -1,4 +1,4 @@
-//! What a task has changed of a state on disk by a barrier, for the writer of the snapshot.
+//! Dirty entries of a disk-backed state, handed to the snapshot writer at a barrier.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -7,31 +7,31 @@ use tidemill_model::key::{Key, KeyHash};
 use super::frozen::FrozenTable;
 use crate::record::Data;
 
-/// The bytes that entries take, by hash, as the writer finds out.
+/// Encoded size in bytes per hash, measured by the snapshot writer.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Sizes(Arc<Mutex<Vec<(KeyHash, usize)>>>);
 
 impl Sizes {
-    /// Shows some that were not shown before.
+    /// Removes up to `count` sizes and passes them to `each`.
     pub(super) fn take(&self, count: usize, mut each: impl FnMut(KeyHash, usize)) {
-        // While the writer adds some: another time.
+        // If the writer holds the lock, leave the sizes for a later call.
         let Ok(mut sizes) = self.0.try_lock() else { return };
         let from = sizes.len().saturating_sub(count);
         sizes.drain(from..).for_each(|(hash, bytes)| each(hash, bytes));
     }
 }
 
-/// The entries of a state that were changed and are not on disk, as they were at a barrier.
+/// A state's dirty entries as of a barrier.
 pub(crate) struct HandedOver<K, V> {
     entries: FrozenTable<K, V>,
     changed: Vec<KeyHash>,
     evicted: Vec<KeyHash>,
-    /// None: nobody asks for them.
+    /// `None`: the cache does not need sizes.
     sizes: Option<Sizes>,
 }
 
 impl<K, V> HandedOver<K, V> {
-    /// The hashes that are in `changed` more often than in `evicted` are to be written.
+    /// A hash is dirty if it occurs more often in `changed` than in `evicted`.
     pub(super) fn new(
         entries: FrozenTable<K, V>,
         changed: Vec<KeyHash>,
@@ -43,7 +43,8 @@ impl<K, V> HandedOver<K, V> {
 }
 
 impl<K: Key, V: Data> HandedOver<K, V> {
-    /// Shows each hash to be written, in order, and all its entries; `write` answers how many bytes they take.
+    /// Passes each dirty hash and all its entries to `write`, in hash order. `write` returns their encoded size in
+    /// bytes.
     pub(crate) fn try_for_each<E>(
         self,
         mut write: impl FnMut(KeyHash, &[(&K, &V)]) -> Result<usize, E>,

@@ -19,7 +19,7 @@ const HUGE_PAGE_BYTES: usize = 2 * 1024 * 1024;
 /// A multiple of every base page size of Linux.
 const PAGE_BYTES: usize = 64 * 1024;
 
-/// The least size of a slab. One live block retains its whole slab, so slabs are small.
+/// The minimum size of a slab. One live block retains its whole slab, so slabs are small.
 const SLAB_BYTES: usize = 2 * HUGE_PAGE_BYTES;
 
 /// Smaller blocks come from the global allocator: 128 of them fit into the TLB.

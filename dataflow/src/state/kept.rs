@@ -1,12 +1,13 @@
-//! The two forms in which state is kept, and state that is brought into one of them beside the task.
+//! The two encodings of stored state, and values that are encoded outside the task thread.
 //!
-//! A checkpoint is read by the program that took it, and its [wire form](Form::Wire) is that of records: the fastest there
-//! is, in which a changed type would read something else. A savepoint outlives programs. In its
-//! [described form](Form::Described) a value comes with the names and shapes of its fields, so that another version of its
-//! type can be read by serde's own rules: fields are found by their names, those that are new need `#[serde(default)]`,
-//! those that are gone are passed over, numbers fit while the values do.
+//! A checkpoint is read by the program that wrote it, so it uses the records' [wire form](Form::Wire). That form is the
+//! fastest, but a changed type would misread it. A savepoint must survive program changes, so its [described
+//! form](Form::Described) includes field names and shapes. Another version of a type reads it by serde's rules:
+//! - Fields are matched by name, and removed fields are skipped.
+//! - New fields need `#[serde(default)]`.
+//! - Numeric types may change as long as the values fit.
 //!
-//! Values of some types are in another form there, which the first byte tells ([`codec`]):
+//! Some types use another encoding in savepoints, identified by the first byte ([`codec`]):
 //!
 //! ```text
 //! described := shape and value in MessagePack | 0 (value in the named form) | 1 (value in the wire form)
@@ -27,10 +28,10 @@ use crate::erased::{self, Awaited, BySeed, Names, Seed};
 use crate::record::{Data, Error, not_decoded, not_encoded};
 
 impl Form {
-    /// A value in this form, or in the described one if its type has no other.
+    /// Encodes a value in this form, or in the described form if its type requires that.
     ///
     /// # Errors
-    /// It has no form, or would not come back from it.
+    /// The value cannot be encoded, or could not be decoded again.
     pub(crate) fn encode<T: Data>(self, value: &T) -> Result<(Self, Bytes), Error> {
         let carrier = carrier(std::iter::once(value))?;
         let by_position = match (self, carrier) {
@@ -45,10 +46,10 @@ impl Form {
         Ok((Self::Described, named.into()))
     }
 
-    /// The value that [`encode`](Self::encode) wrote, perhaps of another version of its type.
+    /// Decodes the output of [`encode`](Self::encode), possibly written by another version of the type.
     ///
     /// # Errors
-    /// The bytes are no such value.
+    /// The bytes do not encode a `T`.
     pub(crate) fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, Error> {
         let value = match self {
             Self::Wire => codec::decode_value(bytes),
@@ -57,10 +58,10 @@ impl Form {
         value.map_err(|error| not_decoded::<T>(&error))
     }
 
-    /// Some entries of a keyed state.
+    /// Encodes a chunk of keyed state entries.
     ///
     /// # Errors
-    /// One has no form, or would not come back from it.
+    /// An entry cannot be encoded, or could not be decoded again.
     pub(super) fn encode_entries<K: Key, V: Data>(self, entries: &[(&K, &V)]) -> Result<Vec<u8>, Error> {
         let carrier = carrier_of(entries)?;
         let bytes = match (self, carrier) {
@@ -73,10 +74,10 @@ impl Form {
         bytes.map_err(|error| not_encoded::<(K, V)>(&error))
     }
 
-    /// The entries that [`encode_entries`](Self::encode_entries) wrote, perhaps of other versions of their types.
+    /// Decodes the output of [`encode_entries`](Self::encode_entries), possibly written by other versions of the types.
     ///
     /// # Errors
-    /// The bytes are something else.
+    /// The bytes do not encode entries of these types.
     pub(super) fn decode_entries<K: Key, V: Data>(self, bytes: &[u8]) -> Result<Vec<(K, V)>, Error> {
         let entries = match self {
             Self::Wire => codec::decode_list(bytes),
@@ -86,10 +87,10 @@ impl Form {
     }
 }
 
-/// What stands before a value in the wire form, where others are described: MessagePack has another first byte.
+/// Prefix of a wire-form value within the described form. The MessagePack encoding never starts with this byte.
 const BY_POSITION: u8 = 1;
 
-/// How the entries of a state are encoded; these are some.
+/// Chooses the encoding for a state, given a sample of its entries.
 pub(super) fn carrier_of<K: Key, V: Data>(entries: &[(&K, &V)]) -> Result<Carrier, Error> {
     let keys = carrier(entries.iter().map(|(key, _)| *key))?;
     Ok(keys.max(carrier(entries.iter().map(|(_, value)| *value))?))
@@ -102,7 +103,7 @@ fn describe(value: &impl Serialize, carrier: Carrier) -> Result<Vec<u8>, erased:
     rmp_serde::to_vec(&SelfDescribed(value)).map_err(serde::ser::Error::custom)
 }
 
-/// Reads a value out of the described form.
+/// Decodes a value from the described form.
 fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, erased::Error> {
     match bytes {
         [BY_POSITION, value @ ..] => return codec::decode_value(value),
@@ -114,17 +115,17 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, erased::Error> {
         read_described(bytes, &mut value, names)?;
         value.take()
     };
-    // Earlier releases wrote types that ask what comes in this form, too.
+    // Existing savepoints may also use this form for types that call `deserialize_any`.
     read(Names::Own).or_else(|error| read(Names::Text).map_err(|_| error))
 }
 
-/// The code for it is large, and restoring is rare.
+/// Type-erased, because the generated code is large and restores are rare.
 fn read_described<'de>(bytes: &'de [u8], value: &mut dyn Seed<'de>, names: Names) -> Result<(), erased::Error> {
     let read = SelfDescribed(BySeed(value, names)).deserialize(&mut rmp_serde::Deserializer::from_read_ref(bytes));
     read.map(|_| ()).map_err(erased::Error::custom)
 }
 
-/// A value of a whole sub-task, out of a snapshot.
+/// A sub-task's encoded, unkeyed value from a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeptValue {
     pub(crate) form: Form,
@@ -132,31 +133,31 @@ pub(crate) struct KeptValue {
 }
 
 impl KeptValue {
-    /// What it is.
+    /// Decodes the value.
     ///
     /// # Errors
-    /// It is something else.
+    /// The bytes do not encode a `T`.
     pub(crate) fn decode<T: DeserializeOwned>(&self) -> Result<T, Error> {
         self.form.decode(&self.bytes)
     }
 }
 
-/// The entries of one key group of a state, out of a snapshot.
+/// A state's encoded entries for one key group, from a snapshot.
 #[derive(Debug, Clone)]
 pub struct Section {
     pub(crate) form: Form,
     pub(crate) group: KeyGroup,
-    /// Among how many groups keys are distributed.
+    /// Total number of key groups.
     pub(crate) max_parallelism: u32,
     pub(crate) bytes: Bytes,
 }
 
 impl Section {
-    /// Whether a key belongs here. It does not if another version of its type has another hash: it would be looked for
-    /// elsewhere.
+    /// Checks that a key belongs to this section's key group. If a type change altered the hash, lookups would miss the
+    /// key.
     ///
     /// # Errors
-    /// It does not.
+    /// The key hashes to another group.
     pub(super) fn check<K: Key>(&self, key: &K) -> Result<(), Error> {
         let group = KeyGroup::of(key.key_hash(), self.max_parallelism);
         if group == self.group {
@@ -172,12 +173,12 @@ impl Section {
     }
 }
 
-/// A value that was set aside at a barrier, to be encoded beside the task.
+/// A value captured at a barrier, for encoding outside the task thread.
 pub(crate) trait FrozenValue: Send {
-    /// The value in this form, or in the described one if its type has no other.
+    /// Encodes the value in `form`, or in the described form if its type requires that.
     ///
     /// # Errors
-    /// It has no form, or would not come back from it.
+    /// The value cannot be encoded, or could not be decoded again.
     fn encode(&self, form: Form) -> Result<(Form, Bytes), Error>;
 }
 
@@ -202,10 +203,9 @@ pub(crate) mod tests {
     use super::*;
     use crate::state::{FrozenState, KeyedTable, decode_entries};
 
-    /// Both forms.
     pub(crate) const FORMS: [Form; 2] = [Form::Wire, Form::Described];
 
-    /// What a snapshot has of a state, section by section, each with the number of its entries.
+    /// Encodes a frozen state into sections, each with its number of entries.
     pub(crate) fn sections(frozen: &dyn FrozenState, form: Form, max_parallelism: u32) -> Vec<(Section, u64)> {
         let section = |(index, (group, _))| {
             let mut bytes = Vec::new();
@@ -255,7 +255,7 @@ pub(crate) mod tests {
         }
     }
 
-    /// Durable bytes: checkpoints and savepoints of earlier releases have them.
+    /// Existing checkpoints and savepoints depend on these exact bytes.
     #[test]
     fn the_forms_of_plain_types_do_not_change() {
         let orders = &orders()[..2];
@@ -296,7 +296,7 @@ pub(crate) mod tests {
             Open,
         }
 
-        /// Fields in another order, one gone, one new, one renamed, a wider number.
+        /// Has reordered, removed, added, renamed and widened fields.
         #[derive(Debug, PartialEq, Serialize, Deserialize)]
         struct NewOrder {
             status: NewStatus,

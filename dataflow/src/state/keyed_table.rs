@@ -1,9 +1,9 @@
 //! The keyed state of one sub-task: a table for each of its key groups.
 //!
-//! A snapshot shares the [tables](Groups) instead of copying them. A group that has not been changed since
-//! the last snapshot is known by its version, and need not be written again.
+//! A snapshot shares the [tables](Groups) instead of copying them. Versions identify groups that are unchanged since
+//! the last snapshot and need no rewrite.
 //!
-//! With a [`TableCache`] the tables hold only what is in use, and the rest is on disk.
+//! With a [`TableCache`], the tables hold only active entries, and the rest is on disk.
 
 use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroupRange;
@@ -22,17 +22,17 @@ use crate::user_error::UserError;
 pub(crate) struct KeyedTable<K, V> {
     groups: Groups<K, V>,
     ahead: LookAhead,
-    /// Whether the tables were too large for the cache when the batch began.
+    /// Whether the tables exceeded the CPU cache at the start of the batch.
     prefetches: bool,
-    /// The group and slot at which [`retain_some`](Self::retain_some) goes on.
+    /// The group and slot at which [`retain_some`](Self::retain_some) resumes.
     cursor: (usize, usize),
-    /// None: memory holds all. Else the groups hold what is in use, and change only behind the cache's back where it
-    /// was told before.
+    /// `None`: all entries are in memory. Otherwise `groups` holds the active entries, and the cache must be notified
+    /// before each change.
     cache: Option<Box<dyn TableCache<K, V>>>,
 }
 
 impl<K: Key, V: Data> KeyedTable<K, V> {
-    /// An empty one in memory.
+    /// Creates an empty in-memory table.
     pub(crate) fn of(range: &KeyGroupRange, max_parallelism: u32) -> Self {
         Self {
             groups: Groups::of(range, max_parallelism),
@@ -43,7 +43,6 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         }
     }
 
-    /// Whether memory holds only what is in use.
     pub(crate) fn is_on_disk(&self) -> bool {
         self.cache.is_some()
     }
@@ -53,13 +52,13 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         self.groups.keys_in(index)
     }
 
-    /// An empty one with a disk.
+    /// Creates a disk-backed table with an empty cache.
     #[cfg(feature = "rocksdb")]
     pub(super) fn with_cache(range: &KeyGroupRange, max_parallelism: u32, cache: super::Cache<K, V>) -> Self {
         Self { cache: Some(Box::new(cache)), ..Self::of(range, max_parallelism) }
     }
 
-    /// How much memory it takes, with what its entries point to.
+    /// Returns the memory used, including the entries' heap memory.
     #[cfg(all(test, feature = "rocksdb"))]
     pub(super) fn memory_bytes(&self, pointed_to: impl Fn(&K, &V) -> usize) -> usize {
         let table = |table: &Table<K, V>| {
@@ -70,7 +69,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         groups + self.cache.as_ref().map_or(0, |cache| cache.index_bytes())
     }
 
-    /// The table in which the key of a hash is, or would be, to be changed.
+    /// Returns the mutable table for a hash's keys.
     #[inline(always)]
     pub(crate) fn group(&mut self, hash: KeyHash) -> &mut Table<K, V> {
         if let Some(cache) = &mut self.cache {
@@ -79,7 +78,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         self.groups.table_mut(hash)
     }
 
-    /// Begins a batch of keys that will be looked for in this order: has those on disk read.
+    /// Starts a batch of lookups in the order of `hashes`, and loads missing entries from disk.
     #[inline(always)]
     pub(crate) fn prepare(&mut self, hashes: &[KeyHash]) {
         if let Some(cache) = &mut self.cache {
@@ -90,7 +89,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         self.prefetches = keys * Table::<K, V>::slot_bytes() > CACHED_BYTES;
     }
 
-    /// Goes on with the batch, prefetching: returns a guess for the slot of the key at this index.
+    /// Prefetches later keys of the batch, and returns a slot guess for the key at `index`.
     #[inline(always)]
     pub(crate) fn look_ahead(&mut self, hashes: &[KeyHash], index: usize) -> u32 {
         if !self.prefetches {
@@ -111,7 +110,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         table.prefetch_slot(table.guess(hash));
     }
 
-    /// Has all these keys read, or their slots fetched.
+    /// Loads these keys from disk if necessary, and prefetches their slots.
     #[inline]
     pub(crate) fn prepare_keys(&mut self, keys: &[(KeyHash, K)]) {
         if let Some(cache) = &mut self.cache {
@@ -121,16 +120,15 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         keys.iter().for_each(|&(hash, _)| self.prefetch(hash));
     }
 
-    /// A batch is done: whether all of it could be read and written.
+    /// Ends a batch and reports deferred storage errors.
     ///
     /// # Errors
-    /// Something could not since the last time.
+    /// A read or write has failed since the last call.
     #[inline]
     pub(crate) fn settle(&mut self) -> Result<(), UserError> {
         self.cache.as_mut().map_or(Ok(()), |cache| cache.check())
     }
 
-    /// The value of the key for which `is_key` holds.
     #[inline(always)]
     pub(crate) fn get(&mut self, hash: KeyHash, is_key: impl Fn(&K) -> bool) -> Option<&V> {
         if let Some(cache) = &mut self.cache {
@@ -139,13 +137,11 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         self.groups.table(hash).get(hash, is_key)
     }
 
-    /// The value of the key for which `is_key` holds, to be changed.
     #[inline(always)]
     pub(crate) fn get_mut(&mut self, hash: KeyHash, is_key: impl Fn(&K) -> bool) -> Option<&mut V> {
         self.group(hash).get_mut(hash, is_key)
     }
 
-    /// The value of a key, made when there is none.
     #[inline(always)]
     pub(crate) fn get_or_insert_with(&mut self, hash: KeyHash, key: &K, make: impl FnOnce() -> V) -> &mut V {
         let group = self.group(hash);
@@ -155,24 +151,23 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         }
     }
 
-    /// Gives a key this value, whether it had one or not.
+    /// Inserts or replaces a key's value.
     pub(crate) fn put(&mut self, hash: KeyHash, key: &K, value: V) {
         self.group(hash).put(hash, key.clone(), value);
     }
 
-    /// Tells the cache, if any, that a value which was just changed has grown by about so many bytes.
+    /// Notifies the cache, if any, that the value just changed has grown by about `bytes`.
     pub(super) fn note_growth(&mut self, hash: KeyHash, bytes: usize) {
         if let Some(cache) = &mut self.cache {
             cache.note_growth(hash, bytes);
         }
     }
 
-    /// Takes out the key for which `is_key` holds.
     pub(crate) fn remove(&mut self, hash: KeyHash, is_key: impl Fn(&K) -> bool) -> Option<V> {
         self.group(hash).remove(hash, is_key)
     }
 
-    /// Looks at a few slots, each time at others, and takes out what `keep` refuses.
+    /// Scans the next `budget` slots and removes entries that `keep` rejects.
     pub(crate) fn retain_some(&mut self, budget: usize, keep: &mut dyn FnMut(&K, &mut V) -> bool) {
         if let Some(cache) = &mut self.cache {
             return cache.retain_some(budget, &mut self.groups, keep);
@@ -180,10 +175,10 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         self.cursor = self.groups.retain_from(self.cursor, budget, keep);
     }
 
-    /// Empties all groups, in their order, and shows what was in them.
+    /// Empties all groups in order, passing their entries to `each`.
     ///
     /// # Errors
-    /// What `each` answers.
+    /// The first error from `each`.
     pub(crate) fn drain<E>(&mut self, mut each: impl FnMut(KeyHash, K, V) -> Result<(), E>) -> Result<(), E> {
         if let Some(cache) = &mut self.cache {
             let mut result = Ok(());
@@ -196,10 +191,10 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         self.groups.drain(&mut each)
     }
 
-    /// Shows each key with its value, which may be changed; `each` answers whether it was.
+    /// Visits each key and its mutable value. `each` returns whether it changed the value.
     ///
     /// # Errors
-    /// What `each` answers.
+    /// The first error from `each`.
     pub(crate) fn revise<E>(&mut self, mut each: impl FnMut(KeyHash, &K, &mut V) -> Result<bool, E>) -> Result<(), E> {
         if let Some(cache) = &mut self.cache {
             let mut result = Ok(());
@@ -217,7 +212,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
 }
 
 impl<K: Key, V: Data> KeyedTable<K, V> {
-    /// Everything as it is now; later changes do not show in it.
+    /// Returns a snapshot that later changes do not affect.
     pub(crate) fn freeze(&mut self) -> Box<dyn FrozenState> {
         if let Some(cache) = &mut self.cache {
             return cache.freeze(&mut self.groups);
@@ -225,12 +220,11 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         Box::new(self.groups.share())
     }
 
-    /// Takes in a section of a snapshot.
     pub(crate) fn restore_section(&mut self, section: &Section) -> Result<(), record::Error> {
         entries_of(section).map(|entries| self.take_in(entries))
     }
 
-    /// Takes in values of keys that have none, of one key group and all of a hash together.
+    /// Bulk-loads new keys of one key group. All entries of a hash must be in the same call.
     pub(super) fn take_in(&mut self, entries: Vec<(KeyHash, K, V)>) {
         match &mut self.cache {
             Some(cache) => cache.take_in(entries),

@@ -1,4 +1,4 @@
-//! Lists by key, whose elements may end one by one.
+//! Per-key lists whose elements can expire individually.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ use crate::user_error::UserError;
 
 /// The elements of one key.
 ///
-/// Invariant: `times` is empty when elements never end, else as long as `elements` and never falls, so that what has
-/// ended is in front.
+/// Invariant: without a time to live, `times` is empty. Otherwise it is non-decreasing and as long as `elements`, so
+/// expired elements form a prefix.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct List<T> {
     elements: Vec<T>,
@@ -37,14 +37,14 @@ impl<T> List<T> {
         }
     }
 
-    /// A clock that was set back makes no element older than the one before it.
+    /// Timestamps new elements. Times never decrease, even if the clock goes backwards.
     fn stamp(&mut self, now: Timestamp) {
         let time = self.times.last().map_or(now, |last| now.max(*last));
         self.times.resize(self.elements.len(), time);
     }
 }
 
-/// Elements by their position, each with its time if elements end.
+/// Elements by position, each with its time if the state has a time to live.
 type ListPages<K, T> = Pages<K, u64, (T, Option<Timestamp>)>;
 
 impl<T: Data> List<T> {
@@ -68,14 +68,14 @@ impl<T: Data> List<T> {
 
 /// The lists of one state.
 ///
-/// On disk, a large list moves into pages when it grows, and comes back whole when it is read.
+/// On disk, a large list moves into pages when it grows, and is reassembled when it is read.
 pub(crate) struct ListTable<K, T> {
     /// An empty list marks a key that has pages.
     lists: KeyedTable<K, List<T>>,
     /// `None` on the heap.
     pages: Option<ListPages<K, T>>,
-    /// The appends that must come before a list moves again: one for each element that `get` has fetched from pages.
-    /// So the cost of moving stays constant per append, however often lists are read.
+    /// Appends required before a list moves into pages again: one per element that `get` has fetched from pages. This
+    /// keeps the amortized cost per append constant, however often lists are read.
     appends_owed: usize,
     expiry: Option<Expiry>,
 }
@@ -92,7 +92,7 @@ impl<K: Key, T: Data> ListTable<K, T> {
         self.lists.get(hash, |other| other == key)?.elements.is_empty().then_some(pages)
     }
 
-    /// Has a key's list whole, without the elements that have ended.
+    /// Reassembles a key's list from its pages and removes expired elements.
     fn load(&mut self, hash: KeyHash, key: &K, used: bool) {
         if let Some(pages) = self.pages_of(hash, key) {
             let mut list = List::new();

@@ -1,7 +1,7 @@
-//! Prefetches for the look-ups of a batch, so that their cache misses pass while earlier keys are worked on.
+//! Prefetching for a batch of lookups, which overlaps cache misses with the processing of earlier keys.
 //!
-//! A key's bucket is prefetched two distances ahead of its use. One distance ahead, the bucket is read and the slot that
-//! it names is prefetched. That slot is retained as a guess, which spares the look-up a second search.
+//! A key's bucket is prefetched two prefetch distances before its use. One distance before, the bucket is read and its
+//! slot is prefetched. That slot is retained as a guess, which saves the lookup a second search.
 
 use tidemill_model::key::KeyHash;
 

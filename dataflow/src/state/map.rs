@@ -1,4 +1,4 @@
-//! Maps by key: any table of entries, and one around it in which entries end.
+//! Per-key maps on any back-end, and a wrapper that adds a time to live.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ impl<K: Key, U: Ord + Data, V: Data> Maps<K, U, V> {
 
 fn open<K: Key, U: Ord + Data, V: Data>(tables: &Tables<'_>) -> Box<dyn MapTable<K, U, V>> {
     let whole = tables.open::<K, BTreeMap<U, V>>();
-    // The constant spares programs without RocksDB the code of pages.
+    // The constant condition removes the paging code from builds without RocksDB.
     if cfg!(feature = "rocksdb") && whole.is_on_disk() {
         Box::new(PagedMaps { whole, pages: tables.open_pages() })
     } else {
@@ -70,7 +70,7 @@ impl<K: Key, U: Ord + Data, V: Data> AnyState<K> for Maps<K, U, V> {
     }
 }
 
-/// A map state whose entries end; `entries` are kept with their times.
+/// A map state with expiring entries, each stored with its time.
 struct TtlMap<K, U, V> {
     entries: Box<dyn MapTable<K, U, Timed<V>>>,
     expiry: Expiry,

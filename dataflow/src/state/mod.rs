@@ -1,4 +1,4 @@
-//! Keyed state: what operators remember for each key.
+//! Keyed state: per-key storage for operators.
 
 mod any_state;
 mod backend;

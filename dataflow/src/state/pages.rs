@@ -1,8 +1,8 @@
-//! Large maps and lists of a state on disk, cut into pages that are read, written and evicted one by one.
+//! Splits large disk-backed maps and lists into pages that are read, written and evicted individually.
 //!
-//! The state's own table holds small collections whole, and an empty one for each key that has pages. The pages are the
-//! entries of a second table, in the key group of their key. They form a B+ tree of two levels, ordered by `Ord`: the
-//! encoded bytes of a user's type have another order, so RocksDB cannot sort the entries itself.
+//! The state's main table holds small collections whole, and an empty collection for each paged key. Pages are entries
+//! of a second table, in their key's key group. They form a two-level B+ tree ordered by `Ord`. RocksDB cannot sort the
+//! entries itself, because a user type's encoded bytes have a different order.
 
 mod frozen;
 mod page;
@@ -19,14 +19,14 @@ use crate::engine::snapshot::Form;
 use crate::record::Data;
 use crate::user_error::UserError;
 
-/// The encoded size that a page should have, and the most entries in it.
+/// A page's target encoded size and maximum number of entries.
 const PAGE_BYTES: usize = 4096;
 const PAGE_ENTRIES_MAX: usize = 64;
 
-/// A collection that would fill more pages than this is cut.
+/// A collection that would fill more pages than this is split into pages.
 const WHOLE_PAGES_MAX: usize = 8;
 
-/// One of this many new entries is encoded to learn their size.
+/// One in this many new entries is encoded to estimate the entry size.
 const SAMPLED_EVERY: usize = 64;
 
 /// The entries `U -> V` of the keys that have pages. Invariant: no page is empty, and a directory has a page.
@@ -44,7 +44,7 @@ impl<K: Key, U: Ord + Data, V: Data> Pages<K, U, V> {
         Self { table, entry_bytes: 1, observed: 0, lent: Arena::new() }
     }
 
-    /// Learns the size of entries from a new one, whether its collection has pages or not.
+    /// Samples a new entry's size, whether or not its collection is paged.
     pub(super) fn observe(&mut self, entry: &U, value: &impl Data) {
         if self.observed.is_multiple_of(SAMPLED_EVERY) {
             // An entry that cannot be encoded fails the task when it is written.
@@ -56,7 +56,7 @@ impl<K: Key, U: Ord + Data, V: Data> Pages<K, U, V> {
         self.observed += 1;
     }
 
-    /// Decides whether a collection of this length belongs into pages.
+    /// Returns whether a collection of this length should be paged.
     pub(super) fn is_large(&self, length: usize) -> bool {
         length > WHOLE_PAGES_MAX * self.page_entries()
     }
@@ -146,8 +146,8 @@ impl<K: Key, U: Ord + Data, V: Data> Pages<K, U, V> {
         }
     }
 
-    /// Removes the entries that `keep` refuses from a few pages, each time from others. Returns the keys that have lost
-    /// their last page.
+    /// Scans the next few pages and removes entries that `keep` rejects. Returns the keys that have lost their last
+    /// page.
     pub(super) fn retain_some(&mut self, budget: usize, keep: &mut dyn FnMut(&U, &mut V) -> bool) -> Vec<K> {
         let mut emptied = Vec::new();
         self.table.retain_some(budget.div_ceil(self.page_entries().div_ceil(4)), &mut |place, page| {
@@ -173,7 +173,7 @@ impl<K: Key, U: Ord + Data, V: Data> Pages<K, U, V> {
         self.table.settle()
     }
 
-    /// Completes the snapshot of the state's own table. A savepoint gets whole collections, which `join` makes.
+    /// Adds the pages to the main table's snapshot. Savepoints store whole collections, which `join` builds.
     pub(super) fn freeze<C: Data>(
         &mut self,
         whole: Box<dyn FrozenState>,

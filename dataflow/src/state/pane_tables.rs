@@ -1,5 +1,4 @@
-//! What windows hold, by pane: a table of keys for each. All keys of a window are then together when it ends, and no key has a
-//! timer or a list of its own.
+//! Window contents stored as one table per pane. A window's keys fire together, without per-key timers or lists.
 
 use std::convert::Infallible;
 use std::mem::needs_drop;
@@ -17,41 +16,40 @@ use super::table::Table;
 use crate::engine::window::Panes;
 use crate::record::Data;
 
-/// With so many hints, about one look-up in ten finds that of another key.
+/// At this ratio, about one lookup in ten finds another key's hint.
 const HINTS_PER_SLOT: usize = 4;
 
-/// Up to how many panes of lists are split by key group for a snapshot.
+/// With at most this many panes, a snapshot splits panes of lists by key group.
 const SPLIT_FOR_SNAPSHOTS: usize = 32;
 
-/// Of how many panes before it a new one learns how many keys come.
+/// Number of preceding panes used to estimate a new pane's key count.
 const PANES_REMEMBERED: usize = 3;
 
-/// What becomes of what panes hold.
+/// Merges and emits pane contents.
 pub(crate) trait PaneHost<K, A> {
-    /// Why it cannot go on.
     type Error;
 
-    /// Takes in what a later pane holds of the same key.
+    /// Merges a later pane's contents for the same key into `into`.
     fn merge(&mut self, into: &mut A, from: A);
 
-    /// Takes what a window holds of a key.
+    /// Emits a window's contents for one key.
     fn emit(&mut self, key: &K, held: A) -> Result<(), Self::Error>;
 }
 
-/// Which tables a key group had in a snapshot, by their ids and versions, and when the next window of each ends.
+/// A key group's tables in a snapshot: each table's id, version and next firing time.
 type Had = Vec<(u64, u64, Option<i64>)>;
 
-/// One pane with the keys that have something in it.
+/// One pane and its contents by key.
 pub(crate) struct Pane<K, A> {
-    /// Its start, clamped to `i64`, and the last time in it.
+    /// The pane's start, clamped to `i64`. `last` is the inclusive end.
     pub(crate) start: i64,
     pub(crate) last: i64,
-    /// Whether a window of it has fired, and fires again with each late record.
+    /// Whether one of the pane's windows has fired, so that each late record fires it again.
     pub(crate) fires_again: bool,
-    /// Tells these groups from all others that panes had.
+    /// Identifies `groups` among all current and former pane tables.
     id: u64,
     groups: Groups<K, A>,
-    /// While a pane with few keys fills: the slot that was last used for the low bits of a hash.
+    /// The last used slot for each value of a hash's low bits. Used only while a small pane fills.
     hints: Vec<u16>,
 }
 
@@ -60,20 +58,19 @@ pub(crate) struct PaneTables<K, A> {
     layout: Panes,
     range: KeyGroupRange,
     max_parallelism: u32,
-    /// In order of start.
+    /// Ordered by start.
     panes: Vec<Pane<K, A>>,
     ahead: LookAhead,
     next_id: u64,
-    /// For each key group its version, and what it had when that was given.
+    /// Each key group's version, and its tables when that version was assigned.
     versions: Vec<(u64, Had)>,
 }
 
 impl<K: Key, A: Data> PaneTables<K, A> {
-    /// Up to how many keys a pane is one table for all key groups: a table for each would cost more than they do.
-    /// A change during a snapshot may copy that table, so it is smaller where entries own memory.
+    /// Panes with at most this many keys use one table for all key groups, to avoid per-table overhead. A change during
+    /// a snapshot may copy that table, so the limit is lower if entries own heap memory.
     const SMALL_KEYS: usize = if needs_drop::<(K, A)>() { 1024 } else { CACHED_BYTES / Table::<K, A>::slot_bytes() };
 
-    /// None yet, for the key groups of a sub-task.
     pub(crate) fn new(layout: Panes, range: KeyGroupRange, max_parallelism: u32) -> Self {
         let versions = vec![(first_version(), Vec::new()); range.0.len()];
         Self { layout, range, max_parallelism, panes: Vec::new(), ahead: LookAhead::new(), next_id: 0, versions }
@@ -103,13 +100,13 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         pane.groups.count() < self.versions.len()
     }
 
-    /// Makes a pane that is to have about so many keys.
+    /// Creates a pane with capacity for about `keys` keys.
     pub(crate) fn make(&mut self, start: i64, keys: usize) {
         let groups = self.groups_for(keys, keys > Self::SMALL_KEYS);
         self.insert(start, groups);
     }
 
-    /// Returns tables with room for so many keys: one for each key group, or one for all.
+    /// Returns tables with a total capacity of `keys`: one table per key group, or one for all groups.
     fn groups_for(&self, keys: usize, by_group: bool) -> Groups<K, A> {
         if by_group {
             Groups::with_room(&self.range, self.max_parallelism, |_| keys / self.versions.len().max(1))
@@ -125,7 +122,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         self.panes.insert(index, Pane { start, last, fires_again: false, id: self.next_id, groups, hints: Vec::new() });
     }
 
-    /// The place of the pane that has this start, which is made if it is not there.
+    /// Returns the index of the pane with this start, creating the pane if necessary.
     pub(crate) fn place(&mut self, start: i64) -> usize {
         let index = self.panes.partition_point(|pane| pane.start < start);
         if self.panes.get(index).is_none_or(|pane| pane.start != start) {
@@ -136,7 +133,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         index
     }
 
-    /// Gives each key group a table of its own where a pane has got many keys.
+    /// Splits panes that have outgrown `SMALL_KEYS` into one table per key group.
     pub(crate) fn split_large(&mut self) {
         for index in 0..self.panes.len() {
             let pane = &self.panes[index];
@@ -163,11 +160,11 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         pane.groups = groups;
     }
 
-    /// Emits a window: for each key what all its panes hold, the earliest first. What a pane holds is given away with its last
-    /// window.
+    /// Emits a window: each key's contents, merged across panes in time order. A pane's last window moves the contents
+    /// instead of cloning them, unless lateness is allowed.
     ///
     /// # Errors
-    /// What the host answers.
+    /// The host's first error.
     pub(crate) fn fire<H: PaneHost<K, A>>(&mut self, window: i128, host: &mut H) -> Result<(), H::Error> {
         let layout = self.layout;
         let end = self.layout.window_end(window);
@@ -194,7 +191,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         Ok(())
     }
 
-    /// What the panes of a window hold of one key.
+    /// Returns one key's contents, merged across a window's panes.
     pub(crate) fn of_key<H: PaneHost<K, A>>(&self, window: i128, hash: KeyHash, key: &K, host: &mut H) -> Option<A> {
         let layout = self.layout;
         let end = self.layout.window_end(window);
@@ -206,7 +203,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         })
     }
 
-    /// Everything, key by key: what each holds in which panes.
+    /// Regroups all contents by key, as pairs of pane start and contents.
     pub(crate) fn into_keys(mut self) -> impl Iterator<Item = (KeyHash, K, Vec<(i64, A)>)> {
         let mut by_key: Table<K, Vec<(i64, A)>> = Table::with_room(self.panes.iter().map(Pane::key_count).sum());
         for pane in &mut self.panes {
@@ -227,7 +224,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         by_key.into_entries()
     }
 
-    /// Forgets panes whose last window is over, and notes whose windows have fired.
+    /// Discards panes whose last window has expired, and marks panes with fired windows.
     pub(crate) fn pass(&mut self, passed: i64) {
         let layout = self.layout;
         let forgotten = self.panes.partition_point(|pane| layout.forgotten(layout.start(pane.start)) <= passed);
@@ -239,10 +236,10 @@ impl<K: Key, A: Data> PaneTables<K, A> {
         }
     }
 
-    /// Everything as it is now, in the form in which other windows keep it; event time has reached `passed`.
+    /// Returns a snapshot in the general window form. `passed` is the current watermark.
     pub(crate) fn freeze(&mut self, passed: i64) -> Box<dyn FrozenState> {
         if needs_drop::<A>() && self.panes.len() <= SPLIT_FOR_SNAPSHOTS {
-            // Few keys may hold long lists. A change of one must not have all of them copied and written again.
+            // Even a small pane may hold long lists. Changing one list must not copy and rewrite all of them.
             (0..self.panes.len()).for_each(|index| self.split(index));
         }
         let layout = self.layout;
@@ -267,7 +264,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
     }
 }
 
-/// What several panes hold of a key group.
+/// Merges one key group's contents across several panes.
 fn merged<K: Key, A: Data, H: PaneHost<K, A>>(
     panes: &mut [Pane<K, A>],
     group: usize,
@@ -302,7 +299,8 @@ impl<K: Key, A: Data> Pane<K, A> {
         (0..self.groups.count()).map(|group| self.groups.keys_in(group)).sum()
     }
 
-    /// The table of a pane with few keys and its hints, whose number is a power of two. `None` while a snapshot shares it.
+    /// Returns a small pane's table and its hints, whose number is a power of two. Returns `None` if the pane is large
+    /// or a snapshot shares it.
     #[inline]
     pub(crate) fn only_table(&mut self) -> Option<(&mut Table<K, A>, &mut [u16])> {
         let table = self.groups.only_table().filter(|table| table.len() <= PaneTables::<K, A>::SMALL_KEYS)?;
@@ -310,7 +308,6 @@ impl<K: Key, A: Data> Pane<K, A> {
         Some((table, &mut self.hints))
     }
 
-    /// The table of a hash, to be changed.
     #[inline(always)]
     pub(crate) fn table_mut(&mut self, hash: KeyHash) -> &mut Table<K, A> {
         self.groups.table_mut(hash)

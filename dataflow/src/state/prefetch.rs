@@ -1,9 +1,9 @@
-//! Asks the processor for memory that will be read soon.
+//! CPU cache prefetching.
 
-/// How many keys ahead of its use memory is prefetched.
+/// Number of keys between a prefetch and the use of its memory.
 pub(crate) const PREFETCH_DISTANCE: usize = 16;
 
-/// The bytes of entries that fit into a second-level cache. Looking ahead in them costs more than it saves.
+/// Size of entries that fit in the L2 cache. Below this size, prefetching costs more than it saves.
 pub(super) const CACHED_BYTES: usize = 512 * 1024;
 
 /// Prefetches the first and the last cache line of `place`, which need not be valid.

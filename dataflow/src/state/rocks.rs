@@ -1,11 +1,11 @@
-//! State in RocksDB: one store for each sub-task with keyed operators, in a folder that goes with it.
+//! State in RocksDB: one store per sub-task with keyed operators, in a folder that is deleted with the store.
 //!
 //! ```text
 //! key   := number of the state (u32) | hash of the key (u64), both big-endian: by state, then by key group
 //! value := encoded list of (key, value), nearly always of one
 //! ```
 //!
-//! There is no write-ahead log: what is not in a checkpoint is lost with the process, as on the heap.
+//! The write-ahead log is disabled. As on the heap, changes since the last checkpoint are lost with the process.
 
 mod key;
 mod options;

@@ -15,7 +15,7 @@ use crate::engine::snapshot::Form;
 use crate::engine::window::{KeyWindows, OpenSessions};
 use crate::record::{self, Data};
 
-/// How many keys ahead the sessions of a key with several are prefetched.
+/// Prefetch distance for the sessions of keys that have several.
 const SPILLED_DISTANCE: usize = 6;
 
 pub(crate) struct SessionTables<K, A> {
@@ -24,7 +24,7 @@ pub(crate) struct SessionTables<K, A> {
 }
 
 impl<K: Key, A: Data> SessionTables<K, A> {
-    /// Moves the sessions out of a table in the general form, and passes each key's to `taken`.
+    /// Moves the sessions out of a table in the general form, and passes each key's sessions to `taken`.
     pub(crate) fn take_over(
         table: &mut KeyedTable<K, KeyWindows<A>>,
         range: &KeyGroupRange,

@@ -1,4 +1,4 @@
-//! What a state back-end is to the state handles: typed tables by key, and entries of maps by key.
+//! The back-end interfaces that state handles use: values by key, and map entries by key.
 
 use std::collections::BTreeMap;
 
@@ -10,118 +10,118 @@ use crate::user_error::UserError;
 
 /// The values of one state in one sub-task, by key.
 ///
-/// `KeyedTable` keeps them as they are, all or, in front of a disk, those in use; rolling aggregates use it without
-/// this trait. A table that keeps encoded bytes alone would read a batch's keys in [`prepare`](Self::prepare), lend its
-/// decoded copies out, and write what was lent for change back in [`settle`](Self::settle).
+/// `KeyedTable` stores decoded values: all of them, or only the active ones if it is disk-backed. Rolling aggregates
+/// use it without this trait. A table that stores only encoded bytes would decode a batch's values in
+/// [`prepare`](Self::prepare). It would write mutably borrowed values back in [`settle`](Self::settle).
 ///
 /// # To ensure correctness
 ///
-/// - Every access names the key's hash, so that an implementation knows the key group before anything changes:
-///   after [`freeze`](Self::freeze) the frozen values stay as they were, shared until the first later change of a group.
-/// - A failure of a read or write is remembered and told by [`settle`](Self::settle); until then nothing is found.
+/// - Every access passes the key's hash, so an implementation knows the key group before any change.
+/// - After [`freeze`](Self::freeze), frozen values stay unchanged. A group is shared until its next change.
+/// - Read and write failures are deferred to [`settle`](Self::settle). Until then, lookups find nothing.
 pub trait StateTable<K, V>: 'static {
-    /// These keys are used next, all of one batch or a part of it.
+    /// Prepares the table for the next keys, which are all or part of a batch.
     fn prepare(&mut self, keys: &[(KeyHash, K)]);
 
-    /// The value of a key.
+    /// Returns a key's value.
     fn get(&mut self, hash: KeyHash, key: &K) -> Option<&V>;
 
-    /// The value of a key, to be changed.
+    /// Returns a key's value for modification.
     fn get_mut(&mut self, hash: KeyHash, key: &K) -> Option<&mut V>;
 
-    /// The value of a key, to be changed; made when there is none.
+    /// Returns a key's value for modification, inserting `make()` if absent.
     fn get_or_insert_with(&mut self, hash: KeyHash, key: &K, make: &mut dyn FnMut() -> V) -> &mut V;
 
-    /// Gives a key this value, whether it had one or not.
+    /// Inserts or replaces a key's value.
     fn put(&mut self, hash: KeyHash, key: &K, value: V);
 
-    /// Takes a key's value away.
+    /// Removes and returns a key's value.
     fn remove(&mut self, hash: KeyHash, key: &K) -> Option<V>;
 
-    /// Looks at so many places at most, each time at others, and takes out what `keep` refuses.
+    /// Scans up to `budget` slots, resuming from the last call, and removes entries that `keep` rejects.
     fn retain_some(&mut self, budget: usize, keep: &mut dyn FnMut(&K, &mut V) -> bool);
 
-    /// Looks at so many places at most for values whose time is over.
+    /// Scans up to `budget` slots and removes expired values.
     fn sweep(&mut self, _budget: usize) {}
 
-    /// A batch is done: changes are written to wherever they are kept.
+    /// Ends a batch. An implementation may write changes back here.
     ///
     /// # Errors
-    /// Something could not be read or written since the last time.
+    /// A read or write has failed since the last call.
     fn settle(&mut self) -> Result<(), UserError>;
 
-    /// All values as they are now.
+    /// Takes a snapshot of all values.
     fn freeze(&mut self) -> Box<dyn FrozenState>;
 
-    /// Takes in a section of a snapshot, of a key group that the sub-task has.
+    /// Restores a snapshot section for one of the sub-task's key groups.
     ///
     /// # Errors
-    /// The section is of other types, or damaged.
+    /// The section is damaged or has different types.
     fn restore(&mut self, section: &Section) -> Result<(), record::Error>;
 
-    /// Takes in values of keys that have none.
+    /// Bulk-loads values for keys that are not yet present.
     fn take_in(&mut self, entries: Vec<(KeyHash, K, V)>) {
         entries.into_iter().for_each(|(hash, key, value)| self.put(hash, &key, value));
     }
 }
 
-/// The entries of one map state in one sub-task, by key and the user's second key.
+/// The entries of one map state in one sub-task, by stream key and map key.
 ///
 /// # To ensure correctness
 ///
-/// What [`StateTable`] says holds here, too; a key without entries takes no room.
+/// The rules of [`StateTable`] apply. A key without entries must use no storage.
 pub trait MapTable<K, U, V>: 'static {
-    /// These keys are used next.
+    /// Prepares the table for the next keys.
     fn prepare(&mut self, keys: &[(KeyHash, K)]);
 
-    /// An entry.
+    /// Returns an entry's value.
     fn get(&mut self, hash: KeyHash, key: &K, entry: &U) -> Option<&V>;
 
-    /// An entry, to be changed.
+    /// Returns an entry's value for modification.
     fn get_mut(&mut self, hash: KeyHash, key: &K, entry: &U) -> Option<&mut V>;
 
-    /// Sets an entry.
+    /// Inserts or replaces an entry.
     fn put(&mut self, hash: KeyHash, key: &K, entry: U, value: V);
 
-    /// Takes an entry away.
+    /// Removes an entry and returns its value.
     fn remove(&mut self, hash: KeyHash, key: &K, entry: &U) -> Option<V>;
 
-    /// The entries of a key, in the order of the user's keys.
+    /// Iterates over a key's entries, ordered by map key.
     fn iter<'a>(&'a mut self, hash: KeyHash, key: &K) -> Box<dyn Iterator<Item = (&'a U, &'a V)> + 'a>;
 
-    /// Takes out the entries of a key that `keep` refuses.
+    /// Removes a key's entries that `keep` rejects.
     fn retain(&mut self, hash: KeyHash, key: &K, keep: &mut dyn FnMut(&U, &mut V) -> bool);
 
-    /// Takes all entries of a key away.
+    /// Removes all entries of a key.
     fn clear(&mut self, hash: KeyHash, key: &K);
 
-    /// Looks at so many keys at most, each time at others, and takes out the entries that `keep` refuses.
+    /// Scans up to `budget` keys, resuming from the last call, and removes entries that `keep` rejects.
     fn retain_some(&mut self, budget: usize, keep: &mut dyn FnMut(&U, &mut V) -> bool);
 
-    /// Looks at so many keys at most for entries whose time is over.
+    /// Scans up to `budget` keys and removes expired entries.
     fn sweep(&mut self, _budget: usize) {}
 
-    /// A batch is done: changes are written to wherever they are kept.
+    /// Ends a batch. An implementation may write changes back here.
     ///
     /// # Errors
-    /// Something could not be read or written since the last time.
+    /// A read or write has failed since the last call.
     fn settle(&mut self) -> Result<(), UserError>;
 
-    /// All entries as they are now.
+    /// Takes a snapshot of all entries.
     fn freeze(&mut self) -> Box<dyn FrozenState>;
 
-    /// Takes in a section of a snapshot, of a key group that the sub-task has.
+    /// Restores a snapshot section for one of the sub-task's key groups.
     ///
     /// # Errors
-    /// The section is of other types, or damaged.
+    /// The section is damaged or has different types.
     fn restore(&mut self, section: &Section) -> Result<(), record::Error>;
 
-    /// Whether entries are kept with the times at which they were last used.
+    /// Returns whether entries are stored with their last access time.
     fn is_timed(&self) -> bool {
         false
     }
 
-    /// Takes in entries of keys that have none.
+    /// Bulk-loads maps for keys that are not yet present.
     fn take_in(&mut self, entries: Vec<(KeyHash, K, BTreeMap<U, V>)>);
 }
 

@@ -1,9 +1,9 @@
-//! What a back-end on disk leaves for a snapshot: files that do not change any more, once they are written.
+//! The immutable files that a disk back-end contributes to a snapshot.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// The files of a sub-task's store as it was at one barrier; they are deleted with this value.
+/// The files of a sub-task's store as of one barrier, deleted on drop.
 #[derive(Debug)]
 pub struct StoreFiles {
     folder: PathBuf,
@@ -12,7 +12,7 @@ pub struct StoreFiles {
 }
 
 impl StoreFiles {
-    /// Takes over a folder of files. `next_state` is the first number that no state in them has.
+    /// Takes ownership of a folder of files. `next_state` is the first unused state number.
     ///
     /// # Errors
     /// The folder cannot be read.
@@ -26,17 +26,15 @@ impl StoreFiles {
         Ok(files)
     }
 
-    /// The folder that they are in.
     pub(crate) fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// Their names.
     pub(crate) fn names(&self) -> &[String] {
         &self.names
     }
 
-    /// The first number that no state in them has.
+    /// Returns the first unused state number.
     pub(crate) fn next_state(&self) -> u32 {
         self.next_state
     }
@@ -47,31 +45,30 @@ impl Drop for StoreFiles {
         if let Err(error) = std::fs::remove_dir_all(&self.folder) {
             tracing::warn!(%error, folder = %self.folder.display(), "files of a snapshot are left until the executor ends");
         }
-        // The store's own folder, if these were the last files in it.
+        // Also remove the store's folder if it is now empty.
         if let Some(folder) = self.folder.parent() {
             let _ = std::fs::remove_dir(folder);
         }
     }
 }
 
-/// Writes what a state had changed by a barrier.
+/// Writes a state's dirty entries as of a barrier.
 pub(crate) type WriteBack = Box<dyn FnOnce() -> Result<(), String> + Send>;
 
-/// Sets the files of a store aside, as they are then.
+/// Retains a store's files as of the call.
 pub(crate) type SetAside = Box<dyn Fn() -> Result<StoreFiles, String> + Send + Sync>;
 
-/// What a barrier leaves to be done with a store: to write what its states had changed by then, and to set the files of
-/// that moment aside. Whoever wants the files first does it, the snapshot's writer or a task that has to change the store;
-/// the other one waits.
+/// A barrier's deferred work on a store: writing the dirty entries, then retaining the files. The snapshot writer does
+/// the work, unless the task needs to modify the store first. The other thread waits.
 ///
 /// # To ensure correctness
 ///
-/// Nothing that is changed after the barrier is written to the store before `files` has returned, as long
-/// as anyone may still ask for them, and before `write` has in any case.
+/// Changes made after the barrier must not reach the store before `write` has returned. While a snapshot may still
+/// request the files, they must also wait until `files` has returned.
 #[derive(Default)]
 pub struct PassedBarrier {
     waiting: Mutex<Waiting>,
-    /// None: the barrier has not gone through the whole chain.
+    /// Unset until the barrier has passed the whole chain.
     set_aside: OnceLock<SetAside>,
     files: OnceLock<Result<StoreFiles, String>>,
 }
@@ -79,30 +76,30 @@ pub struct PassedBarrier {
 #[derive(Default)]
 struct Waiting {
     writes: Vec<WriteBack>,
-    /// What went wrong first.
+    /// The first write error.
     error: Option<String>,
 }
 
 impl PassedBarrier {
-    /// Another state has this to write.
+    /// Queues a state's write-back.
     #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only back-ends on disk do this"))]
     pub(crate) fn add(&self, write: WriteBack) {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).writes.push(write);
     }
 
-    /// All states have been asked: the files can be set aside once everything is written.
+    /// Marks all states as frozen. The files can be retained once all write-backs are done.
     #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only back-ends on disk do this"))]
     pub(crate) fn complete(&self, set_aside: SetAside) {
-        // Nobody else sets it.
+        // This is the only place that sets the cell.
         let _ = self.set_aside.set(set_aside);
     }
 
-    /// Writes what waits to be written.
+    /// Runs the queued write-backs.
     ///
     /// # Errors
-    /// Something could not be written, now or before.
+    /// A write-back failed, in this call or an earlier one.
     pub(crate) fn write(&self) -> Result<(), String> {
-        // Kept while it is written: the other one waits.
+        // Hold the lock while writing, so that the other thread waits.
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         while let Some(write) = waiting.writes.pop() {
             let before = waiting.error.replace("what writes state has panicked".to_owned());
@@ -112,23 +109,23 @@ impl PassedBarrier {
         waiting.error.clone().map_or(Ok(()), Err)
     }
 
-    /// Whether nothing waits to be written, nor is being written.
+    /// Returns whether no write-back is queued or running.
     #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only back-ends on disk do this"))]
     pub(crate) fn is_written(&self) -> bool {
         self.waiting.try_lock().is_ok_and(|waiting| waiting.writes.is_empty())
     }
 
-    /// The files, which are set aside now if they were not before.
+    /// Returns the files, retaining them on the first call.
     ///
     /// # Errors
-    /// Why there are none.
+    /// The barrier has not passed the whole chain, a write-back failed, or the files cannot be retained.
     pub(crate) fn files(&self) -> Result<&StoreFiles, String> {
         let set_aside = self.set_aside.get().ok_or("the barrier has not gone through the chain")?;
         let files = self.files.get_or_init(|| self.write().and_then(|()| set_aside()));
         files.as_ref().map_err(Clone::clone)
     }
 
-    /// Whether the files were set aside, or could not be.
+    /// Returns whether retaining the files has finished, successfully or not.
     #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only back-ends on disk do this"))]
     pub(crate) fn is_done(&self) -> bool {
         self.files.get().is_some()
@@ -141,16 +138,16 @@ impl std::fmt::Debug for PassedBarrier {
     }
 }
 
-/// Files that are there once somebody asks for them.
+/// A barrier's files, created on first request.
 pub type LaterFiles = Arc<PassedBarrier>;
 
 /// One state in the files of its sub-task's store.
 #[derive(Debug, Clone)]
 pub struct StoredState {
-    /// Its number in the store.
+    /// The state's number in the store.
     pub(crate) number: u32,
-    /// The number in the store of the table with its pages; `None` unless it is a map or list state.
+    /// The number of the state's page table; `None` except for map and list states.
     pub(crate) pages: Option<u32>,
-    /// The files, once the barrier has gone through the whole chain.
+    /// The files, available once the barrier has passed the whole chain.
     pub(crate) files: LaterFiles,
 }

@@ -1,4 +1,4 @@
-//! A hash table over the pinned hash: entries lie densely in slots, and a small index finds them.
+//! A hash table keyed by the stable key hash, with densely packed slots and a small index.
 //!
 //! New entries are appended or fill the slot that was freed last, so adding and iterating walk through memory in order.
 //! A look-up reads the index and then one entry; callers prefetch both, a batch at a time.
@@ -13,17 +13,17 @@ use self::index::{Index, Search};
 use super::huge_pages::HugePages;
 use super::prefetch::prefetch;
 
-/// A guess that names no slot.
+/// A guess that matches no slot.
 pub(crate) const NO_GUESS: u32 = u32::MAX;
 
 const SLOTS_MIN: usize = 4;
 
-/// How far ahead appending prefetches: the processor does not follow as many sequences as there are key groups.
+/// Prefetch distance for appends. The hardware prefetcher cannot track one stream per key group.
 const APPENDED_AHEAD: usize = 3;
 
 #[derive(Debug, Clone)]
 struct Entry<K, V> {
-    /// The pinned hash; 0 counts as 1, so that a free slot needs no mark of its own.
+    /// The stable key hash. 0 is stored as 1, so that free slots need no separate tag.
     hash: NonZeroU64,
     key: K,
     value: V,
@@ -33,7 +33,7 @@ type Slots<K, V> = allocator_api2::vec::Vec<Option<Entry<K, V>>, HugePages>;
 
 /// A map from keys to values.
 ///
-/// Invariants: the index has room for the capacity of `slots`, and lists the taken ones; `free` lists the others.
+/// Invariants: the index is sized for the capacity of `slots`, and lists the occupied slots. `free` lists the others.
 #[derive(Debug)]
 pub(crate) struct Table<K, V> {
     index: Index,
@@ -52,7 +52,7 @@ fn narrow(slot: usize) -> u32 {
 }
 
 impl<K, V> Table<K, V> {
-    /// Creates a table that has allocated nothing.
+    /// Creates an empty table without allocating.
     pub(crate) fn new() -> Self {
         Self { index: Index::with_room(0), slots: Slots::new_in(HugePages), free: Vec::new() }
     }
@@ -84,7 +84,7 @@ impl<K, V> Table<K, V> {
         self.index.prefetch(hash.0);
     }
 
-    /// Reads the index alone, and returns the slot that most likely has this hash, or the one behind the last.
+    /// Returns the most likely slot for this hash, or one past the last slot. Reads only the index.
     #[inline(always)]
     pub(crate) fn guess(&self, hash: KeyHash) -> u32 {
         self.index.guess(hash.0, narrow(self.slots.len()))
@@ -126,7 +126,7 @@ impl<K, V> Table<K, V> {
         (&entry.key, &mut entry.value)
     }
 
-    /// Adds a key that is not there.
+    /// Inserts a key, which must not be present.
     #[inline(always)]
     pub(crate) fn add(&mut self, hash: KeyHash, key: K, value: V) -> (&K, &mut V) {
         let hash = kept(hash);
@@ -150,7 +150,7 @@ impl<K, V> Table<K, V> {
         self.entry(slot as usize)
     }
 
-    /// Sets a key's value, whether it had one or not.
+    /// Inserts or replaces a key's value.
     pub(crate) fn put(&mut self, hash: KeyHash, key: K, value: V)
     where
         K: Eq,
@@ -192,7 +192,7 @@ impl<K, V> Table<K, V> {
         entries.filter(move |entry| entry.hash == hash).map(|entry| (&entry.key, &entry.value))
     }
 
-    /// Removes the keys with this hash that `keep` refuses, and returns their number.
+    /// Removes the keys with this hash that `keep` rejects, and returns their number.
     #[inline(always)]
     pub(crate) fn retain_hash(&mut self, hash: KeyHash, mut keep: impl FnMut(&K, &mut V) -> bool) -> usize {
         let hash = kept(hash);
@@ -210,8 +210,8 @@ impl<K, V> Table<K, V> {
         refused
     }
 
-    /// Visits the slots from `start` on, as many as `budget` has left, and removes the keys that `keep` refuses.
-    /// Returns where to go on; `None` at the end.
+    /// Scans up to `budget` slots from `start`, and removes keys that `keep` rejects. Returns the next start, or `None`
+    /// at the end.
     pub(crate) fn retain_from(
         &mut self,
         start: usize,
@@ -233,7 +233,7 @@ impl<K, V> Table<K, V> {
         Some(slot)
     }
 
-    /// Makes room for so many more keys.
+    /// Reserves capacity for `keys` additional keys.
     #[cold]
     #[inline(never)]
     pub(super) fn reserve(&mut self, keys: usize) {
@@ -290,7 +290,7 @@ impl<K, V> Table<K, V> {
 }
 
 impl<K: Clone, V: Clone> Clone for Table<K, V> {
-    /// Retains the capacity, for which the index was made.
+    /// Preserves the capacity, because the index is sized for it.
     fn clone(&self) -> Self {
         let mut slots = Slots::with_capacity_in(self.slots.capacity(), HugePages);
         slots.extend_from_slice(&self.slots);

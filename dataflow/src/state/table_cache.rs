@@ -1,4 +1,4 @@
-//! What a keyed table asks of a cache in front of a disk.
+//! The interface between a keyed table and its disk cache.
 
 use tidemill_model::key::KeyHash;
 
@@ -6,48 +6,49 @@ use super::FrozenState;
 use super::groups::Groups;
 use crate::user_error::UserError;
 
-/// Shows a key with its value; answers whether to go on.
+/// Consumes an entry and returns whether to continue.
 pub(super) type Each<'a, K, V> = &'a mut dyn FnMut(KeyHash, K, V) -> bool;
 
-/// Shows a key with its value, to be changed; answers whether it was.
+/// Visits a mutable entry and returns whether it changed the value.
 pub(super) type Revise<'a, K, V> = &'a mut dyn FnMut(KeyHash, &K, &mut V) -> bool;
 
-/// Says which entries of a state are in the tables of its groups, while all are on disk.
+/// Tracks which entries of a disk-backed state are resident in its group tables.
 ///
-/// It is a trait so that the code, which is large and made for each type of a program, is not in programs that have their
-/// state in memory.
+/// The implementation is large and instantiated per state type. The trait keeps it out of programs with in-memory
+/// state.
 pub(crate) trait TableCache<K, V> {
-    /// These hashes are used next: what is missing of them is read together.
+    /// Loads all non-resident `hashes` in one batch.
     fn prepare(&mut self, hashes: &mut dyn Iterator<Item = KeyHash>, groups: &mut Groups<K, V>);
 
-    /// Has the entries of a hash in memory.
+    /// Makes a hash's entries resident.
     fn look(&mut self, hash: KeyHash, groups: &mut Groups<K, V>);
 
-    /// Has the entries of a hash in memory, to be changed.
+    /// Makes a hash's entries resident and marks them dirty.
     fn change(&mut self, hash: KeyHash, groups: &mut Groups<K, V>);
 
-    /// The entries of a hash that is in memory have grown by about so many bytes.
+    /// Records that a resident hash's entries have grown by about `bytes`.
     fn note_growth(&mut self, hash: KeyHash, bytes: usize);
 
-    /// Whether everything could be read and written since the last time.
+    /// Reports any read or write failure since the last call.
     fn check(&mut self) -> Result<(), UserError>;
 
-    /// Looks at some hashes on disk, each time at others, and takes out what `keep` refuses.
+    /// Scans the next few hashes on disk and removes entries that `keep` rejects.
     fn retain_some(&mut self, budget: usize, groups: &mut Groups<K, V>, keep: &mut dyn FnMut(&K, &mut V) -> bool);
 
-    /// Shows each key with its value, which may be changed; `each` answers whether it was. Nothing is in use yet.
+    /// Visits each key and its mutable value. `each` returns whether it changed the value. No entry may be resident
+    /// yet.
     fn revise(&mut self, groups: &mut Groups<K, V>, each: Revise<'_, K, V>);
 
-    /// Shows each key with its value, and takes all away, unless `each` stops it.
+    /// Passes all entries to `each`, then removes them. Removes nothing if `each` stops early.
     fn drain(&mut self, groups: &mut Groups<K, V>, each: Each<'_, K, V>);
 
-    /// Takes in entries of a snapshot, whose hashes no entry has yet.
+    /// Bulk-loads snapshot entries whose hashes are not yet present.
     fn take_in(&mut self, entries: Vec<(KeyHash, K, V)>);
 
-    /// Everything as it is now: what is changed is written by whoever writes the snapshot.
+    /// Takes a snapshot and hands the dirty entries to the snapshot writer.
     fn freeze(&mut self, groups: &mut Groups<K, V>) -> Box<dyn FrozenState>;
 
-    /// How much memory it takes to know what is in memory.
+    /// Returns the memory used by the residency index.
     #[cfg(all(test, feature = "rocksdb"))]
     fn index_bytes(&self) -> usize;
 }

@@ -1,4 +1,4 @@
-//! Values that end by themselves: when, and a table around any other in which they do.
+//! Time to live for state: the expiry rules, and a table wrapper that applies them.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -14,10 +14,10 @@ use crate::record::{self, Data, Timestamp};
 use crate::runtime::clock::ProcessingClock;
 use crate::user_error::UserError;
 
-/// For how long a state keeps a value, by the clock, after it was last written.
+/// The processing time for which a state retains a value after its last write.
 ///
-/// A value whose time is over is never seen again. It is taken out when it is looked for, or, slot by slot, while
-/// other records come.
+/// Expired values are never returned. They are removed on access, or by an incremental sweep as other records are
+/// processed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimeToLive {
     milliseconds: Timestamp,
@@ -25,26 +25,28 @@ pub struct TimeToLive {
 }
 
 impl TimeToLive {
-    /// So long (whole milliseconds, at least one) after it was made or last written.
+    /// Expires a value `duration` after its creation or last write. The duration is in whole milliseconds, and at least
+    /// one.
     #[must_use]
     pub fn new(duration: Duration) -> Self {
         let milliseconds = Timestamp::try_from(duration.as_millis()).unwrap_or(Timestamp::MAX).max(1);
         Self { milliseconds, reads_count: false }
     }
 
-    /// So long after it was last written or read.
+    /// Makes reads refresh the time to live too.
     #[must_use]
     pub fn refreshed_by_reads(self) -> Self {
         Self { reads_count: true, ..self }
     }
 }
 
-/// A time to live with the clock that it goes by.
+/// A time to live and its clock.
 #[derive(Debug, Clone)]
 pub(crate) struct Expiry {
     time_to_live: TimeToLive,
     clock: ProcessingClock,
-    /// What was last used then or before had ended when the state was stored, perhaps by a shorter time to live.
+    /// Values last used at or before this time had expired in the restored snapshot, possibly under a shorter time to
+    /// live.
     ended: Rc<Cell<Timestamp>>,
 }
 
@@ -53,14 +55,14 @@ impl Expiry {
         Self { time_to_live, clock, ended: Rc::new(Cell::new(Timestamp::MIN)) }
     }
 
-    /// The time to live, to be stored with the state.
+    /// Returns the time to live as snapshots store it.
     pub(crate) fn stored(&self) -> StoredTimeToLive {
         let TimeToLive { milliseconds, reads_count } = self.time_to_live;
         let ended = self.now().saturating_sub(milliseconds).max(self.ended.get());
         StoredTimeToLive { milliseconds: Some(milliseconds), reads_count, ended }
     }
 
-    /// Goes on from what was stored.
+    /// Restores the expiry cutoff from a snapshot.
     pub(crate) fn go_on(&self, from: StoredTimeToLive) {
         self.ended.set(from.ended);
     }
@@ -69,7 +71,7 @@ impl Expiry {
         self.clock.now()
     }
 
-    /// Whether what was last used at `time` has ended.
+    /// Returns whether a value last used at `time` has expired.
     pub(crate) fn is_over(&self, time: Timestamp, now: Timestamp) -> bool {
         time.saturating_add(self.time_to_live.milliseconds) <= now || time <= self.ended.get()
     }
@@ -87,13 +89,13 @@ pub(crate) struct Timed<V> {
 }
 
 impl<V> Timed<V> {
-    /// The value, for a state that keeps it for ever now, unless it had ended.
+    /// Unwraps the value for a state that no longer has a time to live. Returns `None` if the value had expired.
     pub(crate) fn for_ever(self, was: StoredTimeToLive) -> Option<V> {
         (self.time > was.ended).then_some(self.value)
     }
 }
 
-/// A table whose values end; `B` keeps them, with their times.
+/// A table with expiring values. `B` stores the values with their times.
 pub(crate) struct TtlTable<B> {
     table: B,
     expiry: Expiry,
@@ -104,7 +106,7 @@ impl<B> TtlTable<B> {
         Self { table, expiry }
     }
 
-    /// Takes a key out when its time is over; answers the time now, if the key is left.
+    /// Removes the key if it has expired. Returns the current time if the key is still present.
     fn check<K, V>(&mut self, hash: KeyHash, key: &K) -> Option<Timestamp>
     where
         B: StateTable<K, Timed<V>>,

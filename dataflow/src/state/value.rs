@@ -1,4 +1,4 @@
-//! The table behind most states: a plain one that is called directly, or any other.
+//! The table for value, reducing and aggregating states.
 
 use tidemill_model::key::{Key, KeyHash};
 
@@ -11,14 +11,14 @@ use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data};
 use crate::user_error::UserError;
 
-/// Values by key. The plain table is apart from the others, so that no access to it is a virtual call.
+/// Values by key. The plain table has its own variant to avoid virtual calls.
 pub(crate) enum ValueTable<K, V> {
     Plain(KeyedTable<K, V>),
     Other(Box<dyn StateTable<K, V>>),
 }
 
 impl<K: Key, V: Data> ValueTable<K, V> {
-    /// A table whose values end when there is an `expiry`; `tables` makes the one below.
+    /// Opens a table from `tables`, with a time to live if `expiry` is set.
     pub(crate) fn new(tables: &super::any_state::Tables<'_>, expiry: Option<Expiry>) -> Self {
         match expiry {
             None => Self::Plain(tables.open()),

@@ -1,4 +1,5 @@
-//! Windows of event time that fire at their end: what they hold is kept by pane, and all keys of a window fire together.
+//! Fast path for event-time windows that fire at their end. Contents are stored by pane, and all keys of a window fire
+//! together.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -16,25 +17,25 @@ use crate::record::{Batch, Data, NO_TIME, Timestamp};
 use crate::runtime::task::TaskContext;
 use crate::state::{FrozenState, KeyedTable, PREFETCH_DISTANCE, PaneHost, PaneTables, Table, prefetch};
 
-/// Up to how many panes are kept so. With more, such as those of short windows that all wait for the end of input, most have a
-/// key or two, and a table for each costs more than a list for each key.
+/// Maximum number of panes on this path. Short windows that wait for the end of input can exceed it. Most panes then
+/// hold one or two keys, so a table per pane costs more than a list per key.
 const PANES_MAX: usize = 4096;
 
-/// The place of records whose windows are forgotten, or that are in none.
+/// Pane index of records that have no window, or whose windows were discarded.
 const NOWHERE: usize = usize::MAX;
 
-/// What windows hold, by pane.
 pub(super) struct ByPane<K, A> {
     layout: Panes,
     tables: PaneTables<K, A>,
-    /// Up to when windows have fired.
+    /// The time up to which windows have fired.
     passed: Timestamp,
-    /// For each record of a batch, the place of its pane.
+    /// Pane index of each record in the current batch.
     places: Vec<usize>,
 }
 
 impl<K: Key, A: Data> ByPane<K, A> {
-    /// Takes over what was restored key by key, if it is all of these panes, up to the time that event time has reached.
+    /// Moves restored per-key windows into panes. Returns `None` if a key's windows have no pane form at watermark
+    /// `passed`, or if there are too many panes.
     pub(super) fn take_over(
         layout: Panes,
         table: &mut KeyedTable<K, KeyWindows<A>>,
@@ -67,7 +68,7 @@ impl<K: Key, A: Data> ByPane<K, A> {
         self.tables.panes().len() > PANES_MAX
     }
 
-    /// Gives everything back to a table that has it key by key.
+    /// Moves all contents back into the general per-key table.
     pub(super) fn leave(self, table: &mut KeyedTable<K, KeyWindows<A>>) {
         for (hash, key, panes) in self.tables.into_keys() {
             table.put(hash, &key, KeyWindows::of_panes(&self.layout, panes, self.passed));
@@ -78,13 +79,13 @@ impl<K: Key, A: Data> ByPane<K, A> {
         self.tables.freeze(self.passed)
     }
 
-    /// The place of the pane that all these times are in, if its windows are still to fire.
+    /// Returns the index of the pane that contains all `times`, if none of its windows has fired.
     #[inline]
     fn only_pane(&self, times: &[Timestamp]) -> Option<usize> {
         let first = *times.first()?;
         let place = self.tables.panes().partition_point(|pane| pane.start <= first).checked_sub(1)?;
         let pane = &self.tables.panes()[place];
-        // A pane that begins before all times seems to have records without a time, too.
+        // A pane that starts at the minimum timestamp must not match `NO_TIME`.
         let start = pane.start.max(NO_TIME + 1);
         let last = pane.last;
         let length = last.checked_sub(start).filter(|length| *length >= 0)?;
@@ -94,10 +95,10 @@ impl<K: Key, A: Data> ByPane<K, A> {
         (signs >= 0 && !pane.fires_again).then_some(place)
     }
 
-    /// Finds the pane of each record, so that slots can be fetched ahead whatever the order of times.
+    /// Finds each record's pane in advance, so that prefetching also works for out-of-order records.
     fn find_places(&mut self, times: &[Timestamp]) {
         self.places.clear();
-        // The times that the last place is for.
+        // The time range for which `place` is valid.
         let mut first = 1;
         let mut last = 0;
         let mut place = NOWHERE;
@@ -121,7 +122,8 @@ impl<K: Key, A: Data> ByPane<K, A> {
         }
     }
 
-    /// Makes the pane of a time, unless there is none or its windows are forgotten; answers its place.
+    /// Creates the pane for `time` and returns its index. Returns `NOWHERE` if no pane covers `time` or its windows
+    /// were discarded.
     #[cold]
     #[inline(never)]
     fn open(&mut self, time: Timestamp) -> usize {
@@ -138,12 +140,12 @@ impl<K: Key, A: Data> ByPane<K, A> {
     }
 }
 
-/// Hands what windows hold to the window function.
+/// Passes window contents to the window function.
 struct Firing<'a, K: Key, T, F: WindowFunction<K, T>, S> {
     window: TimeWindow,
     operator: &'a Rc<str>,
     works: &'a mut Works<K, T, F>,
-    /// Sends on what has been gathered.
+    /// Forwards the buffered results.
     send: S,
     gathered: usize,
 }
@@ -181,7 +183,7 @@ where
     F: WindowFunction<S::Key, T>,
     N: Push<F::Out>,
 {
-    /// Takes records with their hashes.
+    /// Adds a batch of records, given their key hashes.
     pub(super) fn push_by_pane(
         &mut self,
         panes: &mut ByPane<S::Key, F::Contents>,
@@ -192,7 +194,7 @@ where
             return Err(self.refuse_untimed());
         }
         if let Some(place) = panes.only_pane(&batch.times) {
-            // Nearly all batches of a stream in order.
+            // The common case for an ordered stream.
             self.fill_pane(&mut panes.tables, place, batch, hashes);
             panes.tables.split_large();
             return Ok(());
@@ -236,7 +238,7 @@ where
         }
     }
 
-    /// In a table that fits into the cache, searching the index is most of the work. A hint mostly spares it.
+    /// Fills a table that fits in the CPU cache. Index lookups dominate the cost there, and hints avoid most of them.
     #[inline(never)]
     #[expect(clippy::cast_possible_truncation, reason = "only low bits matter, and a hint may be wrong")]
     fn fill_small_pane(
@@ -285,13 +287,13 @@ where
                 }
                 let key = S::into_key(found);
                 table.add(hash, key, function.first(record, time));
-                // A pane loses no key, so it appends.
+                // Keys are never removed from a pane, so the new key is in the last slot.
                 table.len() - 1
             },
         )
     }
 
-    /// Adds a record whose pane is part of windows that have fired: they fire again for its key.
+    /// Adds a record to a pane with already fired windows, and fires them again for the record's key.
     #[cold]
     #[inline(never)]
     fn add_late(

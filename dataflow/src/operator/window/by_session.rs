@@ -1,4 +1,4 @@
-//! Sessions of event time that fire once: a key's session lies in its slot, and its timer in a wheel.
+//! Fast path for event-time sessions that fire once. A key's session is stored in its slot, and its timer in a wheel.
 
 use std::borrow::Borrow;
 
@@ -23,7 +23,7 @@ pub(super) struct BySession<K, A> {
 }
 
 impl<K: Key, A: Data> BySession<K, A> {
-    /// Empties a table in the general form; `None` if one of its keys needs that form.
+    /// Moves all sessions out of the general table. Returns `None` if any key needs the general form.
     pub(super) fn take_over(
         table: &mut KeyedTable<K, KeyWindows<A>>,
         watermark: Timestamp,
@@ -127,7 +127,7 @@ where
         watermark: Timestamp,
     ) -> Result<(), Stopped> {
         while let Some(time) = timers.pop_due(watermark, due) {
-            // Sessions that have merged bring a timer each.
+            // Merged sessions leave duplicate timers.
             due.sort_unstable();
             due.dedup();
             for hashes in due.chunks(FIRED_PER_POLL) {

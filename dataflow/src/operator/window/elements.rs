@@ -1,4 +1,4 @@
-//! Windows that keep all their records for a function of the user's.
+//! Windows that buffer all their records for a user function.
 
 use tidemill_model::key::Key;
 

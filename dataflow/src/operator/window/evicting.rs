@@ -1,4 +1,4 @@
-//! Windows with an evictor: they keep all their records, with their times, and compute anew whenever they fire.
+//! Windows with an evictor, which buffer all records with their times and recompute the result at each firing.
 
 use std::fmt::Debug;
 
@@ -12,12 +12,12 @@ use crate::record::{Data, Timestamp};
 use crate::runtime::sink::Subtask;
 use crate::user_error::UserError;
 
-/// Whether there is an evictor, as a type: without one nothing is paid for it.
+/// An optional evictor at the type level, so that windows without an evictor have no overhead.
 pub trait Eviction<T: Data>: Clone + Debug + Send + Sync + 'static {
-    /// A window function with evictions around it.
+    /// The window function wrapped with eviction.
     type Around<K: Key, F: WindowFunction<K, T>>: WindowFunction<K, T, Out = F::Out>;
 
-    /// Puts evictions around a window function.
+    /// Wraps a window function with eviction.
     fn wrap<K: Key, F: WindowFunction<K, T>>(self, function: F) -> Self::Around<K, F>;
 }
 
@@ -41,7 +41,7 @@ impl<T: Data> Eviction<T> for AnyEvictor<T> {
     }
 }
 
-/// Keeps all records, evicts some, and has `function` compute the rest.
+/// Buffers all records, applies the evictor, and passes the remaining records to `function`.
 #[derive(Clone)]
 pub struct EvictingWindow<T, F> {
     evictor: AnyEvictor<T>,
@@ -52,7 +52,7 @@ impl<K: Key, T: Data, F: WindowFunction<K, T>> WindowFunction<K, T> for Evicting
     type Contents = Vec<Stamped<T>>;
     type Out = F::Out;
     const KIND: StateKind = StateKind::TimedList;
-    /// What is evicted from one window stays in others.
+    /// Evicting a record from one window must not affect other windows.
     const SHARING: Sharing = Sharing::Windows;
 
     fn open(&mut self, subtask: Subtask) -> Result<(), UserError> {

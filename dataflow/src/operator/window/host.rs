@@ -1,4 +1,4 @@
-//! What the window engine is given for the key at hand: the function, timers, and where results go.
+//! The window engine's host for the current key: function, timers and output.
 
 use std::rc::Rc;
 
@@ -12,10 +12,10 @@ use crate::push::{Push, Stopped};
 use crate::record::Timestamp;
 use crate::user_error::UserError;
 
-/// How many results are gathered before they are sent on.
+/// Number of results buffered before they are forwarded.
 const RESULTS: usize = 256;
 
-/// What all keys of a sub-task share.
+/// The function, runtime and output that all keys of a sub-task share.
 pub(super) struct Works<K, T, F: WindowFunction<K, T>>
 where
     K: Key,
@@ -23,9 +23,9 @@ where
     pub(super) function: F,
     pub(super) runtime: KeyedRuntime<K>,
     pub(super) out: Collector<F::Out>,
-    /// Whether a window fired since this was last looked at.
+    /// Whether a window has fired since the last `send_results`.
     pub(super) fired: bool,
-    /// Why the user's function could not go on.
+    /// The user function's unreported error.
     pub(super) error: Option<UserError>,
 }
 
@@ -44,13 +44,13 @@ impl<K: Key, T, F: WindowFunction<K, T>> Works<K, T, F> {
         }
     }
 
-    /// Whether enough results wait, or a failure.
+    /// Returns whether the result buffer is full or an error is pending.
     #[inline(always)]
     pub(super) fn must_send(&self) -> bool {
         self.out.count() >= RESULTS || self.error.is_some()
     }
 
-    /// Sends on what windows emitted.
+    /// Forwards the buffered results, or fails the task with a pending error.
     #[inline(never)]
     pub(super) fn send_results<N: Push<F::Out>>(&mut self, operator: &Rc<str>, next: &mut N) -> Result<(), Stopped> {
         self.fired = false;
@@ -63,7 +63,6 @@ impl<K: Key, T, F: WindowFunction<K, T>> Works<K, T, F> {
     }
 }
 
-/// The host of one key.
 pub(super) struct KeyHost<'a, K: Key, T, F: WindowFunction<K, T>> {
     pub(super) hash: KeyHash,
     pub(super) key: &'a K,

@@ -1,4 +1,4 @@
-//! Windows over two streams: what came from either is kept side by side.
+//! Windows over two streams, which buffer each stream's records separately.
 
 use serde::{Deserialize, Serialize};
 use tidemill_model::key::Key;
@@ -10,12 +10,12 @@ use crate::function::{Collector, Either, WindowContext};
 use crate::record::{Data, Timestamp};
 use crate::user_error::UserError;
 
-/// What a window has of two streams.
+/// A window's records from two streams.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sides<L, R> {
-    /// Of the first.
+    /// Records of the first stream.
     pub left: Vec<L>,
-    /// Of the second.
+    /// Records of the second stream.
     pub right: Vec<R>,
 }
 
@@ -27,7 +27,7 @@ pub struct CoGroupWindow<F, O> {
 }
 
 impl<F, O> CoGroupWindow<F, O> {
-    /// Calls `function`.
+    /// Wraps `function`.
     pub fn new(function: F) -> Self {
         Self { function, results: Vec::new() }
     }

@@ -1,4 +1,4 @@
-//! Windows of keyed records: what is made of their contents, and the operator that runs the window engine for each key.
+//! Keyed windows: window functions, and the operator that runs the window engine for each key.
 
 mod aggregate;
 mod by_pane;
@@ -32,23 +32,23 @@ pub use elements::ProcessWindow;
 pub use evicting::{EvictingWindow, Eviction, NoEvictor};
 pub use joined::{CoGroupWindow, Sides};
 
-/// The most keys that fire between two looks into the mailbox.
+/// Maximum number of keys fired between mailbox polls.
 const FIRED_PER_POLL: usize = 256;
 
-/// What a window keeps of its records, and what is made of that when it fires.
+/// Defines a window's stored contents and its output when it fires.
 pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
-    /// What is kept of at least one record.
+    /// The state of a non-empty window.
     type Contents: Data;
-    /// What is emitted.
+    /// The output record type.
     type Out: Data;
 
-    /// What contents are.
+    /// The state kind recorded in snapshots.
     const KIND: StateKind;
 
     /// Whether overlapping windows may share contents.
     const SHARING: Sharing;
 
-    /// Whether contents can be merged, as sessions need it.
+    /// Whether contents can be merged. Sessions require merging.
     const MERGES: bool = true;
 
     /// Whether firing leaves the contents unchanged, so that they can be kept by pane.
@@ -57,18 +57,18 @@ pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
     /// Called once in each sub-task, before the first record.
     ///
     /// # Errors
-    /// The user's function cannot work.
+    /// The user function failed to open.
     fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {
         Ok(())
     }
 
-    /// What is kept of one record.
+    /// Creates the contents from the first record.
     fn first(&mut self, record: T, time: Timestamp) -> Self::Contents;
 
-    /// Takes another record in.
+    /// Adds a record to the contents.
     fn add(&mut self, contents: &mut Self::Contents, record: T, time: Timestamp);
 
-    /// Takes a record in; contents are absent for the first.
+    /// Adds a record, creating the contents if they are `None`.
     #[inline(always)]
     fn fold(&mut self, contents: &mut Option<Self::Contents>, record: T, time: Timestamp) {
         match contents {
@@ -77,13 +77,13 @@ pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
         }
     }
 
-    /// Takes in what a later pane or session has.
+    /// Merges the contents of a later pane or session into `into`.
     fn merge(&mut self, into: &mut Self::Contents, from: Self::Contents);
 
-    /// Emits what a fired window has come to.
+    /// Emits the results of a firing window.
     ///
     /// # Errors
-    /// The user's function cannot go on.
+    /// The user function failed.
     fn fire(
         &mut self,
         contents: Contents<'_, Self::Contents>,
@@ -92,13 +92,13 @@ pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
     ) -> Result<(), UserError>;
 }
 
-/// The session gap that a record brings with it, where windows ask for it.
+/// Extracts a record's session gap, for sessions with dynamic gaps.
 pub trait SessionGap<T>: Clone + Send + Sync + 'static {
-    /// In milliseconds.
+    /// Returns the gap in milliseconds.
     fn gap(&mut self, record: &T) -> i64;
 }
 
-/// For windows that do not ask.
+/// Placeholder for windows without dynamic gaps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NoGap;
 
@@ -121,8 +121,8 @@ pub struct Window<T, S, G, F> {
 }
 
 impl<T, S, G, F> Window<T, S, G, F> {
-    /// Keys by `selector`, puts records into windows by `windowing`, makes results with `function`; what is too late
-    /// goes to the side output `late`, or is dropped and counted.
+    /// Keys records by `selector`, assigns them to windows by `windowing`, and computes results with `function`. Late
+    /// records go to the side output `late`. If it is `None`, they are discarded and counted.
     pub fn new(
         selector: S,
         (windowing, gap): (Windowing<T>, G),

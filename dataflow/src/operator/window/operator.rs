@@ -1,4 +1,4 @@
-//! The fused window operator: finds each record's key, asks the engine, and fires what timers say.
+//! The fused window operator: selects each record's key, calls the window engine, and fires timers.
 
 use std::borrow::Borrow;
 use std::rc::Rc;
@@ -73,7 +73,7 @@ where
     }
 
     fn push_general(&mut self, batch: &mut Batch<T>, hashes: &[KeyHash]) -> Result<(), Stopped> {
-        // A batch is short: one look at the clock serves for it.
+        // Batches are short, so one clock reading suffices.
         let clock = self.works.runtime.task.processing_time();
         self.table.prepare(hashes);
         for (index, record) in batch.records.drain(..).enumerate() {
@@ -84,7 +84,7 @@ where
         self.settle()
     }
 
-    /// Takes a record with its event time; `clock` is the processing time.
+    /// Adds a record with its event time. `clock` is the processing time.
     #[inline(always)]
     fn push_hashed(&mut self, hash: KeyHash, record: T, time: Timestamp, clock: Timestamp) -> Result<(), Stopped> {
         let selector = &mut self.selector;
@@ -134,7 +134,6 @@ where
         }
     }
 
-    /// Sends on what windows emitted.
     pub(super) fn send_results(&mut self) -> Result<(), Stopped> {
         self.works.send_results(&self.operator, &mut self.next)
     }
@@ -160,7 +159,7 @@ where
         task.fail(task.failure(FailureKind::InvalidInput, Some(&self.operator), message.to_owned()))
     }
 
-    /// Whether all of the state that was used since the last time could be read and written.
+    /// Fails the task if any state read or write has failed since the last call.
     #[inline]
     fn settle(&mut self) -> Result<(), Stopped> {
         let task = &self.works.runtime.task;
@@ -197,10 +196,10 @@ where
         Ok(())
     }
 
-    /// Whether at the end of a domain's time each key is asked once, as there might be no end of asking.
+    /// Returns whether only existing timers fire at the end of a domain's time, because new timers might never stop.
     ///
-    /// In a window without end, a trigger may always wait for a later time. And a window that goes by the clock would
-    /// fire at each interval of a time that never comes; but the user's own triggers are shown each time they wait for.
+    /// In an unbounded window, a trigger can always set a later timer. A processing-time window would fire for every
+    /// interval of time that never elapses. Custom triggers of bounded windows still receive every timer that they set.
     fn ends_at_once(&self, domain: TimeDomain) -> bool {
         let windowing = &self.windowing;
         windowing.is_endless() || (domain == TimeDomain::Processing && !windowing.has_custom_trigger())

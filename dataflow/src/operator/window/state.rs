@@ -1,4 +1,4 @@
-//! What a sub-task's windows start from: what they held, and the timers that they wait for.
+//! Restores a sub-task's window contents and timers.
 
 use std::any::type_name;
 use std::convert::Infallible;
@@ -18,10 +18,10 @@ use crate::runtime::checkpoint::{Error, StateName};
 use crate::runtime::task::TaskSetup;
 use crate::state::KeyedTable;
 
-/// The name of the state in which each key's windows are.
+/// State name of the per-key windows.
 const WINDOWS: &str = "windows";
 
-/// Shows what the windows of a program are, to be stored with them or compared with what was.
+/// Calls `show` with the window state's type description, which snapshots store and restores compare.
 pub(super) fn typed<K: Key, T: Clone, F: WindowFunction<K, T>, R>(
     windowing: &Windowing<T>,
     show: impl FnOnce(StateType<'_>) -> R,
@@ -30,10 +30,10 @@ pub(super) fn typed<K: Key, T: Clone, F: WindowFunction<K, T>, R>(
     show(StateType { types: &[type_name::<K>(), type_name::<F::Contents>()], shape: Some(&shape) })
 }
 
-/// Makes the contents of two windows one.
+/// Merges the contents of two windows.
 type Merge<'a, A> = &'a mut dyn FnMut(&mut A, A);
 
-/// The windows of each key, and the timers that they wait for.
+/// Each key's windows and their timers.
 pub(super) struct WindowState<K, A> {
     pub(super) table: KeyedTable<K, KeyWindows<A>>,
     pub(super) state: StateId,
@@ -41,16 +41,16 @@ pub(super) struct WindowState<K, A> {
     pub(super) path: Path<K, A>,
 }
 
-/// Where the windows of a sub-task are. Snapshots have the general form whatever the path.
+/// The representation of a sub-task's windows. Snapshots always use the general form.
 pub(super) enum Path<K, A> {
-    /// In the general table, with timers in the queue.
+    /// Windows are in the general table, and timers in the queue.
     General,
     Panes(Box<ByPane<K, A>>),
     Sessions(Box<BySession<K, A>>),
 }
 
 impl<K: Key, A: Data> Path<K, A> {
-    /// Moves the windows of a table in memory to the fastest path that serves. `by_pane`: the function allows panes.
+    /// Moves the windows of an in-memory table to the fastest applicable path. `by_pane`: the function allows panes.
     #[cold]
     fn choose<T>(
         windowing: &Windowing<T>,
@@ -70,7 +70,7 @@ impl<K: Key, A: Data> Path<K, A> {
 }
 
 impl<K: Key, A: Data> WindowState<K, A> {
-    /// With what the sub-task starts from; without a way to merge contents it is only looked at.
+    /// Restores the sub-task's windows. If `merge` is `None`, the state is only checked.
     pub(super) fn open<T, S, G, F>(
         window: &Window<T, S, G, F>,
         setup: &TaskSetup,
@@ -96,7 +96,7 @@ impl<K: Key, A: Data> WindowState<K, A> {
         Ok(opened)
     }
 
-    /// Has each key's windows go on as the program has them now, and sets the timers that they wait for, if there are any.
+    /// Adapts each key's restored windows to the current window settings. Sets their timers if `has_timers` is true.
     fn go_on<T: Data>(
         &mut self,
         windowing: &Windowing<T>,
@@ -148,7 +148,7 @@ impl<K: Key, A: Data> WindowState<K, A> {
     }
 }
 
-/// Sets the timers that each key's windows wait for.
+/// Sets the timers of each key's windows.
 #[cold]
 pub(super) fn arm<K: Key, A: Data, T: Data>(
     windowing: &Windowing<T>,

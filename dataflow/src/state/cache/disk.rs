@@ -1,4 +1,4 @@
-//! What a cache asks of the disk behind it.
+//! The interface between a cache and its disk storage.
 
 use tidemill_model::key::KeyHash;
 
@@ -10,38 +10,38 @@ use crate::user_error::UserError;
 ///
 /// # To ensure correctness
 ///
-/// - What was written is read, after [`commit`](Self::commit) at the latest.
-/// - What was handed over by [`freeze`](Self::freeze) is read after [`settle`](Self::settle).
-/// - What is written after it does not show in it.
-/// - A failure is remembered and told by [`check`](Self::check); until then nothing is found.
+/// - Writes are visible to reads after [`commit`](Self::commit) at the latest.
+/// - Entries handed over by [`freeze`](Self::freeze) are visible after [`settle`](Self::settle).
+/// - Writes after `freeze` do not appear in the frozen state.
+/// - Failures are deferred to [`check`](Self::check). Until then, reads find nothing.
 pub(crate) trait Disk<K, V>: 'static {
-    /// Shows the entries of those of these hashes (ascending) that have any, and how many bytes they take.
+    /// Calls `found` with the entries and encoded size of each stored hash. `hashes` must be ascending.
     fn read(&mut self, hashes: &[KeyHash], found: &mut dyn FnMut(KeyHash, Vec<(K, V)>, usize));
 
-    /// Gives a hash these entries and no others; answers how many bytes they take.
+    /// Replaces a hash's entries and returns their encoded size in bytes.
     fn write(&mut self, hash: KeyHash, entries: &[(&K, &V)]) -> usize;
 
-    /// Has everything that was written seen.
+    /// Makes all writes visible.
     fn commit(&mut self);
 
-    /// Shows the entries of this many hashes, from one on; answers where to go on, unless the end was reached.
+    /// Visits up to `count` hashes, starting at `from`. Returns the next start, or `None` at the end.
     fn scan(&mut self, from: KeyHash, count: usize, found: &mut dyn FnMut(KeyHash, Vec<(K, V)>)) -> Option<KeyHash>;
 
-    /// Takes everything away.
+    /// Removes all entries.
     fn clear(&mut self);
 
-    /// Whether everything could be read and written since the last time.
+    /// Reports deferred failures.
     ///
     /// # Errors
-    /// Why not.
+    /// A read or write has failed since the last call.
     fn check(&mut self) -> Result<(), UserError>;
 
-    /// Everything that was committed, together with what has been changed since.
+    /// Returns a snapshot of all committed entries plus `changed`.
     fn freeze(&mut self, changed: HandedOver<K, V>) -> Box<dyn FrozenState>;
 
-    /// Has everything written that was handed over; it may take long.
+    /// Ensures that all handed-over entries are written. May block for a long time.
     fn settle(&mut self);
 
-    /// Whether [`settle`](Self::settle) has nothing to do.
+    /// Returns whether [`settle`](Self::settle) has nothing to do.
     fn is_settled(&self) -> bool;
 }

@@ -1,4 +1,4 @@
-//! When a cache is full, and which entries leave it: those that were not used for the longest time (second chance).
+//! Cache limits and second-chance eviction, which approximates LRU.
 
 use tidemill_model::key::{Key, KeyHash};
 
@@ -7,19 +7,19 @@ use super::{Cache, Residency, SCANNED_AT_ONCE};
 use crate::record::Data;
 use crate::state::groups::Groups;
 
-/// By which part memory may overflow while the writer of a snapshot keeps the disk as it was.
+/// Memory may overflow by `1 / OVERFLOW_PART` while a pending snapshot blocks disk writes.
 const OVERFLOW_PART: usize = 4;
 
-/// The entries of one hash are large when they take more than this part of the memory. In use, they stay: they would be
-/// written and read as a whole with every batch.
+/// A hash is large if its entries exceed `1 / LARGE_PART` of the memory. Active large hashes stay resident, because
+/// every batch would otherwise write and read them in full.
 const LARGE_PART: usize = 4;
 
 impl<K: Key, V: Data> Cache<K, V> {
-    /// Which part of the memory is made free when it is full: little, so that nobody waits for long, or more, where all
-    /// that was changed is written for it.
+    /// An eviction frees `1 / EVICTED_PART` of the memory. Small steps keep pauses short. Entries with heap memory use
+    /// larger steps, because each eviction writes back all dirty entries.
     const EVICTED_PART: usize = if Self::ON_HEAP { 8 } else { 32 };
 
-    /// Lets go of what was not used for long, if memory is short.
+    /// Evicts cold entries if memory is short.
     #[inline]
     pub(super) fn make_room(&mut self, groups: &mut Groups<K, V>) {
         let share = self.memory.bytes();
@@ -40,10 +40,10 @@ impl<K: Key, V: Data> Cache<K, V> {
     #[cold]
     #[inline(never)]
     fn evict(&mut self, share: usize, groups: &mut Groups<K, V>) {
-        // What is taken out of memory must be found on disk.
+        // Evicted entries must be readable from disk.
         self.disk.settle();
         if Self::ON_HEAP {
-            // How much they really take is known then.
+            // Write-back also measures the actual sizes.
             self.write_back(groups);
         }
         let goal = share - share / Self::EVICTED_PART;
@@ -52,7 +52,7 @@ impl<K: Key, V: Data> Cache<K, V> {
         let spared_bytes = &mut self.spared_bytes;
         let mut spared = Vec::new();
         *spared_bytes = 0;
-        // Once around, everything is unused.
+        // One full pass clears all used bits.
         let mut ends_left = 3;
         while bytes.saturating_sub(*spared_bytes) > goal && ends_left > 0 {
             let mut budget = SCANNED_AT_ONCE;

@@ -11,13 +11,12 @@ pub(crate) struct CacheMemory {
 }
 
 impl CacheMemory {
-    /// So much for all.
     pub(crate) fn new(bytes: usize) -> Rc<Self> {
         Rc::new(Self { bytes, caches: Cell::new(0) })
     }
 }
 
-/// The claim of one cache. It counts from its first use: most tables of pages stay empty.
+/// One cache's share of the memory. It counts only from first use, because most page tables stay empty.
 pub(super) struct Share {
     memory: Rc<CacheMemory>,
     is_counted: bool,

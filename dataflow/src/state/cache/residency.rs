@@ -1,17 +1,17 @@
-//! What a cache knows of the entries of a hash.
+//! Per-hash cache metadata.
 
-/// What is known of a hash whose entries, if any, are in memory.
+/// Metadata of a hash whose entries, if any, are in memory.
 #[derive(Debug, Clone)]
 pub(super) struct Residency {
-    /// What its entries point to, about.
+    /// Estimated heap memory of the hash's entries.
     pub(super) heap_bytes: u32,
-    /// Whether it was used since eviction last came by, in the lowest bit; in the others the epoch of the cache in which
-    /// its entries were last changed and not written back.
+    /// Bit 0: whether the hash was used since the last eviction pass. Other bits: the cache epoch of the last change
+    /// that was not written back.
     marks: u32,
 }
 
 impl Residency {
-    /// The epoch of what was not changed.
+    /// The epoch of clean entries.
     pub(super) const UNCHANGED: u32 = 0;
 
     pub(super) fn new() -> Self {

@@ -1,4 +1,4 @@
-//! What is in one key group, for those who go through all of them in turn.
+//! Access to individual key groups, for callers that iterate over all groups.
 
 use std::sync::Arc;
 
@@ -7,11 +7,10 @@ use tidemill_model::key::KeyHash;
 use super::{Group, Groups, Holding};
 use crate::state::table::Table;
 
-/// What was taken out of a group.
+/// The table removed from a group.
 pub(in crate::state) enum Content<K, V> {
-    /// Nobody else has it.
     Own(Table<K, V>),
-    /// A snapshot looks at it.
+    /// Shared with a snapshot.
     Shared(Arc<Table<K, V>>),
 }
 
@@ -23,10 +22,10 @@ impl<K: Clone, V: Clone> Content<K, V> {
         }
     }
 
-    /// Shows each key with its value.
+    /// Passes each entry to `each`.
     ///
     /// # Errors
-    /// What `each` answers.
+    /// The first error from `each`.
     #[inline]
     pub(in crate::state) fn try_each<E>(self, mut each: impl FnMut(KeyHash, K, V) -> Result<(), E>) -> Result<(), E> {
         match self {
@@ -43,13 +42,13 @@ impl<K, V> Groups<K, V> {
         self.groups.len()
     }
 
-    /// The table of the only group, unless there are more or a snapshot shares it.
+    /// Returns the only group's table; `None` if there are several groups or a snapshot shares the table.
     #[inline]
     pub(in crate::state) fn only_table(&mut self) -> Option<&mut Table<K, V>> {
         if let [Group { table: Holding::Own(table), .. }] = &mut self.groups[..] { Some(table) } else { None }
     }
 
-    /// About how many keys a group has.
+    /// Estimates a group's number of keys.
     pub(in crate::state) fn keys_in(&self, index: usize) -> usize {
         match &self.groups[index].table {
             Holding::Own(table) => table.len(),
@@ -60,7 +59,7 @@ impl<K, V> Groups<K, V> {
 }
 
 impl<K: Clone, V: Clone> Groups<K, V> {
-    /// The table of a group with all changes, to be looked at.
+    /// Returns a group's table for reading, after merging its overlay.
     pub(in crate::state) fn look(&mut self, index: usize) -> &Table<K, V> {
         let group: &mut Group<K, V> = &mut self.groups[index];
         if let Holding::Changed(_) = group.table {

@@ -1,4 +1,4 @@
-//! Groups against ordered maps, with snapshots at any moment.
+//! Tests groups against ordered maps, with snapshots at arbitrary points.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::engine::snapshot::Form;
 use crate::state::kept::tests::sections;
 use crate::state::{FrozenState, decode_entries};
 
-/// Key groups of the sub-task, some of those before and behind it being others'.
+/// Total number of key groups. The tested sub-task owns a range in the middle.
 const MAX_PARALLELISM: u32 = 7;
 
 fn range() -> KeyGroupRange {
@@ -38,13 +38,13 @@ fn contents(frozen: &FrozenTable<u64, u64>) -> BTreeMap<u64, u64> {
     contents
 }
 
-/// What a snapshot showed, and what there was when it was taken.
+/// A snapshot and its expected contents.
 struct Taken {
     frozen: FrozenTable<u64, u64>,
     oracle: BTreeMap<u64, u64>,
 }
 
-/// While two snapshots show one version of a group, it has the same in both.
+/// Asserts that a group with the same version in both snapshots has the same contents.
 fn check_versions(one: &Taken, other: &Taken) {
     let of = |oracle: &BTreeMap<u64, u64>, group: KeyGroup| -> Vec<(u64, u64)> {
         let own = oracle.iter().filter(|(key, _)| KeyGroup::of(key.key_hash(), MAX_PARALLELISM) == group);
@@ -64,7 +64,7 @@ fn a_snapshot_shows_what_there_was_whatever_is_changed_later() {
     let mut cursor = (0, 0);
     for step in 0..60_000u64 {
         let random = (step + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 20;
-        // At first few keys, later all.
+        // The key range grows with each step.
         let key = keys[usize::try_from(random % (step / 8 + 1)).unwrap() % keys.len()];
         let hash = key.key_hash();
         match random / 7_919 % 5 {
@@ -84,12 +84,12 @@ fn a_snapshot_shows_what_there_was_whatever_is_changed_later() {
             cursor = groups.retain_from(cursor, 50, &mut |key, value| *value % 11 != 0 || oracle.remove(key).is_none());
         }
         if step % 4_001 == 0 {
-            // The same twice, as checkpoints that run at a time.
+            // Take two snapshots, like concurrent checkpoints.
             for _ in 0..2 {
                 taken.push(Taken { frozen: groups.share(), oracle: oracle.clone() });
             }
         }
-        // Some are written sooner, some later.
+        // Complete snapshots in random order.
         if step % 2_999 == 0 && taken.len() > 4 {
             let Taken { frozen, oracle } = taken.remove(usize::try_from(random % 4).unwrap());
             assert_eq!(contents(&frozen), oracle);
@@ -112,7 +112,7 @@ fn a_snapshot_shows_what_there_was_whatever_is_changed_later() {
     none.unwrap();
 }
 
-/// How many hashes each group has beside its table; none: it has only its table.
+/// Returns the number of hashes in each group's overlay; `None`: no overlay.
 fn beside(groups: &Groups<u64, u64>) -> Vec<Option<usize>> {
     let beside = |group: &Group<u64, u64>| match &group.table {
         Holding::Own(_) | Holding::Shared(_) => None,

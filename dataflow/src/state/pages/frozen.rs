@@ -1,4 +1,4 @@
-//! The snapshot of a state with pages. A checkpoint retains both tables; a savepoint joins them, as the heap has them.
+//! The snapshot of a paged state. A checkpoint retains both tables; a savepoint merges them into the heap format.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;

@@ -56,7 +56,8 @@ impl<U: Ord + Clone, V> Page<U, V> {
         if let Self::Entries(entries) = self { Some(entries) } else { None }
     }
 
-    /// Removes the entries that `keep` refuses. If none is left, returns one of them, by which the directory finds the page.
+    /// Removes entries that `keep` rejects. If the page becomes empty, returns a former entry to locate it in the
+    /// directory.
     pub(super) fn retain(&mut self, keep: &mut dyn FnMut(&U, &mut V) -> bool) -> Option<U> {
         let entries = self.entries_mut()?;
         let first = entries.keys().next().cloned();

@@ -1,4 +1,4 @@
-//! Panes hold what ordered maps would, through snapshots, and are stored as other windows keep them.
+//! Tests panes against ordered maps, and checks that their snapshots use the general window form.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -8,7 +8,7 @@ use crate::engine::snapshot::Form;
 use crate::engine::window::{Assigner, KeyWindows, Sharing, Windowing};
 use crate::state::sections;
 
-/// What was emitted of a window: each key with its sum.
+/// A window's emitted sums by key.
 #[derive(Default)]
 struct Sums(BTreeMap<u64, u64>);
 
@@ -42,7 +42,7 @@ fn add(tables: &mut PaneTables<u64, u64>, time: i64, key: u64, value: u64) {
     }
 }
 
-/// What a snapshot has of each key group.
+/// Decodes a snapshot into each key's panes.
 fn stored(frozen: &dyn FrozenState, layout: &Panes, passed: i64) -> BTreeMap<u64, Vec<(i64, u64)>> {
     let mut all = BTreeMap::new();
     for (section, _) in sections(frozen, Form::Wire, 128) {
@@ -70,7 +70,7 @@ fn windows_have_what_all_their_panes_hold_with_few_keys_and_many_and_while_a_sna
                 add(&mut tables, time, key, step);
                 records.push((time, key, step));
                 if keys > 10 && step == 5_000 {
-                    // Windows and the snapshot meet panes of both kinds.
+                    // Mix split and unsplit panes in the windows and the snapshot.
                     (0..tables.panes.len()).step_by(2).for_each(|index| tables.split(index));
                 }
                 if step == 10_000 {
@@ -122,7 +122,7 @@ fn a_key_group_has_another_version_whenever_it_has_changed() {
         let changed: Vec<_> = first.iter().zip(&second).filter(|(one, other)| one != other).collect();
         let own = tidemill_model::key_group::KeyGroup::of(0u64.key_hash(), 128);
         assert!(changed.iter().any(|((group, _), _)| *group == own) && (keys == 1 || changed.len() == 1));
-        // The same sums, and another window that they wait for.
+        // The sums are unchanged, but the next window to fire differs.
         assert!(versions(&mut tables, 3).iter().zip(&second).any(|(one, other)| one != other));
     }
 }

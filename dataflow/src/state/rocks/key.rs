@@ -1,11 +1,9 @@
-//! Keys of the store, and the hashes that they are made of.
+//! Encodes state numbers and key hashes as RocksDB keys.
 
 use tidemill_model::key::KeyHash;
 
-/// The bytes of a key.
 pub(super) const KEY_BYTES: usize = 12;
 
-/// The key of a hash in a state.
 pub(super) fn key(state: u32, hash: KeyHash) -> [u8; KEY_BYTES] {
     let mut key = [0; KEY_BYTES];
     key[..4].copy_from_slice(&state.to_be_bytes());
@@ -13,13 +11,13 @@ pub(super) fn key(state: u32, hash: KeyHash) -> [u8; KEY_BYTES] {
     key
 }
 
-/// The hash in a key; none: this program wrote no such key.
+/// Extracts the hash from a RocksDB key; `None` if the key is malformed.
 pub(super) fn hash_of(key: &[u8]) -> Option<KeyHash> {
     let (_, hash) = key.split_first_chunk::<4>()?;
     Some(KeyHash(u64::from_be_bytes(hash.try_into().ok()?)))
 }
 
-/// What is behind every key of a state.
+/// Returns the exclusive upper bound of a state's keys.
 pub(super) fn end_of(state: u32) -> Vec<u8> {
     match state.checked_add(1) {
         Some(next) => next.to_be_bytes().to_vec(),

@@ -1,37 +1,34 @@
-//! How RocksDB is set up for state.
+//! RocksDB options for keyed state.
 
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DataBlockIndexType, LogLevel, Options, WriteOptions};
 
-/// The bits of the filters for each key: one look-up in a hundred of what is not there reads a block.
+/// Bloom filter bits per key, for a false positive rate of about 1%.
 const FILTER_BITS: f64 = 10.0;
 
-/// The size of blocks: a look-up reads one.
+/// Data block size. A lookup reads one block.
 const BLOCK_BYTES: usize = 4 * 1024;
 
-/// Every so many keys of a block, one is stored whole; a look-up decodes from there.
+/// Interval between keys stored in full within a block. A lookup starts decoding at such a key.
 const RESTART_KEYS: i32 = 4;
 
-/// The part of a write buffer that its filter takes. Most keys that are read left the buffer long ago.
+/// Fraction of a write buffer used for its Bloom filter. Most reads are for keys that left the buffer long ago.
 const BUFFER_FILTER_PART: f64 = 0.03;
 
-/// The size of files: what an upload takes into memory, and the least that a changed key makes new.
+/// Target file size. An upload holds a whole file in memory, and compacting a changed key rewrites at least one file.
 const FILE_BYTES: u64 = 16 * 1024 * 1024;
 
-/// When the list of files is begun anew: it goes into every checkpoint.
+/// Size at which the manifest rolls over. Kept small, because every checkpoint includes the manifest.
 const MANIFEST_BYTES: usize = 256 * 1024;
 
-/// How many files are held open.
 const OPEN_FILES: i32 = 256;
 
-/// How many write buffers there may be.
 const WRITE_BUFFERS: i32 = 2;
 
-/// The part of a sub-task's memory that decoded entries may take; write buffers have a quarter and blocks another one.
+/// Returns the memory for decoded entries. Write buffers and the block cache each get a quarter of `memory_bytes`.
 pub(super) fn cache_bytes(memory_bytes: usize) -> usize {
     memory_bytes / 2
 }
 
-/// The options of a store with this much memory.
 pub(super) fn options(memory_bytes: usize) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(&Cache::new_lru_cache(memory_bytes / 4));
@@ -59,7 +56,6 @@ pub(super) fn options(memory_bytes: usize) -> Options {
     options
 }
 
-/// Writes go to memory and, sooner or later, into files.
 pub(super) fn unlogged() -> WriteOptions {
     let mut options = WriteOptions::default();
     options.disable_wal(true);

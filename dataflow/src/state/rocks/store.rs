@@ -19,22 +19,19 @@ use crate::engine::snapshot::StateId;
 use crate::record::Data;
 use crate::state::{Cache, CacheMemory, LaterFiles, StoreFiles};
 
-/// How much is written together at most.
+/// Size at which a write batch is flushed.
 pub(super) const BATCH_BYTES: usize = 1024 * 1024;
 
-/// The column family that all states are in.
+/// The column family of all states.
 pub(super) const FAMILY: &str = "default";
 
-/// Why a store does not work.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// A folder.
     #[error("{action} state folder {folder:?}: {source}")]
     Folder { action: &'static str, folder: PathBuf, source: std::io::Error },
-    /// The database.
     #[error("{action} state in RocksDB: {source}")]
     Database { action: &'static str, source: rocksdb::Error },
-    /// What was changed by a barrier, written by whoever came first.
+    /// Writing a barrier's dirty entries failed, on either the task thread or the snapshot writer.
     #[error("{0}")]
     Barrier(String),
 }
@@ -43,15 +40,15 @@ pub(super) fn database(action: &'static str) -> impl FnOnce(rocksdb::Error) -> E
     move |source| Error::Database { action, source }
 }
 
-/// A folder for one store, which is deleted with this value.
+/// A store's folder, deleted on drop.
 #[derive(Debug)]
 pub(crate) struct StoreFolder(PathBuf);
 
 impl StoreFolder {
-    /// Makes the folder, empty.
+    /// Creates an empty folder, removing any previous contents.
     ///
     /// # Errors
-    /// It cannot be made.
+    /// The folder cannot be cleared or created.
     pub(crate) fn make(folder: PathBuf) -> Result<Self, Error> {
         let emptied = match std::fs::remove_dir_all(&folder) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
@@ -62,12 +59,11 @@ impl StoreFolder {
         Ok(Self(folder))
     }
 
-    /// Where a database is in it.
     pub(crate) fn database(&self) -> PathBuf {
         self.0.join("db")
     }
 
-    /// Where the files of another sub-task's store are put for a while.
+    /// Returns the temporary location for the files of another sub-task's store.
     pub(crate) fn earlier(&self) -> PathBuf {
         self.0.join("earlier")
     }
@@ -79,7 +75,7 @@ impl StoreFolder {
 
 impl Drop for StoreFolder {
     fn drop(&mut self) {
-        // Files of a snapshot that is being written stay until it is.
+        // Snapshot files remain until the snapshot is written.
         let mut emptied = std::fs::remove_dir_all(self.database());
         let _ = std::fs::remove_dir_all(self.earlier());
         let in_use =
@@ -95,14 +91,14 @@ impl Drop for StoreFolder {
     }
 }
 
-/// A database and its folder, for the sub-task and for whoever writes its snapshots.
+/// A database and its folder, shared by the sub-task and the snapshot writer.
 pub(super) struct Opened {
     pub(super) db: DB,
-    /// After the database: it is closed first.
+    /// Declared after `db`, so that the database closes before its folder is deleted.
     folder: StoreFolder,
 }
 
-/// The store of one sub-task; it is used by the sub-task's thread alone.
+/// A sub-task's store, used only on the sub-task's thread.
 pub(crate) struct RocksStore {
     pub(super) opened: Arc<Opened>,
     pub(super) range: KeyGroupRange,
@@ -111,17 +107,17 @@ pub(crate) struct RocksStore {
     numbers: RefCell<BTreeMap<StateId, u32>>,
     next_state: Cell<u32>,
     barriers: Cell<u64>,
-    /// The barrier that is passing, if a state was frozen for it.
+    /// The barrier currently passing through the chain; `None` until a state is frozen for it.
     passing: RefCell<Option<LaterFiles>>,
-    /// The one that has passed, until everything is written that was changed by then, and its files are set aside.
+    /// The last passed barrier, until its dirty entries are written and its files are retained.
     passed: RefCell<Option<LaterFiles>>,
 }
 
 impl RocksStore {
-    /// Opens the database in a folder; `numbers` are those of the states that it has, and `next_state` is higher.
+    /// Opens the database in `folder`. `numbers` lists its existing states, and `next_state` exceeds all their numbers.
     ///
     /// # Errors
-    /// It cannot be opened.
+    /// RocksDB cannot open the database.
     pub(crate) fn open(
         folder: StoreFolder,
         memory_bytes: usize,
@@ -143,17 +139,15 @@ impl RocksStore {
         }))
     }
 
-    /// The folder of the store.
     pub(crate) fn folder(&self) -> &StoreFolder {
         &self.opened.folder
     }
 
-    /// The table of a state.
     pub(crate) fn table<K: Key, V: Data>(self: &Rc<Self>, id: &StateId) -> Cache<K, V> {
         Cache::new(Box::new(RocksTable::new(Rc::clone(self), self.number(id))), &self.memory)
     }
 
-    /// The number of a state; one that the store does not know gets one that no state has had.
+    /// Returns a state's number, assigning a never-used number to a new state.
     fn number(&self, id: &StateId) -> u32 {
         *self.numbers.borrow_mut().entry(id.clone()).or_insert_with(|| {
             let number = self.next_state.get();
@@ -162,10 +156,10 @@ impl RocksStore {
         })
     }
 
-    /// Takes over what another store, whose files are in a folder, has in this one's key groups.
+    /// Copies the entries in this store's key groups from the store in `folder`.
     ///
     /// # Errors
-    /// It cannot be read, or written here.
+    /// Reading the other store or writing this store failed.
     pub(crate) fn take_over(&self, folder: &Path, states: &BTreeMap<StateId, u32>) -> Result<(), Error> {
         let options = options(BATCH_BYTES);
         let earlier = DB::open_cf_for_read_only(&options, folder, [FAMILY], false).map_err(database("open earlier"))?;
@@ -189,7 +183,7 @@ impl RocksStore {
         Ok(())
     }
 
-    /// The hashes of this store's key groups; none is the end.
+    /// Returns the hash range of this store's key groups. An end of `None` is unbounded.
     fn hashes(&self) -> Range<Option<KeyHash>> {
         let KeyGroupRange(Range { start, end }) = self.range;
         let first = |group: u32| tidemill_model::key_group::KeyGroup(group).first_hash(self.max_parallelism);
@@ -206,8 +200,7 @@ impl RocksStore {
         write(&self.opened.db, batch)
     }
 
-    /// Has everything written that was changed before, and no barrier's files be without it: what is written then comes
-    /// later.
+    /// Writes all handed-over entries, so that barrier files include them and subsequent writes are ordered after them.
     pub(super) fn settle(&self) -> Result<(), Error> {
         self.settle_passed()?;
         match &*self.passing.borrow() {
@@ -216,18 +209,18 @@ impl RocksStore {
         }
     }
 
-    /// Has everything written that was changed by the barrier that passed last, and its files set aside if anybody may
-    /// still want them.
+    /// Writes the last passed barrier's dirty entries. Also retains its files if a snapshot still references the
+    /// barrier.
     pub(super) fn settle_passed(&self) -> Result<(), Error> {
         let Some(passed) = self.passed.take() else { return Ok(()) };
         if Arc::strong_count(&passed) > 1 {
-            // Who wants the files is told why there are none.
+            // The snapshot writer receives any error when it requests the files.
             let _ = passed.files();
         }
         passed.write().map_err(Error::Barrier)
     }
 
-    /// Whether [`settle`](Self::settle) has nothing to do.
+    /// Returns whether [`settle`](Self::settle) has nothing to do.
     pub(super) fn is_settled(&self) -> bool {
         let passing = self.passing.borrow();
         let passed = self.passed.borrow();
@@ -235,18 +228,18 @@ impl RocksStore {
         passing.as_ref().is_none_or(|passing| passing.is_written()) && passed.as_ref().is_none_or(is_done)
     }
 
-    /// The files that the barrier which is passing will leave.
+    /// Returns a handle to the future files of the passing barrier.
     pub(super) fn passing(&self) -> LaterFiles {
         LaterFiles::clone(self.passing.borrow_mut().get_or_insert_default())
     }
 
-    /// How many barriers have passed.
+    /// Returns the number of passed barriers.
     pub(super) fn barriers(&self) -> u64 {
         self.barriers.get()
     }
 
-    /// The barrier has gone through the whole chain: the files of the store as it is now are set aside when somebody wants
-    /// them, or something is to be written.
+    /// Marks the barrier as having passed the whole chain. The store's files are retained lazily: on the snapshot
+    /// writer's request, or before the next write.
     pub(crate) fn set_aside(&self) {
         let number = self.barriers.get() + 1;
         self.barriers.set(number);

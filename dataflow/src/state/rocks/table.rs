@@ -1,4 +1,4 @@
-//! The entries of one state in the store, and as they were at a barrier.
+//! One state's entries in RocksDB, and their snapshots.
 
 use std::cell::RefCell;
 use std::marker::PhantomData;
@@ -22,7 +22,7 @@ use crate::state::kept::carrier_of;
 use crate::state::{FrozenState, StoredState};
 use crate::user_error::UserError;
 
-/// How many entries are decoded together when a state is encoded as the heap does.
+/// Number of entries decoded at a time when converting a state to the heap's snapshot format.
 const ENTRIES_AT_ONCE: usize = 1024;
 
 /// One state in the store of its sub-task.
@@ -31,9 +31,9 @@ pub(super) struct RocksTable<K, V> {
     number: u32,
     batch: WriteBatch,
     keys: Vec<[u8; KEY_BYTES]>,
-    /// How entries are encoded; none: there was none.
+    /// The entry encoding; `None` until the first entry is written.
     carrier: Option<Carrier>,
-    /// What went wrong first.
+    /// The first error since the last `check`.
     error: Option<UserError>,
     types: PhantomData<fn() -> (K, V)>,
 }
@@ -133,7 +133,7 @@ impl<K: Key, V: Data> Disk<K, V> for RocksTable<K, V> {
     }
 
     fn freeze(&mut self, changed: HandedOver<K, V>) -> Box<dyn FrozenState> {
-        // Nobody may have asked for the files of the barrier before yet.
+        // The snapshot writer may not have requested the previous barrier's files yet.
         if let Err(error) = self.store.settle_passed() {
             self.failed(error);
         }
@@ -163,7 +163,7 @@ impl<K: Key, V: Data> Disk<K, V> for RocksTable<K, V> {
     }
 }
 
-/// Adds the entries of a hash to a batch; answers how many bytes they take.
+/// Adds a hash's entries to a write batch and returns their encoded size in bytes.
 fn put<K: Key, V: Data>(
     batch: &mut WriteBatch,
     key: [u8; KEY_BYTES],
@@ -184,7 +184,7 @@ fn put<K: Key, V: Data>(
     Ok(bytes.len())
 }
 
-/// Writes what a state had changed by a barrier.
+/// Writes a state's dirty entries as of a barrier.
 fn write_back<K: Key, V: Data>(db: &DB, number: u32, changed: HandedOver<K, V>) -> Result<(), UserError> {
     let mut batch = WriteBatch::default();
     let mut carrier = None;
@@ -198,7 +198,7 @@ fn write_back<K: Key, V: Data>(db: &DB, number: u32, changed: HandedOver<K, V>) 
     Ok(write(db, &mut batch)?)
 }
 
-/// Shows the entries of each hash of a state in a range, whose end may be that of the state, until `each` says no.
+/// Visits a state's entries in a hash range until `each` returns false. An `end` of `None` is unbounded.
 fn for_each_entry<K: Key, V: Data>(
     db: &DB,
     number: u32,
@@ -217,7 +217,7 @@ fn for_each_entry<K: Key, V: Data>(
     Ok(())
 }
 
-/// One state as it was at a barrier: in the files that were set aside, from which it can be had as the heap writes it.
+/// A state as of a barrier, backed by the retained files. Can also be encoded in the heap's snapshot format.
 struct FrozenRocks<K, V> {
     stored: StoredState,
     groups: Vec<KeyGroup>,

@@ -1,4 +1,4 @@
-//! A store on disk against the heap: the same accesses, snapshots and restores.
+//! Compares RocksDB with the heap under the same accesses, snapshots and restores.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,17 +19,17 @@ use crate::state::{FrozenState, KeyedTable};
 
 const GROUPS: u32 = 16;
 
-/// So little that entries are evicted all the time.
+/// A memory limit small enough to force constant eviction.
 const TINY: usize = 64 * 1024;
 
-/// A store for a test, of all key groups, and the folder that it goes with.
+/// A store for all key groups, in a temporary folder.
 pub(crate) struct TestStore {
     pub(crate) store: std::rc::Rc<RocksStore>,
     _folder: TempDir,
 }
 
 impl TestStore {
-    /// An empty one with little memory.
+    /// Creates an empty store with little memory.
     pub(crate) fn of_groups(groups: u32) -> Self {
         Self::with_memory(groups, TINY)
     }
@@ -42,12 +42,11 @@ impl TestStore {
         Self { store, _folder: folder }
     }
 
-    /// A table in it.
     pub(crate) fn table<K: Key, V: Data>(&self, name: &str) -> KeyedTable<K, V> {
         KeyedTable::with_cache(&self.store.range, self.store.max_parallelism, self.store.table(&id(name)))
     }
 
-    /// Merges all files, as happens now and then; nothing is left to do then until much is written.
+    /// Runs a full compaction, so that no background compaction starts until much more is written.
     pub(crate) fn compact(&self) {
         self.store.opened.db.compact_range(None::<&[u8]>, None::<&[u8]>);
     }
@@ -70,7 +69,6 @@ fn on_disk<V: Data>(store: &std::rc::Rc<RocksStore>, name: &str) -> KeyedTable<u
     KeyedTable::with_cache(&store.range, GROUPS, store.table(&id(name)))
 }
 
-/// The entries of a frozen state, by key.
 fn entries<V: Data>(frozen: &dyn FrozenState) -> BTreeMap<u64, V> {
     let mut all = BTreeMap::new();
     for (section, count) in sections(frozen, Form::Described, GROUPS) {
@@ -81,12 +79,12 @@ fn entries<V: Data>(frozen: &dyn FrozenState) -> BTreeMap<u64, V> {
     all
 }
 
-/// A step of a random walk that is the same each time.
+/// Returns a deterministic pseudo-random number.
 fn random(step: u64) -> u64 {
     step.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 20
 }
 
-/// The same batches on both.
+/// Applies the same batches to both tables.
 fn work(disk: &mut KeyedTable<u64, String>, heap: &mut KeyedTable<u64, String>, batches: std::ops::Range<u64>) {
     for batch in batches {
         let steps: Vec<_> = (0..100).map(|step| random(batch * 100 + step)).collect();
@@ -115,9 +113,8 @@ fn work(disk: &mut KeyedTable<u64, String>, heap: &mut KeyedTable<u64, String>, 
     }
 }
 
-/// Takes out what has grown long.
 fn clear_long(table: &mut KeyedTable<u64, String>) {
-    // What is not on disk yet is looked at when it is.
+    // The sweep only sees entries once they are on disk.
     drop(table.freeze());
     let written: Result<(), ()> = table.revise(|_, _, _| Ok(false));
     written.unwrap();
@@ -156,13 +153,12 @@ fn a_store_on_disk_does_what_the_heap_does() {
     assert_eq!(other.get(7u64.key_hash(), |key| *key == 7), Some(&77));
 }
 
-/// Barriers of two states, each with what the states were; what it leaves is written by another thread at some time, or not
-/// at all, while the task goes on.
+/// Snapshots two states while the task continues. Each snapshot is written immediately, concurrently, later or never.
 #[test]
-fn snapshots_show_what_there_was_whoever_writes_it_and_whatever_is_changed_meanwhile() {
+fn snapshots_ignore_later_changes_regardless_of_the_writing_thread() {
     let folder = TempDir::new().unwrap();
     let all = range(0, 1);
-    // Once so little that the task has to write before the other thread does, once as much as is there.
+    // With little memory the task must write before the snapshot writer does. The larger limit fits the whole state.
     for memory in [TINY, 16 * 1024 * 1024] {
         let state = StoreFolder::make(folder.path().join("state")).unwrap();
         let store = RocksStore::open(state, memory, (all.clone(), GROUPS), Default::default()).unwrap();
@@ -181,10 +177,10 @@ fn snapshots_show_what_there_was_whoever_writes_it_and_whatever_is_changed_meanw
                 assert_eq!(entries(others.as_ref()), (0..50u64).map(|key| (key, round)).collect());
             };
             match round % 4 {
-                // Nobody wants it.
+                // The snapshot is abandoned.
                 0 => drop(check),
                 1 => check(),
-                // Meanwhile, or afterwards.
+                // The snapshot is written during or after further changes.
                 2 => std::thread::scope(|scope| {
                     scope.spawn(check);
                     work(&mut disk, &mut heap, 1_000 + round * 30..1_000 + round * 30 + 30);
@@ -206,7 +202,7 @@ fn snapshots_show_what_there_was_whoever_writes_it_and_whatever_is_changed_meanw
 }
 
 #[test]
-fn a_barrier_writes_nothing_before_somebody_asks_for_its_files() {
+fn a_barrier_writes_nothing_before_its_files_are_requested() {
     let test = TestStore::with_memory(GROUPS, 16 * 1024 * 1024);
     let mut table = test.table::<u64, u64>("numbers");
     (0..3000u64).for_each(|key| table.put(key.key_hash(), &key, key));
@@ -285,7 +281,7 @@ fn stores_of_two_become_those_of_three() {
     let mut kept = BTreeMap::new();
     for subtask in 0..3 {
         let store = store(&folder.path().join(format!("new-{subtask}")), &range(subtask, 3));
-        // Another state had the number before.
+        // Give the restored state's old number to another state.
         let _first = on_disk::<u64>(&store, "first");
         for old in &frozen {
             let stored = old.stored().unwrap();
@@ -303,7 +299,7 @@ fn stores_of_two_become_those_of_three() {
 #[test]
 fn the_memory_of_a_store_does_not_grow_with_its_state() {
     const MEMORY: usize = 4 * 1024 * 1024;
-    // The keys of a batch come on top, in each table.
+    // Each table may exceed its limit by one batch.
     const BATCH: usize = 2 * 1000 * 300;
     let test = TestStore::with_memory(GROUPS, MEMORY);
     let mut tables = ["one", "other"].map(|name| test.table::<u64, String>(name));
@@ -333,7 +329,7 @@ fn the_memory_of_a_store_does_not_grow_with_its_state() {
 
 static ENCODED: AtomicUsize = AtomicUsize::new(0);
 
-/// A text that counts how often it is written.
+/// A string that counts its serializations.
 #[derive(Clone, Deserialize)]
 #[serde(transparent)]
 struct Counted(String);
@@ -359,7 +355,7 @@ fn a_key_that_outgrows_the_memory_is_not_written_with_every_batch() {
         table.settle().unwrap();
     }
     assert_eq!(table.get(0u64.key_hash(), |key| *key == 0).unwrap().0.len(), 1024 * BATCHES as usize);
-    // Each of the others leaves memory once.
+    // Each small key is evicted once.
     let large = ENCODED.load(Ordering::Relaxed).saturating_sub(BATCHES as usize);
     assert!(large < 200, "it was written {large} times");
 }

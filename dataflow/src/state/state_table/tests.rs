@@ -1,4 +1,4 @@
-//! Every kind of table against one oracle, among them one that keeps bytes, as a back-end on disk does.
+//! Tests every kind of table against one oracle, including a table that stores encoded bytes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -142,8 +142,8 @@ fn expiry() -> Expiry {
     Expiry::new(TimeToLive::new(Duration::from_secs(1)), clock)
 }
 
-/// Batches of random accesses agree with an ordered map; afterwards a snapshot makes an equal table. What the barrier
-/// does when all states are frozen is done by `passed`.
+/// Compares batches of random accesses with an ordered map, then checks a restore from a snapshot. `passed` performs
+/// the barrier's work after all states are frozen.
 fn check(table: &mut dyn StateTable<u64, u64>, restored: &mut dyn StateTable<u64, u64>, passed: &dyn Fn()) {
     let mut oracle = BTreeMap::new();
     for batch in 0..500u64 {
@@ -181,7 +181,7 @@ fn check(table: &mut dyn StateTable<u64, u64>, restored: &mut dyn StateTable<u64
     for key in 0..601 {
         assert_eq!(restored.get(key.key_hash(), &key), oracle.get(&key));
     }
-    // Nothing is taken out of what a snapshot looks at.
+    // `retain_some` skips tables that a snapshot shares.
     drop(frozen);
     table.retain_some(usize::MAX, &mut |key, _| key % 2 == 0);
     for key in 0..601 {

@@ -19,20 +19,20 @@ const KEYS_PER_BUCKET: usize = 4;
 const LOW_BITS: u64 = 0x0101_0101_0101;
 const HIGH_BITS: u64 = LOW_BITS << 7;
 
-/// One in the overflow count, which lies above the tags.
+/// The unit of the overflow count, which is stored above the tags.
 const OVERFLOW: u64 = 1 << (8 * LANES);
 
 #[derive(Debug, Clone, Copy, Default)]
 #[repr(align(32))]
 struct Bucket {
-    /// A byte for each lane: 0 if free, else the high bit and seven bits of the hash. Above them, the number of keys that
-    /// found the bucket full and lie in a later one; a count that reaches its maximum stays there.
+    /// One byte per lane: 0 if free, else the high bit and seven hash bits. The remaining bits count the keys that
+    /// overflowed into later buckets. A saturated count never decreases.
     control: u64,
     slots: [u32; LANES],
 }
 
 impl Bucket {
-    /// Returns the high bits of the lanes with this hash's tag. A taken lane above such a lane may be included wrongly.
+    /// Returns the high bits of the lanes with this hash's tag. An occupied lane above a match may be a false positive.
     #[inline(always)]
     fn matches(&self, hash: u64) -> u64 {
         let differences = self.control ^ (tag(hash) * LOW_BITS);
@@ -61,9 +61,9 @@ pub(super) struct Index {
 /// The progress of a search. It stays valid when the slot that it last yielded is removed.
 pub(super) struct Search {
     hash: u64,
-    /// The number of buckets that were left behind.
+    /// The number of buckets already searched.
     passed: usize,
-    /// The lanes of the current bucket that are still to be yielded, and the last one that was.
+    /// The current bucket's remaining candidate lanes. `lane` is the last lane yielded.
     lanes: u64,
     lane: usize,
 }
@@ -84,7 +84,7 @@ impl Index {
         prefetch(self.buckets.as_ptr().wrapping_add(self.position(hash, 0)).cast::<u8>());
     }
 
-    /// Returns the slot that most likely has this hash, or `otherwise`. It takes no branch on what it reads.
+    /// Returns the most likely slot for this hash, or `otherwise`. Does not branch on bucket contents.
     #[inline(always)]
     pub(super) fn guess(&self, hash: u64, otherwise: u32) -> u32 {
         let Some(first) = self.buckets.get(self.position(hash, 0)) else { return otherwise };
@@ -117,7 +117,7 @@ impl Index {
         Some(bucket.slots[search.lane] as usize)
     }
 
-    /// Adds a slot; the caller has made room.
+    /// Adds a slot. The caller must have reserved capacity.
     #[inline(always)]
     pub(super) fn insert(&mut self, hash: u64, slot: u32) {
         for passed in 0.. {
@@ -152,7 +152,7 @@ impl Index {
         self.buckets.fill(Bucket::default());
     }
 
-    /// Returns the bucket that follows so many full ones. The second lies in the first one's cache line.
+    /// Returns the bucket to probe after `passed` full buckets. The first two probes share a cache line.
     #[inline(always)]
     #[expect(clippy::cast_possible_truncation, reason = "only the low bits matter")]
     fn position(&self, hash: u64, passed: usize) -> usize {

@@ -1,4 +1,4 @@
-//! A table against an ordered map, with hashes that collide.
+//! Tests a table against an ordered map, with colliding hashes.
 
 use super::*;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ fn add(table: &mut Table<u64, u64>, key: u64, hash: KeyHash) {
 
 #[test]
 fn it_agrees_with_an_ordered_map() {
-    // Whole hashes, and such that collide all the time.
+    // Full hashes, then masked hashes that collide constantly.
     for mask in [u64::MAX, 0x7f] {
         let mut table = Table::new();
         let mut oracle = BTreeMap::new();
