@@ -1,4 +1,4 @@
-//! Checkpoints: what a sub-task's snapshot is, what a completed one holds, and how a job wants them.
+//! Checkpoint types: state handles, completed checkpoints, protocol messages and settings.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,18 +9,18 @@ use serde::{Deserialize, Serialize};
 use crate::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId};
 use crate::time::Timestamp;
 
-/// Where one piece of a sub-task's state lies.
+/// The location of one piece of a sub-task's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StateHandle {
-    /// Small state: in the checkpoint's metadata itself.
+    /// Small state, stored in the checkpoint's metadata.
     Inline(Vec<u8>),
     /// A range of a file in the checkpoint storage. It may have been written for an older checkpoint.
     File {
-        /// The file, below the job's folder in the checkpoint storage.
+        /// Path relative to the job's folder in the checkpoint storage.
         path: String,
-        /// The first byte.
+        /// Start of the range, in bytes.
         offset: u64,
-        /// How many bytes.
+        /// Length of the range, in bytes.
         length: u64,
         /// CRC-32 of these bytes.
         checksum: u32,
@@ -28,7 +28,6 @@ pub enum StateHandle {
 }
 
 impl StateHandle {
-    /// How many bytes of state it stands for.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         match self {
@@ -37,7 +36,7 @@ impl StateHandle {
         }
     }
 
-    /// The file that must exist for as long as this handle is of use.
+    /// Returns the file that this handle depends on, or `None` for inline state.
     #[must_use]
     pub fn path(&self) -> Option<&str> {
         match self {
@@ -47,92 +46,84 @@ impl StateHandle {
     }
 }
 
-/// What one sub-task's snapshot consists of, in an order that only the sub-task understands; empty: it keeps no state.
+/// A sub-task's snapshot, in an order that only the sub-task interprets. Empty for a stateless sub-task.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SubtaskState(pub Vec<StateHandle>);
 
 impl SubtaskState {
-    /// How many bytes of state it stands for.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.0.iter().map(StateHandle::size_bytes).sum()
     }
 }
 
-/// For what a checkpoint is taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub enum CheckpointKind {
-    /// To go on from after a failure.
+    /// Taken for recovery after a failure.
     #[default]
     Periodic,
-    /// To be copied, or to stop at: in the form that every state back-end reads.
+    /// Taken for copying or for stopping the job, in the format that every state back-end reads.
     Savepoint,
 }
 
-/// A checkpoint that every sub-task has acknowledged *and* that Raft has committed: what a restore may use.
+/// A checkpoint that every sub-task has acknowledged *and* Raft has committed. A restore may use it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompletedCheckpoint {
-    /// Which.
     pub id: CheckpointId,
-    /// For what it was taken.
     pub kind: CheckpointKind,
-    /// When it was triggered.
     pub triggered: Timestamp,
-    /// When it was committed.
+    /// Time of the commit.
     pub completed: Timestamp,
-    /// Invariant: one for each sub-task of the job's graph.
+    /// Invariant: one entry for each sub-task of the job's graph.
     pub states: BTreeMap<ExecutionVertexId, SubtaskState>,
 }
 
 impl CompletedCheckpoint {
-    /// How many bytes of state it stands for.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.states.values().map(SubtaskState::size_bytes).sum()
     }
 
-    /// The files that it needs.
+    /// Returns the files that this checkpoint depends on.
     pub fn paths(&self) -> impl Iterator<Item = &str> + '_ {
         self.states.values().flat_map(|state| &state.0).filter_map(StateHandle::path)
     }
 }
 
-/// What attempts start from.
+/// The checkpoint state that new attempts restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoreFrom {
-    /// The checkpoint; promise `last-completed`: one and the same for all attempts that are replaced together.
+    /// Guarantee `last-completed`: all attempts that are replaced together restore the same checkpoint.
     pub checkpoint: CheckpointId,
-    /// Its state of each sub-task that is deployed.
+    /// State of each deployed sub-task.
     pub states: BTreeMap<ExecutionVertexId, SubtaskState>,
 }
 
-/// What a leader wants of attempts that take part in a checkpoint.
+/// The leader's instruction to a checkpoint's participants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CheckpointAction {
     /// Take a snapshot: sources inject the barrier.
     Trigger(CheckpointKind),
-    /// It is committed: publish every transaction up to it. Repeated until it is confirmed.
+    /// Commit all transactions up to this completed checkpoint. Resent until confirmed.
     NotifyComplete,
-    /// It came to nothing: drop what was written for it. No transaction of a sink is aborted, since a later checkpoint
-    /// commits it.
+    /// Discard the data written for this checkpoint. Sink transactions are not aborted, because a later checkpoint
+    /// commits them.
     Abort,
-    /// Sources are to end as if they had no more input; it is about no checkpoint. Repeated while they run.
+    /// End the sources as if their input were exhausted. Refers to no checkpoint, and is resent while the sources run.
     Drain,
 }
 
 /// A leader's message about one checkpoint to the attempts of one job on one task manager.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckpointCommand {
-    /// What is wanted.
     pub action: CheckpointAction,
-    /// Of which checkpoint.
     pub checkpoint: CheckpointId,
-    /// Of whom, all of one job.
+    /// Recipients, all of the same job.
     pub attempts: Vec<ExecutionAttemptId>,
 }
 
 impl fmt::Display for CheckpointCommand {
-    /// `trigger checkpoint 7 v0[0]#1`: as it is logged before it is sent.
+    /// Formats the command for the log, as in `trigger checkpoint 7 v0[0]#1`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let action = match self.action {
             CheckpointAction::Trigger(CheckpointKind::Periodic) => "trigger",
@@ -147,7 +138,7 @@ impl fmt::Display for CheckpointCommand {
 }
 
 impl CheckpointCommand {
-    /// The answers of attempts that take no snapshots: a trigger is declined, anything else asks for nothing.
+    /// Returns the reports of attempts that take no snapshots. Triggers are declined, and other actions need no report.
     #[must_use]
     pub fn declined(&self, reason: &str) -> Vec<CheckpointReport> {
         let decline = |&attempt: &ExecutionAttemptId| CheckpointReport {
@@ -162,25 +153,22 @@ impl CheckpointCommand {
     }
 }
 
-/// What one attempt says of a checkpoint.
+/// An attempt's report on a checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckpointReport {
-    /// Who.
     pub attempt: ExecutionAttemptId,
-    /// Of which checkpoint.
     pub checkpoint: CheckpointId,
-    /// What.
     pub outcome: CheckpointOutcome,
 }
 
-/// What became of a checkpoint at one attempt.
+/// A checkpoint's outcome at one attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CheckpointOutcome {
     /// The snapshot is durable.
     Acknowledged(SubtaskState),
-    /// There is no snapshot; why, in words.
+    /// The attempt took no snapshot, for the given reason.
     Declined(String),
-    /// The notification of its completion has been acted upon.
+    /// The attempt has processed the completion notification.
     Notified,
 }
 
@@ -195,32 +183,32 @@ impl fmt::Display for CheckpointReport {
     }
 }
 
-/// How often a record is reflected in state after a failure.
+/// The guarantee for a record's effect on state after a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum CheckpointingMode {
-    /// Once: inputs are aligned.
+    /// Barriers are aligned.
     #[default]
     ExactlyOnce,
-    /// Once or more often: inputs are not aligned.
+    /// Barriers are not aligned, so a record may take effect more than once.
     AtLeastOnce,
 }
 
-/// What becomes of the retained checkpoints of a job that ends without having finished.
+/// Retention policy for the checkpoints of a failed or cancelled job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum ExternalizedRetention {
-    /// They are deleted with the job.
+    /// Delete the checkpoints when the job ends.
     DeleteOnEnd,
-    /// They stay, for a later job to start from.
+    /// Retain the checkpoints, so that a later job can restore them.
     RetainOnEnd,
-    /// They stay if the job has failed, and are deleted when somebody cancels it.
+    /// Retain the checkpoints on failure, and delete them on cancellation.
     #[default]
     RetainOnFailure,
 }
 
-/// How a job takes checkpoints (`execution.checkpointing.*`).
+/// A job's checkpoint settings (`execution.checkpointing.*`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckpointSettings {
-    /// The folder in which they are kept, as a URL or an absolute path.
+    /// Checkpoint storage, as a URL or an absolute path.
     pub directory: String,
     /// The time from one trigger to the next.
     pub interval: Duration,
@@ -228,24 +216,22 @@ pub struct CheckpointSettings {
     pub pause_min: Duration,
     /// A checkpoint that takes longer is aborted.
     pub timeout: Duration,
-    /// How many may be under way at once.
+    /// Maximum number of pending checkpoints.
     pub concurrent_max: u32,
-    /// How many may fail in a row before the job does.
+    /// Number of consecutive checkpoint failures tolerated before the job fails.
     pub failures_tolerable: u32,
-    /// How many completed ones are kept.
+    /// Number of completed checkpoints to retain.
     pub retained: u32,
-    /// How often records are reflected.
     pub mode: CheckpointingMode,
-    /// What becomes of them in the end.
     pub externalized: ExternalizedRetention,
-    /// How long a sub-task that has heard of a checkpoint waits for its barriers before it takes its snapshot without
-    /// them; what is in flight becomes part of the checkpoint then. None: for ever.
+    /// Time that a sub-task waits for barriers after it learns of a checkpoint. It then takes an unaligned snapshot,
+    /// which includes in-flight data. `None` waits indefinitely.
     pub unaligned_after: Option<Duration>,
 }
 
 impl Default for CheckpointSettings {
-    /// What Flink does when only an interval is given; the interval itself is ours, and what stays after a failure: a job
-    /// that Flink would restart without end may fail here.
+    /// Returns Flink's defaults, except for the interval and the retention. Checkpoints survive a failure, because a
+    /// job that Flink would restart indefinitely may fail here.
     fn default() -> Self {
         Self {
             directory: String::new(),
@@ -262,38 +248,30 @@ impl Default for CheckpointSettings {
     }
 }
 
-/// Why a checkpoint came to nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AbortReason {
     /// A sub-task could not take its snapshot.
-    Declined {
-        /// Which.
-        vertex: ExecutionVertexId,
-        /// Why, in words.
-        reason: String,
-    },
-    /// It took longer than `execution.checkpointing.timeout`.
+    Declined { vertex: ExecutionVertexId, reason: String },
+    /// The checkpoint exceeded `execution.checkpointing.timeout`.
     Expired {
-        /// Who had not acknowledged it.
+        /// Sub-tasks that had not acknowledged.
         missing: Vec<ExecutionVertexId>,
     },
-    /// Attempts that were to take part were replaced.
+    /// Participating attempts were replaced.
     Superseded,
-    /// Another leadership had triggered it, and not every sub-task had acknowledged it.
+    /// An earlier leader triggered the checkpoint, and some acknowledgements are missing.
     LeaderChanged,
-    /// A task manager's stream broke before these had acknowledged it: they may never have heard of it.
-    StreamBroken {
-        /// Who.
-        missing: Vec<ExecutionVertexId>,
-    },
-    /// A newer one was completed first.
+    /// A task manager's session broke before the `missing` sub-tasks acknowledged. They may not have received the
+    /// trigger.
+    StreamBroken { missing: Vec<ExecutionVertexId> },
+    /// A newer checkpoint completed first.
     Subsumed,
-    /// It could not be described in the checkpoint storage; why, in words.
+    /// Writing the metadata to the checkpoint storage failed, for the given reason.
     Undescribed(String),
 }
 
 impl AbortReason {
-    /// Whether the checkpoint has failed: one that a newer one has overtaken has not.
+    /// Returns whether the abort counts as a failed checkpoint. A subsumed checkpoint does not count.
     #[must_use]
     pub fn is_failure(&self) -> bool {
         match self {

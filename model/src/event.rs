@@ -1,7 +1,7 @@
-//! What a process writes down about itself, for whoever checks a cluster's behaviour from outside.
+//! The events that a process logs for external checkers.
 //!
-//! A process with `events.dir` writes one JSON object a line, an [`EventRecord`] each. All processes of a machine
-//! share its monotonic clock, so that their records have one order.
+//! With `events.dir` set, a process writes one [`EventRecord`] per line, as JSON. All processes of a machine share its
+//! monotonic clock, which orders their records.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,7 @@ use crate::id::{
 
 mod text;
 
-/// A line that is no record.
+/// A line that is not a valid record.
 #[derive(Debug, thiserror::Error)]
 #[error("parse event {line:?}: {source}")]
 pub struct ParseEventError {
@@ -19,65 +19,58 @@ pub struct ParseEventError {
     source: serde_json::Error,
 }
 
-/// One line: who, when and what.
+/// One line of the event log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRecord {
-    /// `CLOCK_MONOTONIC`, in nanoseconds: comparable over all processes since this machine was started.
+    /// `CLOCK_MONOTONIC`, in nanoseconds. Comparable between processes with the same `boot_id`.
     pub mono_ns: u64,
     /// The wall clock, in nanoseconds since the Unix epoch.
     pub wall_ns: u64,
-    /// Which process.
     #[serde(flatten)]
     pub process: EventProcess,
-    /// What happened.
     #[serde(flatten)]
     pub event: Event,
 }
 
 impl EventRecord {
-    /// The record as a line, without its end.
+    /// Serializes the record as one line, without a line break.
     #[must_use]
     pub fn to_line(&self) -> String {
         serde_json::to_string(self).expect("records have text keys and no maps")
     }
 
-    /// Reads a line back.
+    /// Parses a line.
     ///
     /// # Errors
     ///
-    /// When it is not a record, such as the last line of a process that was killed.
+    /// Fails if the line is not a record, such as the truncated last line of a killed process.
     pub fn parse(line: &str) -> Result<Self, ParseEventError> {
         serde_json::from_str(line).map_err(|source| ParseEventError { line: line.to_owned(), source })
     }
 }
 
-/// The process that writes.
+/// The process that wrote a record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventProcess {
-    /// The machine's name.
     pub host: String,
-    /// The process id.
     pub pid: u32,
-    /// Which run of the machine: monotonic times of different ones are not comparable.
+    /// Id of the machine's boot. Monotonic times from different boots are not comparable.
     pub boot_id: String,
-    /// What the process is.
     pub role: EventRole,
     /// The coordinator's or task manager's own name.
     pub name: String,
 }
 
-/// What a process is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventRole {
-    /// A coordinator.
     Coordinator,
-    /// A task manager; it speaks for its executors too.
+    /// A task manager, which also logs its executors' events.
     TaskManager,
 }
 
 impl EventRole {
-    /// The role's name in records and files.
+    /// Returns the role's name in records and files.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -90,14 +83,10 @@ impl EventRole {
 /// An execution attempt, as four fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct EventAttempt {
-    /// The job.
     #[serde(with = "text")]
     pub job: JobId,
-    /// The chain of operators.
     pub vertex: JobVertexId,
-    /// Which of its sub-tasks.
     pub subtask: SubtaskIndex,
-    /// Which try.
     pub attempt: AttemptNumber,
 }
 
@@ -107,39 +96,39 @@ impl From<ExecutionAttemptId> for EventAttempt {
     }
 }
 
-/// A leader's word to a task manager, as it was obeyed or refused.
+/// A leader's command that a task manager accepted or refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventCall {
-    /// What the leader wanted, such as `deploy`.
+    /// Name of the command, such as `deploy`.
     pub kind: String,
-    /// The epoch that decided it.
+    /// Epoch of the sending leader.
     pub term: LeaderEpoch,
-    /// The highest epoch that the task manager has seen, this one included if it was obeyed.
+    /// The task manager's fence, after the command if it was accepted.
     pub max_term: LeaderEpoch,
-    /// The incarnation that was spoken to.
+    /// The addressed incarnation.
     #[serde(with = "text")]
     pub task_manager: TaskManagerId,
-    /// The job that it is about.
+    /// `None` if the command concerns no job.
     #[serde(with = "text::optional", default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobId>,
-    /// The attempts' number, when they have one in common.
+    /// The attempts' common number; `None` if they share no number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<AttemptNumber>,
-    /// The checkpoint that it is about.
+    /// `None` if the command concerns no checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ckpt: Option<u64>,
 }
 
-/// What a command decides of checkpoints and attempts.
+/// A command's effect on checkpoints and attempts. Fields that do not apply are `None`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct EventDecision {
-    /// The checkpoint that is completed.
+    /// The completed checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ckpt: Option<u64>,
-    /// The hash of what it consists of; not of a job's final one, which the log does not carry.
+    /// Hash of the checkpoint's manifest; `None` for a job's final checkpoint, which the log does not carry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest_sha: Option<String>,
-    /// The number of the attempts that are scheduled.
+    /// Attempt number of the scheduled attempts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<AttemptNumber>,
 }
@@ -147,187 +136,137 @@ pub struct EventDecision {
 /// A file of a checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EventFile {
-    /// Where it is in the job's folder of the checkpoint storage.
+    /// Path relative to the job's folder in the checkpoint storage.
     pub path: String,
-    /// How long it is at least: the end of the last range of it that the checkpoint needs.
+    /// Minimum file length: the end of the last range that the checkpoint needs.
     pub bytes: u64,
 }
 
-/// Everything that is written down. `term` is always a [`LeaderEpoch`].
+/// A logged event. `term` is always a [`LeaderEpoch`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "ev", rename_all = "snake_case")]
 pub enum Event {
-    /// The process writes from here on.
-    ProcessStart {
-        /// Its release.
-        version: String,
-    },
-    /// Records are missing here: they came faster than they could be written.
-    EventsLost {
-        /// How many.
-        count: u64,
-    },
-    /// A leadership has begun: its entry is applied.
-    LeaderStart {
-        /// Its epoch.
-        term: LeaderEpoch,
-        /// The Raft term of its election.
-        raft_term: u64,
-        /// Who leads.
-        node: NodeId,
-    },
-    /// A leadership decides nothing any more.
-    LeaderStop {
-        /// Its epoch.
-        term: LeaderEpoch,
-        /// The Raft term of its election.
-        raft_term: u64,
-        /// Who led.
-        node: NodeId,
-    },
-    /// A replica has applied a command. Each replica writes each command, unless a snapshot spares it.
+    /// The process started its event log.
+    ProcessStart { version: String },
+    /// Records were discarded here, because they arrived faster than they could be written.
+    EventsLost { count: u64 },
+    /// A leader's `LeaderStarted` entry was applied.
+    LeaderStart { term: LeaderEpoch, raft_term: u64, node: NodeId },
+    /// A leader stopped making decisions.
+    LeaderStop { term: LeaderEpoch, raft_term: u64, node: NodeId },
+    /// A replica applied a command. Each replica logs every command, except commands covered by an installed snapshot.
     ProposalApplied {
-        /// The replica.
         node: NodeId,
-        /// The epoch that decided it.
+        /// Epoch of the proposing leader.
         term: LeaderEpoch,
-        /// Its place in the log.
         index: u64,
         /// The command's name.
         kind: String,
-        /// The job that it is about.
+        /// `None` if the command concerns no job.
         #[serde(with = "text::optional", default, skip_serializing_if = "Option::is_none")]
         job: Option<JobId>,
-        /// What it decides of checkpoints and attempts.
         #[serde(flatten)]
         decided: EventDecision,
-        /// What applying it answered.
+        /// The state machine's response.
         response: String,
-        /// Whether it was lawful: false for one of an older epoch, which has no effect.
+        /// `false` for a command of an older epoch, which has no effect.
         effective: bool,
     },
-    /// A task manager has greeted a leader and raised its fence.
+    /// A task manager exchanged `Hello` with a leader and raised its fence.
     TmRegister {
-        /// The leader's epoch.
         leader_term: LeaderEpoch,
-        /// The incarnation.
         #[serde(with = "text")]
         task_manager: TaskManagerId,
     },
-    /// A task manager does what a leader wants.
+    /// A task manager accepted a leader's command.
     RpcAccept {
-        /// What.
         #[serde(flatten)]
         call: EventCall,
     },
-    /// A task manager refuses what a leader wants.
+    /// A task manager refused a leader's command.
     RpcReject {
-        /// What.
         #[serde(flatten)]
         call: EventCall,
-        /// Why.
         reason: String,
     },
-    /// A sub-task has its thread.
+    /// A sub-task's thread started.
     TaskStart {
-        /// Which.
         #[serde(flatten)]
         attempt: EventAttempt,
-        /// The incarnation that hosts it.
         #[serde(with = "text")]
         task_manager: TaskManagerId,
     },
     /// A sub-task has ended.
     TaskStop {
-        /// Which.
         #[serde(flatten)]
         attempt: EventAttempt,
-        /// The incarnation that hosted it.
         #[serde(with = "text")]
         task_manager: TaskManagerId,
-        /// How and why.
+        /// The terminal state and its cause.
         reason: String,
     },
-    /// A leader has asked for a checkpoint.
+    /// A leader triggered a checkpoint.
     CkptTrigger {
-        /// The job.
         #[serde(with = "text")]
         job: JobId,
-        /// The checkpoint.
         id: u64,
-        /// The leader's epoch.
         term: LeaderEpoch,
     },
     /// A sub-task's part of a checkpoint is durable.
     CkptAck {
-        /// Whose.
         #[serde(flatten)]
         attempt: EventAttempt,
-        /// The checkpoint.
         id: u64,
-        /// The hash of what the part consists of.
+        /// Hash of the sub-task's snapshot.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         state_sha: Option<String>,
     },
     /// A checkpoint is completed: committed and applied.
     CkptComplete {
-        /// The job.
         #[serde(with = "text")]
         job: JobId,
-        /// The checkpoint.
         id: u64,
-        /// The leader's epoch.
         term: LeaderEpoch,
-        /// The hash of what it consists of.
+        /// Hash of the checkpoint's manifest.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         manifest_sha: Option<String>,
-        /// The files that it needs.
+        /// Files that the checkpoint depends on.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         files: Vec<EventFile>,
     },
     /// A checkpoint will not be completed.
     CkptAbort {
-        /// The job.
         #[serde(with = "text")]
         job: JobId,
-        /// The checkpoint.
         id: u64,
-        /// The leader's epoch.
         term: LeaderEpoch,
-        /// Why.
         reason: String,
     },
     /// A sub-task starts from a checkpoint.
     Restore {
-        /// Which.
         #[serde(flatten)]
         attempt: EventAttempt,
-        /// The checkpoint.
         ckpt: u64,
-        /// The hash of what its part consists of: that of the acknowledgement.
+        /// Hash of the restored snapshot. It equals the hash in the acknowledgement.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         state_sha: Option<String>,
     },
-    /// Output is published: a whole sink's at the job's end, or what one sub-task had prepared up to a checkpoint.
+    /// Output was published: a whole sink's at the job's end, or one sub-task's up to a checkpoint.
     SinkCommit {
-        /// The job.
         #[serde(with = "text")]
         job: JobId,
-        /// The sub-task, when a single one committed.
+        /// `None` if the whole sink committed.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         subtask: Option<SubtaskIndex>,
-        /// With which checkpoint, if with one.
+        /// `None` if the commit belongs to no checkpoint.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         ckpt: Option<u64>,
-        /// The files that appeared.
+        /// The published files.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         files: Vec<String>,
     },
-    /// A file that nothing refers to has been deleted.
-    GcDelete {
-        /// Its path.
-        path: String,
-    },
+    /// An unreferenced file was deleted.
+    GcDelete { path: String },
 }
 
 #[cfg(test)]

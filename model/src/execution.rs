@@ -11,21 +11,20 @@ use crate::id::{
 };
 use crate::slot::SlotId;
 
-/// Why an attempt, and perhaps its job, failed.
+/// The cause of an attempt's or job's failure.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// What sort of failure; decides whether trying again can help.
     pub kind: FailureKind,
-    /// The sub-task that failed, unless a whole process did.
+    /// The failed sub-task; `None` if a whole process failed.
     pub vertex: Option<ExecutionVertexId>,
-    /// The name of the operator that failed, where it is known.
+    /// Name of the failed operator; `None` if unknown.
     pub operator: Option<String>,
-    /// What happened, in words for the user.
+    /// Description for the user.
     pub message: String,
 }
 
 impl Failure {
-    /// Whether a task manager could not run what it was told to, for a reason that others may not have, such as a full disk.
+    /// Returns whether the cause is local to one task manager's machine, such as a full disk.
     #[must_use]
     pub fn is_of_machine(&self) -> bool {
         self.vertex.is_none() && self.kind == FailureKind::Io
@@ -45,35 +44,35 @@ impl fmt::Display for Failure {
     }
 }
 
-/// What sort of failure.
+/// A failure's category, which determines whether a retry can help.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum FailureKind {
-    /// The user's code panicked: it would do so again on the same records. Or the job's master did, again and again.
+    /// User code panicked, and would panic again on the same records. Also covers repeated panics of the job master.
     Panic,
     /// An input or output of the job is not usable, such as a missing file or an output that exists.
     InvalidInput,
-    /// The artifact is no executable for this machine, or its hash differs.
+    /// The artifact cannot run on this machine, or its hash is wrong.
     InvalidArtifact,
-    /// The executor built another graph than the one that was submitted.
+    /// The executor's graph differs from the submitted graph.
     GraphMismatch,
-    /// An executor process ended although it had tasks.
+    /// An executor process exited while it had tasks.
     ExecutorLost,
     /// A task manager was lost.
     TaskManagerLost,
-    /// A data connection broke: batches in flight are gone.
+    /// A data connection broke, and its in-flight batches were lost.
     ConnectionLost,
     /// Reading or writing failed for another reason, such as a full disk.
     Io,
     /// More checkpoints in a row failed than the job tolerates.
     Checkpoint,
-    /// No failure: a task manager drains, and what ran there was moved.
+    /// Tasks were relocated from a draining task manager. This does not count as a failure.
     Drained,
-    /// What the job was to start from cannot be read: files of the checkpoint are missing or damaged.
+    /// The checkpoint to restore has missing or damaged files.
     Restore,
 }
 
 impl FailureKind {
-    /// Whether the same work may succeed when it is tried again, perhaps elsewhere.
+    /// Returns whether a retry may succeed, possibly on another task manager.
     #[must_use]
     pub fn recoverable(self) -> bool {
         match self {
@@ -109,43 +108,41 @@ impl fmt::Display for FailureKind {
 /// User counters, summed over all sub-tasks.
 pub type Accumulators = BTreeMap<String, i64>;
 
-/// What one sub-task of a `collect()` sink gathered, kept as a blob.
+/// The output of one sub-task of a `collect()` sink, stored as a blob.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CollectedPart {
-    /// Which of the program's `collect()` calls, from 0.
+    /// Index among the program's `collect()` calls, from 0.
     pub collect_index: u32,
-    /// Which sub-task of the sink.
     pub subtask: SubtaskIndex,
     /// The encoded records.
     pub blob: BlobId,
 }
 
-/// How an attempt ended. Terminal states absorb: none is ever followed by another state.
+/// An attempt's final state, which never changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TerminalState {
-    /// It reached the end of its input.
+    /// The attempt reached the end of its input.
     Finished {
-        /// What it added to the job's accumulators.
+        /// The attempt's contribution to the job's accumulators.
         accumulators: Accumulators,
-        /// What its `collect()` sinks gathered.
+        /// Output of the attempt's `collect()` sinks.
         collected: Vec<CollectedPart>,
-        /// Its last snapshot: its part of every later checkpoint of the job, the final one included.
+        /// The final snapshot. Every later checkpoint of the job includes it, as does the final checkpoint.
         state: SubtaskState,
     },
-    /// It stopped because it was told to.
+    /// The attempt stopped on request.
     Canceled,
-    /// It failed.
     Failed(Failure),
 }
 
-/// The life of an attempt, with Flink's names.
+/// An attempt's life cycle state, named as in Flink.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExecutionState {
     /// Known, without a slot.
     Created,
     /// Has a slot.
     Scheduled,
-    /// Sent to its task manager; the executor starts and proves its graph.
+    /// Sent to its task manager. The executor starts, and its graph fingerprint is verified.
     Deploying,
     /// The task has its thread and connects its inputs and outputs.
     Initializing,
@@ -153,20 +150,18 @@ pub enum ExecutionState {
     Running,
     /// Told to stop, not yet stopped.
     Canceling,
-    /// Scheduled by an earlier leader; its task manager has not yet reported to this one.
+    /// Scheduled by an earlier leader, and not yet reported to the current leader.
     Reconciling,
-    /// Ended.
     Terminal(TerminalState),
 }
 
 impl ExecutionState {
-    /// Whether it has ended.
     #[must_use]
     pub fn is_terminal(&self) -> bool {
         matches!(self, Self::Terminal(_))
     }
 
-    /// The state's name, as Flink's web page shows it.
+    /// Returns the state's name as in Flink's web UI.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -184,31 +179,29 @@ impl ExecutionState {
     }
 }
 
-/// What a task manager says of one attempt.
+/// An attempt's state as reported by its task manager.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttemptReport {
-    /// Which attempt.
     pub attempt: ExecutionAttemptId,
-    /// Its state there.
     pub state: ExecutionState,
 }
 
-/// What to do with the output that a job's sinks have staged, once per job and on one task manager.
+/// The final step for a job's staged output. It runs once per job, on one task manager.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Finalization {
-    /// Publish what these attempts staged, and drop what others did.
+    /// Publish the output that `attempts` staged, and discard the output of other attempts.
     Commit {
-        /// The attempt of each sub-task that has finished: failover regions may have restarted some and not others.
+        /// The attempt that finished each sub-task. The numbers may differ, because regions fail over independently.
         attempts: BTreeMap<ExecutionVertexId, AttemptNumber>,
-        /// The job's final checkpoint: what each sub-task left when it finished, transactions that are still open
-        /// included. None: the job takes no checkpoints.
+        /// The job's final checkpoint, including open transactions; `None` if checkpointing is disabled.
         checkpoint: Option<RestoreFrom>,
     },
-    /// Publish what the newest completed checkpoint commits, and drop whatever else is staged.
+    /// Publish the output of the newest completed checkpoint, and discard other staged output.
     Abort {
-        /// That checkpoint: whether its sinks have heard of it must not decide what output there is. None: there is none.
+        /// The newest completed checkpoint, or `None` if no checkpoint completed. The published output must not depend
+        /// on whether the sinks were notified.
         checkpoint: Option<RestoreFrom>,
-        /// That checkpoint outlives the job, and names staged files: they stay for whoever starts from it.
+        /// Whether to retain the staged files that the checkpoint refers to, because a later job may restore it.
         keeps_staged: bool,
     },
 }
@@ -226,27 +219,23 @@ impl fmt::Display for Finalization {
     }
 }
 
-/// Where a task manager incarnation is found.
+/// A task manager incarnation's identity and address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskManagerLocation {
-    /// The incarnation.
     pub id: TaskManagerId,
-    /// The stable name of its place.
     pub name: TaskManagerName,
-    /// `host:port` of its data port.
+    /// `host:port` of the data port.
     pub data_address: String,
 }
 
-/// One sub-task's place in a schedule.
+/// A sub-task's current attempt and its slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduledAttempt {
-    /// The current try.
     pub attempt: AttemptNumber,
-    /// Its slot.
     pub slot: SlotId,
 }
 
-/// Which attempt of each sub-task runs where.
+/// The assignment of each sub-task's attempt to a slot.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Schedule {
     /// Every sub-task of the graph.
@@ -256,20 +245,20 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Every attempt's id with its slot, in the order of the graph.
+    /// Returns each attempt's id and slot, in graph order.
     pub fn attempt_ids(&self, job: JobId) -> impl Iterator<Item = (ExecutionAttemptId, SlotId)> + '_ {
         self.attempts.iter().map(move |(&vertex, scheduled)| {
             (ExecutionAttemptId { job, vertex, attempt: scheduled.attempt }, scheduled.slot)
         })
     }
 
-    /// The current attempt number of each sub-task.
+    /// Returns the current attempt number of each sub-task.
     #[must_use]
     pub fn attempt_numbers(&self) -> BTreeMap<ExecutionVertexId, AttemptNumber> {
         self.attempts.iter().map(|(&vertex, scheduled)| (vertex, scheduled.attempt)).collect()
     }
 
-    /// Whether this exact attempt is the one that the schedule wants.
+    /// Returns whether `attempt` is its sub-task's current attempt.
     #[must_use]
     pub fn wants(&self, attempt: &ExecutionAttemptId) -> bool {
         self.attempts.get(&attempt.vertex).is_some_and(|scheduled| scheduled.attempt == attempt.attempt)
@@ -277,7 +266,7 @@ impl Schedule {
 }
 
 impl fmt::Display for Schedule {
-    /// `v0[0]#0@tm-1/0 v0[1]#0@tm-2/0`: what the leader logs before it acts.
+    /// Formats the schedule for the leader's log, as in `v0[0]#0@tm-1/0 v0[1]#0@tm-2/0`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, (vertex, scheduled)) in self.attempts.iter().enumerate() {
             let separator = if index == 0 { "" } else { " " };
@@ -289,15 +278,14 @@ impl fmt::Display for Schedule {
     }
 }
 
-/// What a task manager needs to run its share of a job.
+/// Instructions for a task manager to run its share of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobDeployment {
-    /// The job.
     pub job: JobId,
     /// The whole schedule: an executor derives its own tasks and its peers' addresses from it.
     pub schedule: Schedule,
     /// The attempts to start on the receiving task manager.
     pub start: Vec<ExecutionAttemptId>,
-    /// The checkpoint that they start from; none: from nothing.
+    /// The checkpoint that the attempts restore; `None` if they start without a checkpoint.
     pub restore: Option<RestoreFrom>,
 }

@@ -1,4 +1,4 @@
-//! The ids of everything that has one, each a type of its own.
+//! A distinct type for each kind of id.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,7 +6,6 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Text that should have been an id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("parse {kind} {text:?}: expected {expected}")]
 pub struct ParseIdError {
@@ -48,27 +47,27 @@ macro_rules! uuid_id {
 }
 
 uuid_id! {
-    /// One cluster, for its whole life; created once by `tidemill cluster init`.
+    /// A cluster's permanent id, created by `tidemill cluster init`.
     ClusterId, "cluster id"
 }
 uuid_id! {
-    /// One submitted job: a UUIDv7 that the *client* chooses, so that a repeated submission is recognised.
+    /// A job's id: a UUIDv7 that the *client* chooses, so that the leader recognizes a repeated submission.
     JobId, "job id"
 }
 uuid_id! {
     /// One *incarnation* of a task manager: each start of an agent process has a fresh id, a UUIDv7.
     ///
-    /// A schedule names incarnations, never machines: a restarted agent has lost its executors and its fence,
-    /// so a command meant for its predecessor must not reach it.
+    /// A schedule names incarnations, never machines. A restarted agent has lost its executors and its fence, so it
+    /// must not receive its predecessor's commands.
     TaskManagerId, "task manager id"
 }
 uuid_id! {
-    /// One life of a coordinator's data directory, made when the directory is first used.
+    /// The id of a coordinator's data directory, generated when the directory is first used.
     DirectoryId, "directory id"
 }
 
 impl JobId {
-    /// The milliseconds since the Unix epoch at which the client made this id, when it is a UUIDv7.
+    /// Returns the id's creation time in milliseconds since the Unix epoch, or `None` if the UUID has no timestamp.
     #[must_use]
     pub fn unix_ms(&self) -> Option<u64> {
         let timestamp = self.0.get_timestamp()?;
@@ -78,15 +77,15 @@ impl JobId {
 }
 
 impl TaskManagerId {
-    /// Whether this incarnation began after another one, by the clocks of their machines. False where an id has no time, as
-    /// those of earlier releases have none.
+    /// Returns whether this incarnation started after `other`, by their machines' clocks. Returns `false` if either id
+    /// has no timestamp, as in earlier releases.
     #[must_use]
     pub fn began_after(&self, other: &Self) -> bool {
         [self, other].iter().all(|id| id.0.get_version_num() == 7) && self.0 > other.0
     }
 }
 
-/// A Raft replica's number, allotted by the cluster and never used twice.
+/// A Raft replica's id, allocated by the cluster and never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
 
@@ -98,7 +97,7 @@ impl fmt::Display for NodeId {
 
 /// The fencing token of one leadership: the log index of its `LeaderStarted` entry.
 ///
-/// Promise `one-leader`: a command of a lower epoch than the highest seen is refused everywhere.
+/// Guarantee `one-leader`: every process refuses commands below the highest epoch that it has seen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct LeaderEpoch(pub u64);
 
@@ -108,7 +107,7 @@ impl fmt::Display for LeaderEpoch {
     }
 }
 
-/// The stable name of a task manager's place (a machine and its data port), kept over restarts of the agent.
+/// A task manager's name, stable across restarts. It defaults to the host and data port.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TaskManagerName(pub String);
 
@@ -128,7 +127,7 @@ impl fmt::Display for JobVertexId {
     }
 }
 
-/// Which of a vertex's parallel sub-tasks, from 0.
+/// Index among a vertex's parallel sub-tasks, from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SubtaskIndex(pub u32);
 
@@ -138,12 +137,11 @@ impl fmt::Display for SubtaskIndex {
     }
 }
 
-/// How often a vertex was scheduled before this try, from 0.
+/// A counter of a job's schedules, from 0. Attempts that are scheduled together share a number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct AttemptNumber(pub u32);
 
 impl AttemptNumber {
-    /// The number of the following try.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0 + 1)
@@ -156,13 +154,12 @@ impl fmt::Display for AttemptNumber {
     }
 }
 
-/// A checkpoint of a job. Ids of a job only grow, are reserved in the replicated state before they are used, and never
-/// used twice.
+/// A checkpoint's id within its job. Ids increase, are reserved in the replicated state before use, and are never
+/// reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct CheckpointId(pub u64);
 
 impl CheckpointId {
-    /// The id after this one.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0 + 1)
@@ -178,9 +175,7 @@ impl fmt::Display for CheckpointId {
 /// One parallel sub-task of a job: a vertex and an index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ExecutionVertexId {
-    /// The chain of operators.
     pub vertex: JobVertexId,
-    /// Which of its sub-tasks.
     pub subtask: SubtaskIndex,
 }
 
@@ -190,14 +185,11 @@ impl fmt::Display for ExecutionVertexId {
     }
 }
 
-/// One try to run one sub-task; addresses every message about it.
+/// One run of a sub-task. Every message about an attempt carries this id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ExecutionAttemptId {
-    /// The job.
     pub job: JobId,
-    /// The sub-task.
     pub vertex: ExecutionVertexId,
-    /// The try.
     pub attempt: AttemptNumber,
 }
 

@@ -1,4 +1,4 @@
-//! A job as the cluster knows it: what was submitted, how it stands, how it ended.
+//! A job's spec, settings, status and result.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +14,7 @@ use crate::restart::RestartStrategy;
 use crate::savepoint::SavepointRestore;
 use crate::time::Timestamp;
 
-/// When aggregates speak (`execution.runtime-mode`).
+/// The mode that determines when aggregates emit results (`execution.runtime-mode`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum RuntimeMode {
     /// Batch when all sources are bounded, else streaming.
@@ -26,55 +26,53 @@ pub enum RuntimeMode {
     Streaming,
 }
 
-/// How a job is to be stopped, other than by cancelling it.
+/// A way to stop a job gracefully.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum StopMode {
-    /// At a checkpoint that is taken for it, from which another job can go on.
+    /// Stop at a new checkpoint, which another job can restore.
     Suspend,
-    /// As if its sources had no more input: windows fire, and it finishes.
+    /// End the sources as if their input were exhausted. Windows fire, and the job finishes.
     Drain,
 }
 
-/// Where the state of keyed operators is (`state.backend.type`).
+/// The storage for keyed state (`state.backend.type`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum StateBackend {
     /// In memory.
     #[default]
     Heap,
-    /// In RocksDB on the local disk, with the keys that are in use in memory.
+    /// In RocksDB on the local disk, with active keys cached in memory.
     RocksDb {
-        /// The memory of each slot for it, in bytes; none: the slot's share of the managed memory.
+        /// Memory per slot; `None` uses the slot's share of the managed memory.
         slot_memory_bytes: Option<u64>,
     },
 }
 
-/// Settings that travel with a job.
+/// Settings that are submitted with a job.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct JobSettings {
-    /// When aggregates speak; resolved by the client, so never `Automatic` in an executor's graph.
+    /// Resolved by the client, so never `Automatic` in an executor's graph.
     pub runtime_mode: RuntimeMode,
-    /// What to do after a failure that may pass.
     pub restart: RestartStrategy,
-    /// How checkpoints are taken; none: not at all.
+    /// `None` disables checkpointing.
     pub checkpointing: Option<CheckpointSettings>,
-    /// The savepoint that the job starts from, while it has no checkpoint of its own.
+    /// The savepoint to restore until the job has its own checkpoint; `None` starts with empty state.
     pub savepoint: Option<SavepointRestore>,
-    /// The most address space that one executor may use, in bytes; none: no limit of its own.
+    /// Limit on each executor's heap and stacks; `None` leaves only the task manager's limit.
     pub executor_memory_bytes: Option<u64>,
-    /// Where keyed state is.
     pub state_backend: StateBackend,
 }
 
-/// Where the code of a job is.
+/// The location of a job's code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Program {
-    /// In this very process: the embedded cluster.
+    /// In this process, for the embedded cluster.
     InProcess,
     /// In an artifact that task managers fetch and start.
     Artifact(ArtifactProgram),
 }
 
-/// The user's program as task managers start it again.
+/// The user's program and its invocation, which task managers reproduce.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArtifactProgram {
     /// The executable's bytes.
@@ -85,37 +83,34 @@ pub struct ArtifactProgram {
     pub args: Vec<String>,
     /// The recorded environment: an allow-list, since secrets must not be replicated.
     pub environment: BTreeMap<String, String>,
-    /// The directory the client was started in; relative paths in `args` mean this one.
+    /// The client's working directory, which is the base of relative paths in `args`.
     pub working_directory: String,
-    /// Which of the program's `execute` calls this job is, from 0.
+    /// This job's index among the program's `execute` calls, from 0.
     pub execute_index: u32,
-    /// The results of the program's earlier `execute` calls, which an executor hands out instead of running them.
+    /// Results of the program's earlier `execute` calls. An executor returns them instead of running those jobs.
     pub earlier_results: Vec<JobResult>,
 }
 
-/// Everything that a submission says.
+/// The content of a submission.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec {
     /// Chosen by the client.
     pub id: JobId,
-    /// For people.
+    /// Display name.
     pub name: String,
-    /// The flow.
     pub graph: JobGraph,
-    /// The code.
     pub program: Program,
-    /// The settings.
     pub settings: JobSettings,
 }
 
 impl JobSpec {
-    /// The fingerprint that every executor must reproduce.
+    /// Returns the fingerprint that every executor must reproduce.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         self.graph.fingerprint()
     }
 
-    /// The artifact, unless the job runs in process.
+    /// Returns the artifact, or `None` if the job runs in process.
     #[must_use]
     pub fn artifact(&self) -> Option<BlobId> {
         match &self.program {
@@ -125,12 +120,11 @@ impl JobSpec {
     }
 }
 
-/// What became of a bounded job that finished, or what stands of one that did not.
+/// The result of a finished job, or the partial result of an unfinished job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobResult {
-    /// The job.
     pub job: JobId,
-    /// From the first schedule to the end, without waiting for slots.
+    /// Time from the first schedule to the end. It excludes the initial wait for slots.
     pub net_runtime: Duration,
     /// User counters, summed over all sub-tasks of the last attempts.
     pub accumulators: Accumulators,
@@ -138,18 +132,18 @@ pub struct JobResult {
     pub collected: Vec<CollectedPart>,
 }
 
-/// A job's status, replicated; names as in Flink, with `Committing` between the last record and the end.
+/// A job's replicated status. Names follow Flink, with `Committing` added before `Finished`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobStatus {
     /// Accepted; waits for slots.
     Created,
     /// Scheduled.
     Running,
-    /// A failure that may pass: all attempts are being stopped, then the job is scheduled again.
+    /// After a recoverable failure, all attempts are being stopped. The job is then scheduled again.
     Restarting,
-    /// Told to stop; attempts are being stopped.
+    /// Cancellation was requested, and attempts are being stopped.
     Cancelling,
-    /// Failed for good; attempts are being stopped and unfinished output removed.
+    /// Failed permanently. Attempts are being stopped, and staged output is being removed.
     Failing(Failure),
     /// All tasks have finished; sinks are publishing their output.
     Committing,
@@ -157,18 +151,17 @@ pub enum JobStatus {
     Finished(JobResult),
     /// Stopped on request.
     Canceled,
-    /// Failed.
     Failed(Failure),
 }
 
 impl JobStatus {
-    /// Whether the job has ended; no edge leads out of a terminal status.
+    /// Returns whether the job has ended. A terminal status never changes.
     #[must_use]
     pub fn is_terminal(&self) -> bool {
         matches!(self, Self::Finished(_) | Self::Canceled | Self::Failed(_))
     }
 
-    /// The status's name, as Flink's web page shows it.
+    /// Returns the status's name as in Flink's web UI.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -194,10 +187,10 @@ impl fmt::Display for JobStatus {
 /// One line of a job's history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryEntry {
-    /// The leader's stamp.
+    /// Timestamp set by the leader.
     pub at: Timestamp,
-    /// The name of the status that began then.
+    /// Name of the new status.
     pub status: String,
-    /// The cause, where there is one.
+    /// `None` unless a failure caused the entry.
     pub cause: Option<Failure>,
 }

@@ -18,47 +18,45 @@ pub use error::Error;
 pub use partitioning::Partitioning;
 pub use slot_sharing::{CoLocationGroup, MAX_GROUP_NAME_BYTES, SlotRequirements, SlotSharingGroup};
 
-/// The largest number of vertices that a graph may have: a bound on what a request can make a coordinator expand.
+/// Maximum number of vertices in a graph. It bounds the work that one submission can cause on a coordinator.
 pub const MAX_VERTICES: usize = 10_000;
 
-/// The largest number of sub-tasks, over all vertices. A few bytes can ask for hundreds of millions, and whoever holds the
-/// log expands them with each start; this many take some ten megabytes and milliseconds.
+/// Maximum number of sub-tasks over all vertices, which take about ten megabytes and milliseconds to expand. A few
+/// bytes could otherwise request hundreds of millions, which every replica would expand at each start.
 pub const MAX_SUBTASKS: usize = 100_000;
 
-/// The largest number of sub-tasks at the ends of edges, those of each edge counted anew: what is looked at when a region
-/// fails. A graph of as many sub-tasks as there may be gets there with five inputs a vertex.
+/// Maximum sum of producer and consumer parallelism over all edges. It bounds the cost of computing a failover region.
+/// A graph with `MAX_SUBTASKS` reaches it at five inputs per vertex.
 pub const MAX_EDGE_ENDS: usize = 10 * MAX_SUBTASKS;
 
-/// One operator of a chain, as people and savepoints know it.
+/// An operator's name and state identity.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperatorDescriptor {
-    /// What `info`, errors and metrics call it, such as `Map` or `Source: text file`.
+    /// Name in `info`, errors and metrics, such as `Map` or `Source: text file`.
     pub name: String,
-    /// The stable identity of its state; given by the user or derived from the graph.
+    /// Stable id of the operator's state, set by the user or derived from the graph.
     pub uid: String,
 }
 
 /// A chain of operators that runs on one thread per sub-task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobVertex {
-    /// Its id, unique in the graph.
+    /// Unique in the graph.
     pub id: JobVertexId,
-    /// Its operators, upstream first; never empty.
+    /// Upstream first; never empty.
     pub operators: Vec<OperatorDescriptor>,
-    /// How many sub-tasks.
     pub parallelism: u32,
-    /// How many key groups, and so the largest parallelism it can be rescaled to.
+    /// Number of key groups, which limits the parallelism after rescaling.
     pub max_parallelism: u32,
-    /// The types of the records that enter and leave, so that a differing executor is noticed.
+    /// Input and output record types, which let the fingerprint detect an executor with other types.
     pub record_types: Vec<String>,
-    /// With whom it shares slots.
     pub slot_sharing_group: SlotSharingGroup,
-    /// With whom its sub-tasks must run together.
+    /// `None` if the vertex is not co-located.
     pub co_location_group: Option<CoLocationGroup>,
 }
 
 impl JobVertex {
-    /// The names of the chain's operators, joined as Flink's web page shows them.
+    /// Returns the operator names, joined as in Flink's web UI.
     #[must_use]
     pub fn name(&self) -> String {
         let names: Vec<&str> = self.operators.iter().map(|operator| operator.name.as_str()).collect();
@@ -82,11 +80,10 @@ pub struct JobEdge {
     pub source: JobVertexId,
     /// The consumer.
     pub target: JobVertexId,
-    /// How records are distributed.
     pub partitioning: Partitioning,
 }
 
-/// Proof that two processes built the same graph: a SHA-256 over everything in it.
+/// A SHA-256 of the whole graph. Equal fingerprints show that two processes built the same graph.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Fingerprint(pub [u8; 32]);
 
@@ -112,11 +109,11 @@ pub struct JobGraph {
 }
 
 impl JobGraph {
-    /// Checks what a coordinator relies on.
+    /// Checks the invariants that a coordinator relies on.
     ///
     /// # Errors
     ///
-    /// The first defect found, naming the vertex.
+    /// Returns the first violation found.
     pub fn validate(&self) -> Result<(), Error> {
         if self.vertices.is_empty() {
             return Err(Error::Empty);
@@ -158,7 +155,8 @@ impl JobGraph {
         self.check_acyclic()
     }
 
-    /// Placement puts sub-task i of a slot sharing group's vertices into its slot i; co-location relies on that.
+    /// Checks that co-located vertices have the same slot sharing group and parallelism. That suffices, because
+    /// sub-task i of each vertex runs in its group's slot i.
     fn check_co_location(&self) -> Result<(), Error> {
         let mut firsts: BTreeMap<&CoLocationGroup, &JobVertex> = BTreeMap::new();
         for vertex in &self.vertices {
@@ -186,7 +184,7 @@ impl JobGraph {
         Ok(())
     }
 
-    /// Kahn's algorithm: what cannot be ordered lies on or behind a circle.
+    /// Detects cycles with Kahn's algorithm. Vertices that remain unordered are on a cycle or downstream of it.
     fn check_acyclic(&self) -> Result<(), Error> {
         let mut inputs: BTreeMap<JobVertexId, usize> = self.vertices.iter().map(|vertex| (vertex.id, 0)).collect();
         let mut targets: BTreeMap<JobVertexId, Vec<JobVertexId>> = BTreeMap::new();
@@ -208,33 +206,30 @@ impl JobGraph {
         inputs.first_key_value().map_or(Ok(()), |(&vertex, _)| Err(Error::Cycle { vertex }))
     }
 
-    /// The vertex with this id.
     #[must_use]
     pub fn vertex(&self, id: JobVertexId) -> Option<&JobVertex> {
         self.vertices.iter().find(|vertex| vertex.id == id)
     }
 
-    /// The parallelism of an edge's producer and consumer, if the graph has both.
+    /// Returns the parallelism of an edge's producer and consumer, or `None` if either vertex is missing.
     #[must_use]
     pub fn edge_parallelism(&self, edge: &JobEdge) -> Option<(u32, u32)> {
         Some((self.vertex(edge.source)?.parallelism, self.vertex(edge.target)?.parallelism))
     }
 
-    /// How many sub-tasks there are, over all vertices.
     #[must_use]
     pub fn subtask_count(&self) -> usize {
         self.vertices.iter().map(|vertex| vertex.parallelism as usize).sum()
     }
 
-    /// Every sub-task, vertex by vertex.
+    /// Returns all sub-tasks, vertex by vertex.
     pub fn execution_vertices(&self) -> impl Iterator<Item = ExecutionVertexId> + '_ {
         self.vertices.iter().flat_map(|vertex| {
             (0..vertex.parallelism).map(|index| ExecutionVertexId { vertex: vertex.id, subtask: SubtaskIndex(index) })
         })
     }
 
-    /// How many slots each slot sharing group needs: its largest parallelism, since sub-task i of each of its vertices
-    /// runs in its slot i.
+    /// Returns each slot sharing group's slot count: its largest parallelism, because sub-task i runs in slot i.
     #[must_use]
     pub fn slot_requirements(&self) -> SlotRequirements {
         let mut requirements = SlotRequirements::default();
@@ -245,13 +240,12 @@ impl JobGraph {
         requirements
     }
 
-    /// How many slots the job needs, over all slot sharing groups.
+    /// Returns the total slot count of all slot sharing groups.
     #[must_use]
     pub fn slots_needed(&self) -> u32 {
         self.slot_requirements().total()
     }
 
-    /// The fingerprint of this graph.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         let mut hasher = Sha256::new();
@@ -269,7 +263,7 @@ impl JobGraph {
                 field(record_type);
             }
             field(&vertex.slot_sharing_group.0);
-            // An empty name is not valid, so it can stand for none.
+            // An empty name is invalid, so it can represent `None`.
             field(vertex.co_location_group.as_ref().map_or("", |group| &group.0));
         }
         for edge in &self.edges {
@@ -280,7 +274,7 @@ impl JobGraph {
 }
 
 impl fmt::Display for JobGraph {
-    /// One line a vertex, its inputs behind it: what `tidemill info` prints.
+    /// Formats each vertex and its inputs on one line, for `tidemill info`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for vertex in &self.vertices {
             write!(f, "{}: {} (parallelism {}", vertex.id, vertex.name(), vertex.parallelism)?;

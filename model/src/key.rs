@@ -1,7 +1,7 @@
-//! Keys: canonical bytes and the one pinned hash over them.
+//! Keys, their canonical bytes and their stable hash.
 //!
-//! The hash decides which sub-task owns a key, and savepoints outlive processes and releases: it must never
-//! change. It is XXH3-64 (which has a frozen specification) over the key's canonical bytes.
+//! The hash assigns keys to sub-tasks. It must never change, because savepoints outlive processes and releases. It is
+//! XXH3-64, whose specification is frozen, over the key's canonical bytes.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -9,26 +9,26 @@ use smallvec::SmallVec;
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The pinned 64-bit hash of a key; high half for key groups, low half for tables.
+/// A key's stable 64-bit hash. Key groups use the high half, and tables use the low half.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyHash(pub u64);
 
-/// The canonical bytes of a key while they are written: on the stack, unless they are many.
+/// A buffer for a key's canonical bytes. Up to 64 bytes need no allocation.
 #[derive(Debug, Clone, Default)]
 pub struct KeyBytes(SmallVec<[u8; 64]>);
 
 impl KeyBytes {
-    /// Appends bytes as they are.
+    /// Appends raw bytes.
     #[inline]
     pub fn write(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
     }
 
-    /// Appends bytes behind their length, so that they do not run together with what follows.
+    /// Appends bytes with a length prefix, which separates them from the next field.
     ///
     /// # Panics
     ///
-    /// They are 4 GiB or more.
+    /// Panics if `bytes` is 4 GiB or longer.
     #[inline]
     pub fn write_delimited(&mut self, bytes: &[u8]) {
         let length = u32::try_from(bytes.len()).expect("a key is shorter than 4 GiB");
@@ -36,13 +36,13 @@ impl KeyBytes {
         self.write(bytes);
     }
 
-    /// What was written.
+    /// Returns the bytes written so far.
     #[must_use]
     pub fn as_slice(&self) -> &[u8] {
         &self.0
     }
 
-    /// The pinned hash of what was written.
+    /// Returns the stable hash of the bytes written so far.
     #[inline]
     #[must_use]
     pub fn hash(&self) -> KeyHash {
@@ -82,11 +82,11 @@ impl KeyBytes {
     note = "use a tuple of such fields as the key, or implement `Key` for the type; a reference is a key with `key_by_ref`"
 )]
 pub trait Key: Eq + Clone + Send + Sync + Serialize + DeserializeOwned + 'static {
-    /// Appends the canonical bytes: integers little-endian at their full width, strings and byte strings
-    /// behind their length as a little-endian `u32`, tuples field by field.
+    /// Appends the canonical bytes. Integers are little-endian at full width. Strings and byte strings have a
+    /// little-endian `u32` length prefix. Tuples are written field by field.
     fn write_canonical(&self, bytes: &mut KeyBytes);
 
-    /// The pinned hash of the canonical bytes.
+    /// Returns the stable hash of the canonical bytes.
     #[inline]
     fn key_hash(&self) -> KeyHash {
         let mut bytes = KeyBytes::default();
@@ -112,10 +112,10 @@ macro_rules! integer_keys {
 }
 integer_keys!(u8 u16 u32 u64 u128 i8 i16 i32 i64 i128);
 
-/// The longest string whose canonical bytes are put together for its hash without a [`KeyBytes`].
+/// Maximum length of a string that is hashed without a [`KeyBytes`].
 const SHORT_BYTES: usize = 28;
 
-/// The hash of a string's canonical bytes; short ones, such as words, take a path of their own.
+/// Hashes a string's canonical bytes, with a fast path for short strings such as words.
 #[inline]
 fn hash_delimited(part: &[u8]) -> KeyHash {
     let mut short = [0; 4 + SHORT_BYTES];

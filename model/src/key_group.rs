@@ -1,4 +1,4 @@
-//! Key groups: the atoms in which keyed state is distributed and moved.
+//! Key groups: the units in which keyed state is distributed and moved.
 
 use std::fmt;
 use std::ops::Range;
@@ -6,14 +6,14 @@ use std::ops::Range;
 use crate::id::SubtaskIndex;
 use crate::key::KeyHash;
 
-/// How many key groups a job has when nothing else is asked for.
+/// Default number of key groups.
 pub const DEFAULT_MAX_PARALLELISM: u32 = 128;
 
 /// The largest number of key groups, and so of sub-tasks of one vertex (as in Flink).
 pub const MAX_PARALLELISM_LIMIT: u32 = 32_768;
 
-/// The number of key groups of a vertex for which nothing else is asked: with more sub-tasks than there are by default, it
-/// leaves room for twice as many.
+/// Returns a vertex's default number of key groups. Above `DEFAULT_MAX_PARALLELISM`, it leaves room to double the
+/// parallelism.
 #[must_use]
 pub fn max_parallelism(parallelism: u32) -> u32 {
     match parallelism {
@@ -22,12 +22,12 @@ pub fn max_parallelism(parallelism: u32) -> u32 {
     }
 }
 
-/// The atom of keyed state: every key belongs to one, for the whole life of the job.
+/// The unit of keyed state. Each key stays in the same group for the job's lifetime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyGroup(pub u32);
 
 impl KeyGroup {
-    /// The group of a key: multiply-shift of the hash's *high* half, so that the low half stays free for tables.
+    /// Returns a key's group by multiply-shift of the hash's *high* half, which leaves the low half for tables.
     #[must_use]
     #[inline]
     pub fn of(hash: KeyHash, max_parallelism: u32) -> Self {
@@ -35,14 +35,14 @@ impl KeyGroup {
         Self(u32::try_from((high * u64::from(max_parallelism)) >> 32).expect("below max_parallelism"))
     }
 
-    /// The lowest hash of this group; groups are in the order of their hashes.
+    /// Returns this group's lowest hash. Groups are ordered by hash.
     #[must_use]
     pub fn first_hash(self, max_parallelism: u32) -> KeyHash {
         let high = (u64::from(self.0) << 32).div_ceil(u64::from(max_parallelism));
         KeyHash(high << 32)
     }
 
-    /// The sub-task that owns this group when `parallelism` of them share `max_parallelism` groups.
+    /// Returns the sub-task that owns this group.
     #[must_use]
     #[inline]
     pub fn subtask(self, parallelism: u32, max_parallelism: u32) -> SubtaskIndex {
@@ -62,7 +62,7 @@ impl fmt::Display for KeyGroup {
 pub struct KeyGroupRange(pub Range<u32>);
 
 impl KeyGroupRange {
-    /// The range of `subtask`, such that [`KeyGroup::subtask`] maps exactly these groups to it.
+    /// Returns exactly the groups that [`KeyGroup::subtask`] maps to `subtask`.
     #[must_use]
     pub fn of(subtask: SubtaskIndex, parallelism: u32, max_parallelism: u32) -> Self {
         let first = |index: u32| {
@@ -72,7 +72,6 @@ impl KeyGroupRange {
         Self(first(subtask.0)..first(subtask.0 + 1))
     }
 
-    /// Whether the range owns this group.
     #[must_use]
     pub fn contains(&self, group: KeyGroup) -> bool {
         self.0.contains(&group.0)

@@ -1,20 +1,17 @@
-//! Logs: what the processes of jobs wrote, as task managers keep it.
+//! Types for the executor logs that task managers store.
 
 use std::fmt;
 
 use crate::id::AttemptNumber;
 
-/// Where a process writes text.
+/// A process's output stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogStream {
-    /// Its standard output.
     Stdout,
-    /// Its standard error.
     Stderr,
 }
 
 impl LogStream {
-    /// Both.
     pub const ALL: [Self; 2] = [Self::Stdout, Self::Stderr];
 }
 
@@ -30,23 +27,19 @@ impl fmt::Display for LogStream {
 /// One stream of the processes that ran one attempt number of a job on one task manager.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct JobLog {
-    /// The attempt number.
     pub attempt: AttemptNumber,
-    /// Which of its streams.
     pub stream: LogStream,
-    /// The first byte that is kept, counted since the stream began.
+    /// Offset of the first retained byte, from the start of the stream.
     pub start: u64,
-    /// The end of what has been written.
+    /// Offset after the last written byte.
     pub end: u64,
 }
 
-/// A place in a log.
+/// A position in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogPlace {
-    /// Whose log.
     pub attempt: AttemptNumber,
-    /// Which of its streams.
     pub stream: LogStream,
-    /// How many bytes were written before it.
+    /// Bytes from the start of the stream.
     pub offset: u64,
 }

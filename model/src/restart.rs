@@ -1,4 +1,4 @@
-//! Restart strategies: whether and when what has failed is started again.
+//! Restart strategies, which decide whether and when failed tasks restart.
 
 use std::time::Duration;
 
@@ -6,50 +6,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::Timestamp;
 
-/// The most failures that are remembered; a failure-rate strategy cannot allow more.
+/// Capacity of the failure history. A failure-rate strategy cannot allow more failures.
 pub const FAILURES_REMEMBERED: usize = 128;
 
-/// How often and how fast a failure that may pass leads to another try (`restart-strategy.*`, as Flink's).
+/// The policy for restarts after recoverable failures (`restart-strategy.*`, as in Flink).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestartStrategy {
-    /// Never: the first failure is the job's.
+    /// The first failure fails the job.
     None,
-    /// So many times, each after the same pause.
-    FixedDelay {
-        /// How often.
-        attempts: u32,
-        /// The pause.
-        delay: Duration,
-    },
-    /// As long as no more than so many failures fall into an interval.
-    FailureRate {
-        /// How many failures an interval may have.
-        failures_max: u32,
-        /// The interval.
-        interval: Duration,
-        /// The pause before each restart.
-        delay: Duration,
-    },
-    /// After pauses that grow, and shrink to the first one again when all has been well for long enough.
+    /// Restart up to `attempts` times, each after `delay`.
+    FixedDelay { attempts: u32, delay: Duration },
+    /// Restart after `delay`, unless more than `failures_max` failures occur within `interval`.
+    FailureRate { failures_max: u32, interval: Duration, delay: Duration },
+    /// Restart with exponential backoff.
     ExponentialDelay {
-        /// The first pause.
+        /// Initial delay.
         initial: Duration,
-        /// The longest pause.
+        /// Maximum delay.
         max: Duration,
-        /// The growth of the pause, in thousandths.
+        /// Growth factor of the delay, in thousandths.
         multiplier_permille: u32,
-        /// After so long without a failure, the next pause is the first one again.
+        /// Time without failures after which the delay resets to `initial`.
         reset_after: Duration,
-        /// Up to so many thousandths of the pause are added or taken away, so that jobs that failed together do not
-        /// come back together.
+        /// Maximum variation in either direction, in thousandths of the delay. It keeps jobs that failed together from
+        /// restarting together.
         jitter_permille: u32,
-        /// How often at most between two resets; none: without end.
+        /// Maximum number of restarts between resets; `None` means unlimited.
         attempts: Option<u32>,
     },
 }
 
 impl Default for RestartStrategy {
-    /// Flink's default, with a first pause of 100 ms instead of 1 s: a spare slot takes over within a second.
+    /// Returns Flink's default, but with an initial delay of 100 ms instead of 1 s. A spare slot can then take over
+    /// within a second.
     fn default() -> Self {
         Self::ExponentialDelay {
             initial: Duration::from_millis(100),
@@ -62,21 +51,20 @@ impl Default for RestartStrategy {
     }
 }
 
-/// The failures that count for a restart strategy; replicated, so that another leader goes on counting.
+/// The failures that a restart strategy counts. The history is replicated, so it survives leader changes.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct FailureHistory {
-    /// When, oldest first; at most [`FAILURES_REMEMBERED`].
+    /// Failure times, oldest first; at most [`FAILURES_REMEMBERED`].
     times: Vec<Timestamp>,
-    /// How many failures there have been since the pause was last the first one.
+    /// Number of failures since the last backoff reset.
     streak: u32,
 }
 
-/// What follows from a failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RestartDecision {
-    /// Start again after this pause.
+    /// Restart after this delay.
     After(Duration),
-    /// Give up; why, in words.
+    /// Fail the job, for the given reason.
     GiveUp(String),
 }
 
@@ -90,7 +78,7 @@ impl FailureHistory {
         self.times.push(now);
     }
 
-    /// How long the failures go on without a pause that resets them.
+    /// Returns the streak at `now`, which is 0 once the backoff has reset.
     fn streak_at(&self, strategy: &RestartStrategy, now: Timestamp) -> u32 {
         let RestartStrategy::ExponentialDelay { reset_after, .. } = strategy else { return self.streak };
         let well = self.times.last().is_some_and(|last| now.since(*last) >= *reset_after);
@@ -103,7 +91,7 @@ impl FailureHistory {
 }
 
 impl RestartStrategy {
-    /// What follows from a failure now, after those of the history. `seed` spreads the pauses of different jobs.
+    /// Decides on a failure at `now`, which `history` does not yet contain. `seed` varies the jitter between jobs.
     #[must_use]
     pub fn decide(&self, history: &FailureHistory, now: Timestamp, seed: u64) -> RestartDecision {
         match *self {
@@ -133,7 +121,7 @@ impl RestartStrategy {
     }
 }
 
-/// The pause after `streak` earlier failures.
+/// Returns the delay after `streak` earlier failures.
 fn grown(initial: Duration, max: Duration, multiplier_permille: u32, streak: u32) -> Duration {
     let mut micros = initial.as_micros();
     for _ in 0..streak {
@@ -145,7 +133,7 @@ fn grown(initial: Duration, max: Duration, multiplier_permille: u32, streak: u32
     Duration::from_micros(u64::try_from(micros.min(max.as_micros())).unwrap_or(u64::MAX))
 }
 
-/// The pause, longer or shorter by up to its jitter. The mix is splitmix64's.
+/// Applies jitter to a delay, using splitmix64's mixing function.
 fn spread(pause: Duration, jitter_permille: u32, seed: u64) -> Duration {
     let mut mixed = seed.wrapping_add(0x9E37_79B9_7F4A_7C15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);

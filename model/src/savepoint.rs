@@ -1,4 +1,4 @@
-//! Savepoints: what a job can be started from that is not the one that left it.
+//! Savepoints: self-describing snapshots that another job can restore.
 
 use std::collections::BTreeMap;
 
@@ -9,44 +9,43 @@ use crate::id::{CheckpointId, ExecutionVertexId, JobId, SubtaskIndex};
 use crate::job_graph::{JobGraph, JobVertex, OperatorDescriptor};
 use crate::time::Timestamp;
 
-/// The file in which a savepoint, and a completed checkpoint, says of itself what it is.
+/// Name of the metadata file of a savepoint or completed checkpoint.
 pub const METADATA: &str = "_metadata";
 
-/// Where a completed checkpoint describes itself, in the job's folder of the checkpoint storage.
+/// Returns the path of a checkpoint's metadata, relative to the job's folder in the checkpoint storage.
 #[must_use]
 pub fn description(checkpoint: CheckpointId) -> String {
     format!("{checkpoint}/{METADATA}")
 }
 
-/// What a new job is to start from (`execution.state-recovery.*`).
+/// The savepoint that a new job restores (`execution.state-recovery.*`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavepointRestore {
     /// The savepoint's folder, as a URL or an absolute path.
     pub path: String,
-    /// What becomes of state whose operator the program does not have.
     pub unclaimed: UnclaimedState,
 }
 
-/// What becomes of state in a savepoint whose operator the program does not have.
+/// The handling of savepoint state that matches no operator in the program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum UnclaimedState {
-    /// The job is refused: it may have been renamed by mistake.
+    /// Refuse the job, because the operator may have been renamed by mistake.
     #[default]
     Refuse,
-    /// It is left behind.
+    /// Skip the state.
     Leave,
 }
 
-/// What a savepoint says of itself. Its files lie in its own folder, so that it can be moved.
+/// A savepoint's metadata. All its files are inside the savepoint's folder, so the folder can be moved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Savepoint {
-    /// The job that it was taken of.
+    /// The original job.
     pub job: JobId,
-    /// That job's name.
+    /// The original job's name.
     pub name: String,
-    /// The checkpoint that it is a copy of.
+    /// The checkpoint that was copied.
     pub checkpoint: CheckpointId,
-    /// When that was committed.
+    /// Commit time of that checkpoint.
     pub completed: Timestamp,
     /// The state, chain by chain.
     pub vertices: Vec<SavepointVertex>,
@@ -55,16 +54,16 @@ pub struct Savepoint {
 /// The state of one chain of operators.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavepointVertex {
-    /// The operators; state is found by their uids, whatever chains the new program makes of them.
+    /// A restore matches state by operator uid, regardless of the new program's chaining.
     pub operators: Vec<OperatorDescriptor>,
-    /// Among how many key groups keys are distributed.
+    /// Number of key groups.
     pub max_parallelism: u32,
     /// The state of each sub-task.
     pub subtasks: Vec<SubtaskState>,
 }
 
 impl Savepoint {
-    /// A completed checkpoint of a job, described so that it can be read without the job's graph.
+    /// Builds a completed checkpoint's metadata, which is readable without the job's graph.
     #[must_use]
     pub fn describe(
         (job, name, graph): (JobId, &str, &JobGraph),
@@ -80,7 +79,7 @@ impl Savepoint {
         Self { job, name: name.to_owned(), checkpoint, completed, vertices }
     }
 
-    /// The state of each sub-task of the graph that it was described with; none: it is another graph.
+    /// Returns each sub-task's state, or `None` if `graph` differs from the original graph.
     #[must_use]
     pub fn states(&self, graph: &JobGraph) -> Option<BTreeMap<ExecutionVertexId, SubtaskState>> {
         let mut states = BTreeMap::new();
@@ -93,7 +92,7 @@ impl Savepoint {
         (graph.vertices.len() == self.vertices.len()).then_some(states)
     }
 
-    /// The chains that have one of these operators.
+    /// Returns the vertices that contain any of `operators`, matched by uid.
     pub fn of<'a>(&'a self, operators: &'a [OperatorDescriptor]) -> impl Iterator<Item = &'a SavepointVertex> {
         let has = |vertex: &&SavepointVertex| {
             vertex.operators.iter().any(|old| operators.iter().any(|new| new.uid == old.uid))

@@ -9,9 +9,8 @@ use crate::id::TaskManagerId;
 /// One slot of one incarnation of a task manager.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SlotId {
-    /// The incarnation that offers it.
     pub task_manager: TaskManagerId,
-    /// Which of its slots, from 0.
+    /// Index among the task manager's slots, from 0.
     pub index: u32,
 }
 
@@ -21,10 +20,9 @@ impl fmt::Display for SlotId {
     }
 }
 
-/// What a task manager offers, the same for each of its slots.
+/// A task manager's number of slots and memory per slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlotOffer {
-    /// How many slots.
     pub count: u32,
     /// The share of managed memory (state and network buffers) of one slot, in bytes.
     pub memory_bytes: u64,

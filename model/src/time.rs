@@ -1,4 +1,4 @@
-//! Time as a value: engines are told what time it is, they never ask.
+//! Time values. Engines receive the time as an argument and never read a clock.
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -13,13 +13,12 @@ use serde::{Deserialize, Serialize};
 pub struct Instant(Duration);
 
 impl Instant {
-    /// The instant that lies `since_origin` after the origin.
     #[must_use]
     pub fn from_origin(since_origin: Duration) -> Self {
         Self(since_origin)
     }
 
-    /// How long before `self` `earlier` was; zero when it was not.
+    /// Returns the time elapsed since `earlier`, saturating at zero.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
@@ -44,12 +43,12 @@ impl Sub<Duration> for Instant {
 
 /// A point on the wall clock, in milliseconds since the Unix epoch.
 ///
-/// In replicated state it is the leader's stamp, made monotonic at apply.
+/// In the replicated state, the leader sets timestamps, and the state machine makes them monotonic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
-    /// How long before `self` `earlier` was; zero when it was not.
+    /// Returns the time elapsed since `earlier`, saturating at zero.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))

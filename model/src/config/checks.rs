@@ -1,4 +1,4 @@
-//! What must hold between options.
+//! Consistency checks between options.
 
 use std::time::Duration;
 
@@ -43,7 +43,8 @@ fn check_job(configuration: &Configuration) -> Result<(), Error> {
     )
 }
 
-/// Without alignment no barrier is waited for; and what is in flight is kept for one checkpoint at a time.
+/// Checks the preconditions of unaligned checkpoints. At-least-once mode never waits for barriers, and in-flight data
+/// is stored for one checkpoint at a time.
 fn check_unaligned(configuration: &Configuration) -> Result<(), Error> {
     let unaligned = &EXECUTION_CHECKPOINTING_UNALIGNED_ENABLED;
     if configuration.get(unaligned) != Some(true) {
@@ -74,7 +75,7 @@ fn check_task_manager(configuration: &Configuration) -> Result<(), Error> {
     let reconcile = configuration.get(&COORDINATOR_RECONCILE_TIMEOUT);
     let needed = configuration.get(&HEARTBEAT_TIMEOUT).saturating_add(reconcile);
     let parts = format!("{} + {}", HEARTBEAT_TIMEOUT.key(), COORDINATOR_RECONCILE_TIMEOUT.key());
-    // A task manager that gave up sooner would kill what the next leader is about to adopt.
+    // A shorter time-out would kill tasks that the next leader is about to adopt.
     at_least(configuration, &TASKMANAGER_ORPHAN_TIMEOUT, needed, &parts)?;
     let initial = &TASKMANAGER_REGISTRATION_INITIAL_BACKOFF;
     at_least(configuration, &TASKMANAGER_REGISTRATION_MAX_BACKOFF, configuration.get(initial), initial.key())?;
@@ -110,7 +111,7 @@ fn at_least(
     Err(Error::Contradiction { key: option.key(), value: print_duration(value), rule })
 }
 
-/// Ports that the system chooses differ anyway.
+/// Checks that ports are distinct. Port 0 is exempt, because the system assigns distinct ports.
 fn different_ports(configuration: &Configuration, options: &[&PortOption]) -> Result<(), Error> {
     for (index, option) in options.iter().enumerate() {
         let port = configuration.get(option);

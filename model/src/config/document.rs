@@ -10,17 +10,19 @@ const INTRODUCTION: &str = "\
 
 This page is generated from the table of options in `model/src/config/options.rs` by `make golden`.
 
-A process takes its options from the TOML file that `--config FILE` names and from `-D key=value` on its command line, which wins.
-In the file a dotted key may be written as it is or as tables: `heartbeat.interval = \"500 ms\"` says the same as `[heartbeat]` with `interval = \"500 ms\"`.
-One file may serve all processes: each takes what it reads and ignores the rest, but an unknown key or a bad value is refused everywhere.
-Times have a unit (`ms`, `s`, `min`, `h`, `d`), and so have memory sizes (`b`, `kb`, `mb`, `gb`, `tb`; powers of 1024).
-Port 0 lets the system choose; the process prints what it got.
+A process reads options from the TOML file given by `--config FILE`. `-D key=value` on the command line overrides the file.
+The file may use dotted keys or tables: `heartbeat.interval = \"500 ms\"` equals `[heartbeat]` with `interval = \"500 ms\"`.
+All processes may share one file, since each ignores the other processes' options.
+Every process refuses unknown keys and invalid values.
+
+Times need a unit (`ms`, `s`, `min`, `h`, `d`), as do memory sizes (`b`, `kb`, `mb`, `gb`, `tb`; powers of 1024).
+Port 0 lets the system choose a port, which the process prints.
 
 | Key | Type | Default | Read by | Meaning |
 | --- | --- | --- | --- | --- |
 ";
 
-/// The documentation of all options, as Markdown.
+/// Renders the documentation of all options as Markdown.
 #[must_use]
 pub fn markdown() -> String {
     let mut page = INTRODUCTION.to_owned();

@@ -1,37 +1,31 @@
-//! What can be wrong with a configuration, in words that say what to write instead.
+//! Configuration errors, with suggested corrections.
 
 use super::options::ALL;
 
-/// How many known keys are named beside an unknown one.
+/// Maximum number of suggestions for an unknown key.
 const SUGGESTIONS: usize = 3;
 
-/// A configuration that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// No option has this key.
     #[error("read option {key:?}: there is no such option; {}", suggest(nearest))]
     UnknownKey {
         /// The key as written.
         key: String,
-        /// The known keys that are most like it, best first.
+        /// The most similar known keys, best first.
         nearest: Vec<&'static str>,
     },
     /// A value that its option does not allow.
     #[error("read option {key}: {value:?} is not allowed; write {allowed}")]
     Value {
-        /// The option.
         key: String,
         /// The value as written.
         value: String,
-        /// What may be written.
+        /// Description of the allowed values.
         allowed: String,
     },
     /// A file gives one option twice.
     #[error("read option {key}: it is given twice; keep one of them")]
-    Repeated {
-        /// The option.
-        key: String,
-    },
+    Repeated { key: String },
     /// An override without an equals sign.
     #[error("read override {argument:?}: write it as key=value")]
     Override {
@@ -41,9 +35,8 @@ pub enum Error {
     /// An option that has no default was not given.
     #[error("read option {key}: it has no default and must be given ({meaning})")]
     Required {
-        /// The option.
         key: &'static str,
-        /// What it is for.
+        /// The option's description.
         meaning: &'static str,
     },
     /// Two options contradict each other.
@@ -51,15 +44,14 @@ pub enum Error {
     Contradiction {
         /// The option to change.
         key: &'static str,
-        /// Its value.
         value: String,
-        /// What must hold, with the other option's value.
+        /// The violated rule, with the other option's value.
         rule: String,
     },
 }
 
 impl Error {
-    /// The error of a key that no option has.
+    /// Builds an `UnknownKey` error with suggestions.
     pub(super) fn unknown_key(key: &str) -> Self {
         let limit = key.len() / 3 + 1;
         let mut candidates: Vec<(usize, &'static str)> = ALL
@@ -80,7 +72,7 @@ fn suggest(nearest: &[&str]) -> String {
     format!("did you mean {}?", nearest.join(" or "))
 }
 
-/// How far apart two keys are: edits, or little when one ends with the other (a forgotten prefix).
+/// Returns the edit distance between two keys. A missing or extra prefix counts as one edit.
 fn likeness(written: &str, known: &str) -> usize {
     if !written.is_empty() && (known.ends_with(&format!(".{written}")) || written.ends_with(&format!(".{known}"))) {
         return 1;
@@ -88,7 +80,7 @@ fn likeness(written: &str, known: &str) -> usize {
     edit_distance(&written.to_lowercase(), &known.to_lowercase())
 }
 
-/// Levenshtein's distance: how many bytes to insert, delete or replace.
+/// Returns the Levenshtein distance, in bytes.
 fn edit_distance(left: &str, right: &str) -> usize {
     let mut previous: Vec<usize> = (0..=right.len()).collect();
     for (row, left_byte) in left.bytes().enumerate() {

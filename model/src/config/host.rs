@@ -1,12 +1,12 @@
-//! Hosts as people write them: an IPv6 address stands in brackets beside a port, and may do so alone.
+//! Host syntax. Brackets around an IPv6 address are required with a port, and optional without.
 
-/// What the system takes for a host: an IPv6 address without its brackets.
+/// Strips the brackets from an IPv6 address, as the system's resolver requires.
 #[must_use]
 pub fn bare_host(host: &str) -> &str {
     host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
 }
 
-/// `host:port`, as others dial it.
+/// Formats `host:port`, with brackets around an IPv6 address.
 #[must_use]
 pub fn with_port(host: &str, port: u16) -> String {
     let host = bare_host(host);

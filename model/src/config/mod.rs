@@ -1,7 +1,7 @@
-//! Configuration: every option declared once with its type, and one validated value made of files and overrides.
+//! Typed options, and the validated configuration built from a file and overrides.
 //!
-//! Keys are Flink's where Flink has the option. Who reads a file turns it into `(dotted key, text)` pairs; one
-//! file may serve every process of a cluster, since each takes the options of its own [`Scope`] only.
+//! Keys follow Flink where Flink has the option. The caller converts a file into `(dotted key, text)` pairs. All
+//! processes of a cluster may share one file, because each uses only the options of its [`Scope`].
 
 mod checks;
 mod document;
@@ -36,7 +36,7 @@ pub use options::*;
 use option::Fallback;
 use value::Value;
 
-/// How long an alignment may take where nothing is said of unaligned checkpoints.
+/// Upper bound of the alignment time when `execution.checkpointing.unaligned.enabled` is unset.
 const ALIGNED_MAX: Duration = Duration::from_secs(10);
 
 /// The validated configuration of one process.
@@ -48,15 +48,13 @@ pub struct Configuration {
 }
 
 impl Configuration {
-    /// Makes the configuration of a process from what its file says and from `key=value` overrides, of which the
-    /// last one of a key wins.
+    /// Builds a process's configuration from a file's pairs and `key=value` overrides. The last override of a key wins.
     ///
     /// Options of other scopes are checked as well, then ignored.
     ///
     /// # Errors
     ///
-    /// The first defect found: an unknown key, a value that is not allowed, a missing required option, or options
-    /// that contradict each other.
+    /// Returns the first error: an unknown key, an invalid value, a missing required option, or contradictory options.
     pub fn parse(
         scope: Scope,
         pairs: impl IntoIterator<Item = (String, String)>,
@@ -81,17 +79,16 @@ impl Configuration {
         Ok(configuration)
     }
 
-    /// Whose configuration this is.
     #[must_use]
     pub fn scope(&self) -> Scope {
         self.scope
     }
 
-    /// The value of an option: what was given, or its default.
+    /// Returns an option's configured value or its default.
     ///
     /// # Panics
     ///
-    /// When a required option of another scope is asked for, which is a defect of the caller.
+    /// Panics if the option is required in another scope and was not given. That is a bug in the caller.
     #[must_use]
     pub fn get<T: ConfigValue>(&self, option: &ConfigOption<T>) -> T {
         let Declaration { key, scopes, .. } = option.declaration;
@@ -101,7 +98,7 @@ impl Configuration {
         T::from_value(value).expect("an option's kind and type are declared together")
     }
 
-    /// The settings of a job that its program does not set itself.
+    /// Returns the configured job settings, which the job's program may override.
     #[must_use]
     pub fn job_settings(&self) -> JobSettings {
         JobSettings {
@@ -126,7 +123,7 @@ impl Configuration {
         }
     }
 
-    /// None without an interval; that a folder is given then was checked.
+    /// Returns `None` if no interval is set. Validation ensures that an interval comes with a directory.
     fn checkpointing(&self) -> Option<CheckpointSettings> {
         Some(CheckpointSettings {
             interval: self.get(&EXECUTION_CHECKPOINTING_INTERVAL)?,
@@ -142,7 +139,8 @@ impl Configuration {
         })
     }
 
-    /// Whoever says nothing gets checkpoints that any program can start from, unless they take so long that there may be none.
+    /// Returns the alignment time-out, or `None` if checkpoints always align. The default prefers aligned checkpoints,
+    /// which any program can restore, unless slow alignment might prevent completion.
     fn unaligned_after(&self) -> Option<Duration> {
         match self.get(&EXECUTION_CHECKPOINTING_UNALIGNED_ENABLED) {
             Some(enabled) => enabled.then(|| self.get(&EXECUTION_CHECKPOINTING_ALIGNED_TIMEOUT)),
@@ -179,7 +177,7 @@ impl Configuration {
 }
 
 impl fmt::Display for Configuration {
-    /// `key=value, key=value`: every option of the scope that has a value, as a process logs it at its start.
+    /// Formats the scope's options that have a value as `key=value, key=value`, for the start-up log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut separator = "";
         for declaration in ALL.iter().filter(|declaration| declaration.scopes.contains(&self.scope)) {

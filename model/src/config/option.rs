@@ -1,4 +1,4 @@
-//! What an option is: its key, its type and what it allows, its default, and who reads it.
+//! Option declarations: key, type, allowed values, default and scopes.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -8,7 +8,7 @@ use super::value::Value;
 use crate::checkpoint::{CheckpointingMode, ExternalizedRetention};
 use crate::job::RuntimeMode;
 
-/// Who reads an option.
+/// The kind of process that reads an option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
     /// `tidemill-coordinator`.
@@ -29,20 +29,27 @@ impl fmt::Display for Scope {
     }
 }
 
-/// What an option's text may be.
+/// The syntax and bounds of an option's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A length of time, at least so long.
-    Duration { min: Duration },
-    /// A number of bytes, at least so many.
-    MemorySize { min_bytes: u64 },
-    /// A whole number within bounds.
-    Count { min: u32, max: u32 },
+    Duration {
+        min: Duration,
+    },
+    MemorySize {
+        min_bytes: u64,
+    },
+    Count {
+        min: u32,
+        max: u32,
+    },
     /// A number with up to three decimals, within bounds; in thousandths.
-    Decimal { min: u32, max: u32 },
+    Decimal {
+        min: u32,
+        max: u32,
+    },
     /// A TCP port; 0 lets the system choose.
     Port,
-    /// Any text of at least one character.
+    /// Non-empty text.
     Text,
     /// A list of `host:port`.
     Addresses,
@@ -61,45 +68,38 @@ impl fmt::Display for Permille {
     }
 }
 
-/// Which of the restart strategies a job has (`restart-strategy.type`).
+/// Values of `restart-strategy.type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestartStrategyKind {
-    /// Pauses that grow.
     ExponentialDelay,
-    /// So many restarts.
     FixedDelay,
-    /// So many failures in an interval.
     FailureRate,
-    /// No restart.
     None,
 }
 
-/// Which of the state back-ends a job has (`state.backend.type`).
+/// Values of `state.backend.type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StateBackendKind {
-    /// Memory.
     Heap,
-    /// RocksDB.
     RocksDb,
 }
 
-/// What holds when an option is not given.
+/// The behavior when an option is not given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fallback {
-    /// This text, as if it had been given.
+    /// A default, parsed like a given value.
     Value(&'static str),
-    /// Nothing; `meaning` says what that comes to.
+    /// No value. `meaning` describes the effect, for the documentation.
     Unset { meaning: &'static str },
-    /// The processes of its scopes do not start.
+    /// Processes in the option's scopes refuse to start.
     Required,
 }
 
-/// Everything about an option but the Rust type of its value.
+/// A type-erased option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Declaration {
-    /// The key, dotted.
     pub key: &'static str,
-    /// Who reads it.
+    /// Processes that read the option.
     pub scopes: &'static [Scope],
     pub(super) kind: Kind,
     pub(super) fallback: Fallback,
@@ -107,7 +107,7 @@ pub struct Declaration {
 }
 
 impl Declaration {
-    /// One sentence on what the option is for.
+    /// Returns the option's description.
     #[must_use]
     pub fn summary(&self) -> &'static str {
         self.doc.trim_ascii()
@@ -132,33 +132,27 @@ impl<T> ConfigOption<T> {
         Self { declaration, value: PhantomData }
     }
 
-    /// The key, dotted.
     #[must_use]
     pub const fn key(&self) -> &'static str {
         self.declaration.key
     }
 }
 
-/// A length of time.
 pub type DurationOption = ConfigOption<Duration>;
 /// A number of bytes.
 pub type MemorySizeOption = ConfigOption<u64>;
-/// A number of bytes, or none.
+/// An optional number of bytes.
 pub type OptionalMemorySizeOption = ConfigOption<Option<u64>>;
-/// A whole number.
 pub type CountOption = ConfigOption<u32>;
 /// A TCP port; 0 lets the system choose.
 pub type PortOption = ConfigOption<u16>;
-/// A text.
 pub type TextOption = ConfigOption<String>;
-/// A text, or none.
 pub type OptionalTextOption = ConfigOption<Option<String>>;
-/// A list of `host:port`, without repetitions.
+/// A list of distinct `host:port` addresses.
 pub type AddressesOption = ConfigOption<Vec<String>>;
-/// When aggregates speak.
 pub type RuntimeModeOption = ConfigOption<RuntimeMode>;
 
-/// A kind and a default whose values are `T`s: the two cannot be declared apart.
+/// Ties a kind and default to the value type `T`, so that they cannot disagree.
 pub(super) struct Allowed<T> {
     kind: Kind,
     fallback: Fallback,
@@ -171,17 +165,17 @@ impl<T> Allowed<T> {
     }
 }
 
-/// A length of time of at least a millisecond.
+/// Declares a duration of at least 1 ms.
 pub(super) const fn duration(default: &'static str) -> Allowed<Duration> {
     Allowed::new(Kind::Duration { min: Duration::from_millis(1) }, Fallback::Value(default))
 }
 
-/// A length of time of at least a millisecond, or none.
+/// Declares an optional duration of at least 1 ms.
 pub(super) const fn optional_duration(meaning: &'static str) -> Allowed<Option<Duration>> {
     Allowed::new(Kind::Duration { min: Duration::from_millis(1) }, Fallback::Unset { meaning })
 }
 
-/// A length of time that may be nothing.
+/// Declares a duration that may be zero.
 pub(super) const fn pause(default: &'static str) -> Allowed<Duration> {
     Allowed::new(Kind::Duration { min: Duration::ZERO }, Fallback::Value(default))
 }
@@ -226,12 +220,10 @@ pub(super) const fn addresses(default: &'static str) -> Allowed<Vec<String>> {
     Allowed::new(Kind::Addresses, Fallback::Value(default))
 }
 
-/// Yes or no.
 pub(super) const fn flag(default: &'static str) -> Allowed<bool> {
     Allowed::new(Kind::Choice(&["false", "true"]), Fallback::Value(default))
 }
 
-/// Yes or no, or something in between.
 pub(super) const fn optional_flag(meaning: &'static str) -> Allowed<Option<bool>> {
     Allowed::new(Kind::Choice(&["false", "true"]), Fallback::Unset { meaning })
 }
@@ -261,10 +253,9 @@ pub(super) const fn externalized_retention(default: &'static str) -> Allowed<Ext
 mod sealed {
     use super::Value;
 
-    /// Reads a validated value back; none when it is of another kind.
+    /// Conversion from a validated value. It yields `None` for a value of another kind.
     pub trait FromValue: Sized {
-        /// The value as this type.
-        #[expect(private_interfaces, reason = "sealed: nobody outside calls it")]
+        #[expect(private_interfaces, reason = "sealed: only this crate calls it")]
         fn from_value(value: &Value) -> Option<Self>;
     }
 }
@@ -277,7 +268,7 @@ impl<T: sealed::FromValue> ConfigValue for T {}
 macro_rules! config_values {
     ($($type:ty: $pattern:pat => $value:expr;)*) => {$(
         impl sealed::FromValue for $type {
-            #[expect(private_interfaces, reason = "sealed: nobody outside calls it")]
+            #[expect(private_interfaces, reason = "sealed: only this crate calls it")]
             fn from_value(value: &Value) -> Option<Self> {
                 if let $pattern = value { $value } else { None }
             }
@@ -329,7 +320,7 @@ config_values! {
 }
 
 impl<T: sealed::FromValue> sealed::FromValue for Option<T> {
-    #[expect(private_interfaces, reason = "sealed: nobody outside calls it")]
+    #[expect(private_interfaces, reason = "sealed: only this crate calls it")]
     fn from_value(value: &Value) -> Option<Self> {
         if *value == Value::Unset { Some(None) } else { T::from_value(value).map(Some) }
     }

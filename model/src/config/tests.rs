@@ -1,4 +1,4 @@
-//! Whole configurations: defaults, files, overrides, refusals, and the documentation.
+//! Tests of defaults, files, overrides, errors and the generated documentation.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,7 +25,7 @@ fn the_documentation_is_current() {
 }
 
 #[test]
-fn every_key_is_declared_once_and_read_by_someone() {
+fn every_key_is_declared_once_and_has_a_scope() {
     let keys: BTreeSet<&str> = ALL.iter().map(|declaration| declaration.key).collect();
     assert_eq!(keys.len(), ALL.len());
     assert!(ALL.iter().all(|declaration| !declaration.scopes.is_empty() && declaration.summary().ends_with('.')));

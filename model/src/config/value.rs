@@ -1,4 +1,4 @@
-//! Values: the text of an option, checked and understood.
+//! Parsing, validation and printing of option values.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,10 +6,10 @@ use std::time::Duration;
 use super::Error;
 use super::option::{Kind, Permille};
 
-/// The longest time that an option may say: what is added to a clock must not overflow it.
+/// Upper bound for durations, so that adding one to a clock cannot overflow.
 const MAX_DURATION: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-/// Units of time with their milliseconds, largest first; the first spelling is the one that is printed.
+/// Time units in milliseconds, largest first. The first spelling is used for printing.
 const TIME_UNITS: [(&[&str], u64); 5] = [
     (&["d", "day", "days"], 86_400_000),
     (&["h", "hour", "hours"], 3_600_000),
@@ -18,7 +18,7 @@ const TIME_UNITS: [(&[&str], u64); 5] = [
     (&["ms", "milli", "millis", "millisecond", "milliseconds"], 1),
 ];
 
-/// Units of memory with their bytes, largest first; powers of 1024 as in Flink, however they are spelt.
+/// Memory units in bytes, largest first. As in Flink, every spelling means a power of 1024.
 const MEMORY_UNITS: [(&[&str], u64); 5] = [
     (&["tb", "t", "tib"], 1 << 40),
     (&["gb", "g", "gib"], 1 << 30),
@@ -61,7 +61,7 @@ impl fmt::Display for Value {
 }
 
 impl Kind {
-    /// Understands the text given for `key`.
+    /// Parses and validates the text given for `key`.
     pub(super) fn parse(&self, key: &str, text: &str) -> Result<Value, Error> {
         let error = || Error::Value { key: key.to_owned(), value: text.to_owned(), allowed: self.allowed() };
         let text = text.trim();
@@ -92,7 +92,7 @@ impl Kind {
         value.ok_or_else(error)
     }
 
-    /// What may be written, to follow the verb "write".
+    /// Describes the allowed values. In messages, the result follows the verb "write".
     pub(super) fn allowed(&self) -> String {
         match self {
             Self::Duration { min } => {
@@ -117,7 +117,7 @@ impl Kind {
         }
     }
 
-    /// The kind's name, for the table of options.
+    /// Returns the kind's name for the table of options.
     pub(super) fn name(&self) -> &'static str {
         match self {
             Self::Duration { .. } => "time",
@@ -132,12 +132,12 @@ impl Kind {
     }
 }
 
-/// Digits only: `u64::from_str` would take a plus sign as well.
+/// Parses digits only; `u64::from_str` would also accept a plus sign.
 fn number(text: &str) -> Option<u64> {
     if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { None }
 }
 
-/// A number with up to three decimals, in thousandths.
+/// Parses a number with up to three decimals into thousandths.
 fn decimal(text: &str) -> Option<u32> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     if whole.is_empty() || !(1..=3).contains(&fraction.len()) {
@@ -188,7 +188,7 @@ pub(super) fn print_memory_size(bytes: u64) -> String {
     print_with_unit(bytes, &MEMORY_UNITS)
 }
 
-/// In the largest unit that needs no fraction.
+/// Formats an amount in the largest unit that divides it.
 fn print_with_unit(amount: u64, units: &[(&[&str], u64)]) -> String {
     let fitting = units.iter().find(|(_, factor)| amount >= *factor && amount.is_multiple_of(*factor));
     let (spellings, factor) = fitting.or(units.last()).expect("the tables of units are not empty");

@@ -1,4 +1,4 @@
-//! The lines' form, which programs outside of this project read.
+//! Tests of the event line format, which external programs parse.
 
 use expect_test::expect;
 use uuid::Uuid;

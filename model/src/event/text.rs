@@ -1,4 +1,4 @@
-//! Ids as the text that logs and the command line show.
+//! Serializes ids in the text form that logs and the command line use.
 
 use std::fmt::Display;
 use std::str::FromStr;

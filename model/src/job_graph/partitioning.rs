@@ -1,4 +1,4 @@
-//! How the records of an edge find their consumer, and which sub-tasks such an edge joins.
+//! Partitioning strategies, and the channels that each creates between sub-tasks.
 
 use std::fmt;
 use std::ops::Range;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::SubtaskIndex;
 
-/// How the records of an edge find their consumer.
+/// The rule that assigns an edge's records to consumers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Partitioning {
     /// Sub-task i to sub-task i.
@@ -16,23 +16,23 @@ pub enum Partitioning {
     Hash,
     /// Round robin over all consumers.
     Rebalance,
-    /// Round robin over a few consumers of one's own.
+    /// Round robin over a subset of the consumers.
     Rescale,
-    /// A consumer by chance.
+    /// To a random consumer.
     Shuffle,
     /// Each record to every consumer.
     Broadcast,
     /// All records to the first consumer.
     Global,
-    /// By a function of the user's.
+    /// By a user function.
     Custom,
 }
 
 impl Partitioning {
-    /// The consumers that sub-task `from` of the producing vertex has a channel to.
+    /// Returns the consumers to which producer `from` has a channel.
     ///
-    /// Empty when there is no such sub-task. Together with [`Partitioning::producers`] this is the one place that says
-    /// which channels an edge has.
+    /// The range is empty if `from` does not exist. Only this function and [`Partitioning::producers`] define an edge's
+    /// channels.
     #[must_use]
     pub fn consumers(self, from: SubtaskIndex, upstream: u32, downstream: u32) -> Range<u32> {
         if from.0 >= upstream {
@@ -48,8 +48,7 @@ impl Partitioning {
         }
     }
 
-    /// The producers that sub-task `to` of the consuming vertex has a channel from; the counterpart of
-    /// [`Partitioning::consumers`].
+    /// Returns the producers from which consumer `to` has a channel; the inverse of [`Partitioning::consumers`].
     #[must_use]
     pub fn producers(self, to: SubtaskIndex, upstream: u32, downstream: u32) -> Range<u32> {
         if to.0 >= downstream {
@@ -81,23 +80,23 @@ impl fmt::Display for Partitioning {
     }
 }
 
-/// The sub-task of this index alone, if there is one.
+/// Returns the range of just `index`, or an empty range if `index` is out of bounds.
 fn one(index: u32, parallelism: u32) -> Range<u32> {
     if index < parallelism { index..index + 1 } else { 0..0 }
 }
 
-/// With more producers than consumers, consumer i takes those from `i * upstream / downstream` up to where consumer
-/// i + 1 begins (so does Flink's pointwise distribution). This is the last consumer that begins at `from` or before.
+/// Returns the last consumer whose producer range starts at or before `from`. With more producers than consumers,
+/// consumer i's range starts at `i * upstream / downstream`, as in Flink's pointwise distribution.
 fn last_start_up_to(from: u32, upstream: u32, downstream: u32) -> u32 {
     div_ceil(from + 1, downstream, upstream).saturating_sub(1)
 }
 
-/// `index * to / of`, rounded down; `index` is at most `of`.
+/// Computes `index * to / of`, rounded down. Requires `index <= of`.
 fn div(index: u32, to: u32, of: u32) -> u32 {
     u32::try_from(u64::from(index) * u64::from(to) / u64::from(of)).expect("index is at most of")
 }
 
-/// `index * to / of`, rounded up; `index` is at most `of`.
+/// Computes `index * to / of`, rounded up. Requires `index <= of`.
 fn div_ceil(index: u32, to: u32, of: u32) -> u32 {
     u32::try_from((u64::from(index) * u64::from(to)).div_ceil(u64::from(of))).expect("index is at most of")
 }
@@ -135,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn rescale_leaves_nobody_out_and_divides_the_larger_side() {
+    fn rescale_connects_every_subtask_and_divides_the_larger_side() {
         for (upstream, downstream) in (1..=8).flat_map(|up| (1..=8).map(move |down| (up, down))) {
             let consumers = consumers(Partitioning::Rescale, upstream, downstream);
             let producers: Vec<usize> = (0..downstream)

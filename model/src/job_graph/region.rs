@@ -6,9 +6,9 @@ use super::JobGraph;
 use crate::id::{ExecutionVertexId, JobVertexId, SubtaskIndex};
 
 impl JobGraph {
-    /// All sub-tasks tied to one of these by exchanges, these included: what has to be replaced when they fail.
+    /// Returns all sub-tasks in the failover regions of `failed`, including `failed` itself.
     ///
-    /// Every exchange is pipelined, so that a failover region is a connected part of the graph of sub-tasks.
+    /// Every exchange is pipelined, so a failover region is a connected component of the sub-task graph.
     #[must_use]
     pub fn regions_of(&self, failed: &BTreeSet<ExecutionVertexId>) -> BTreeSet<ExecutionVertexId> {
         let neighbours = self.neighbours();
@@ -22,8 +22,8 @@ impl JobGraph {
         tied
     }
 
-    /// Who exchanges records with whom. Of sub-tasks that all exchange with one another only as much is listed as
-    /// connects them, so that this stays linear in the number of sub-tasks and edges.
+    /// Builds the adjacency lists of sub-tasks. An all-to-all edge adds only enough links for connectivity, so the size
+    /// stays linear in sub-tasks and edges.
     fn neighbours(&self) -> BTreeMap<ExecutionVertexId, Vec<ExecutionVertexId>> {
         let mut neighbours: BTreeMap<ExecutionVertexId, Vec<ExecutionVertexId>> = BTreeMap::new();
         let mut tie = |one: ExecutionVertexId, other: ExecutionVertexId| {
@@ -40,7 +40,7 @@ impl JobGraph {
             for from in 0..upstream {
                 let consumers = edge.partitioning.consumers(SubtaskIndex(from), upstream, downstream);
                 if from > 0 && consumers == (0..downstream) && downstream > 0 {
-                    // Its consumers are tied already, through sub-task 0.
+                    // Sub-task 0 already connects all consumers.
                     tie(source(from), target(0));
                 } else {
                     consumers.for_each(|to| tie(source(from), target(to)));

@@ -1,26 +1,25 @@
-//! Which vertices share slots, and how many slots that takes.
+//! Slot sharing groups, co-location groups, and the resulting slot requirements.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The longest name of a group, in bytes: it is part of messages for people and of every copy of the graph.
+/// Length limit for a group's name, which appears in messages and in every copy of the graph.
 pub const MAX_GROUP_NAME_BYTES: usize = 255;
 
-/// How many groups a message for people lists: a graph may have as many as it has vertices.
+/// Maximum number of groups that a message lists. A graph may have one group per vertex.
 const LISTED_GROUPS: usize = 8;
 
-/// The name of a set of vertices whose sub-tasks share slots: sub-task i of each runs in the group's slot i. Vertices
-/// of different groups never share one.
+/// A named set of vertices that share slots: each vertex's sub-task i runs in the group's slot i. Different groups
+/// never share a slot.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SlotSharingGroup(pub String);
 
 impl SlotSharingGroup {
-    /// The name of the group of whoever names none.
+    /// The group of vertices that specify no group.
     pub const DEFAULT: &'static str = "default";
 
-    /// Whether it is the group of whoever names none.
     #[must_use]
     pub fn is_default(&self) -> bool {
         self.0 == Self::DEFAULT
@@ -41,8 +40,8 @@ impl fmt::Display for SlotSharingGroup {
 
 /// The name of a set of vertices whose i-th sub-tasks run together.
 ///
-/// They are of one slot sharing group and equal parallelism, so that slot sharing by index alone puts them into the
-/// same slot: nothing that places sub-tasks has to look at this.
+/// The vertices have the same slot sharing group and parallelism. Slot sharing therefore already co-locates them, and
+/// placement can ignore this group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CoLocationGroup(pub String);
 
@@ -52,12 +51,11 @@ impl fmt::Display for CoLocationGroup {
     }
 }
 
-/// How many slots a job needs: for each slot sharing group as many as its largest parallelism.
+/// The slots that a job needs: the largest parallelism of each slot sharing group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SlotRequirements(pub BTreeMap<SlotSharingGroup, u32>);
 
 impl SlotRequirements {
-    /// All groups' slots together.
     #[must_use]
     pub fn total(&self) -> u32 {
         self.0.values().fold(0, |total, &count| total.saturating_add(count))
@@ -65,7 +63,7 @@ impl SlotRequirements {
 }
 
 impl fmt::Display for SlotRequirements {
-    /// `5 slots (2 for "default", 3 for "wide")`; the groups only when there are several.
+    /// Formats as `5 slots (2 for "default", 3 for "wide")`. A single group is not listed.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} slots", self.total())?;
         if self.0.len() > 1 {

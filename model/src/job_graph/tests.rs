@@ -1,4 +1,4 @@
-//! What a graph says of itself, and what is wrong with others.
+//! Tests of a job graph's plan, fingerprint, slot requirements and validation.
 
 use super::*;
 use expect_test::{Expect, expect};
@@ -25,7 +25,7 @@ fn sharing(name: &str) -> SlotSharingGroup {
     SlotSharingGroup(name.into())
 }
 
-/// Three vertices of parallelism 2, 3 and 3; the last two are of the group "wide" and co-located.
+/// Builds three vertices of parallelism 2, 3 and 3. The last two are co-located in the group "wide".
 fn grouped() -> JobGraph {
     let mut graph = graph();
     graph.vertices.push(vertex(2, "Sink", 3));
@@ -90,7 +90,7 @@ fn defects_are_named() {
 }
 
 #[test]
-fn the_plan_shows_groups_that_somebody_named() {
+fn the_plan_shows_named_groups() {
     expect![[r#"
         v0: Source (parallelism 2)
         v1: Sum (parallelism 3, slot sharing group "wide", co-location group "pair") <- HASH v0
