@@ -1,5 +1,4 @@
-//! Batches whose record type only the two ends of their channel know: what lies between is compiled once, with this crate,
-//! and not for each type of a program.
+//! Type-erased batches. Only a channel's two ends know the record type, so the code between them is compiled once.
 
 use std::any::Any;
 
@@ -8,15 +7,15 @@ use bytes::Bytes;
 use crate::codec::{Purpose, carrier};
 use crate::record::{Batch, Control, Data, Error, encode_batch_for};
 
-/// A batch of some record type.
+/// A batch with an erased record type.
 pub trait AnyBatch: Any + Send {
-    /// How many records it has.
+    /// Returns the number of records.
     fn count(&self) -> usize;
 
-    /// Keeps so many of its records; the others are the result.
+    /// Keeps the first `kept` records and returns the rest.
     fn part(&mut self, kept: usize) -> Box<dyn AnyBatch>;
 
-    /// Its wire form, for a snapshot.
+    /// Encodes the batch in wire form for a snapshot.
     ///
     /// # Errors
     /// The type cannot be encoded, or a record is too large.
@@ -38,29 +37,29 @@ impl<T: Data> AnyBatch for Batch<T> {
 }
 
 impl dyn AnyBatch {
-    /// The batch, at the end of its channel.
+    /// Downcasts to the concrete batch.
     ///
     /// # Panics
-    /// Its records are of another type: the builder gives both ends of an edge one type.
+    /// The record type is not `T`. The builder gives both ends of an edge the same type.
     pub(crate) fn typed<T: 'static>(&mut self) -> &mut Batch<T> {
         let any: &mut dyn Any = self;
         any.downcast_mut().expect("both ends of a channel are of one type")
     }
 
-    /// The same with its memory.
+    /// Downcasts to the concrete batch, keeping its allocation.
     ///
     /// # Panics
-    /// As [`typed`](Self::typed).
+    /// See [`typed`](Self::typed).
     pub(crate) fn into_typed<T: 'static>(self: Box<Self>) -> Box<Batch<T>> {
         let any: Box<dyn Any> = self;
         any.downcast().unwrap_or_else(|_| unreachable!("both ends of a channel are of one type"))
     }
 }
 
-/// What travels on a channel within a process.
+/// An element of an in-process channel.
 pub enum StreamElement {
     /// Records, in order.
     Batch(Box<dyn AnyBatch>),
-    /// Control between batches.
+    /// A control signal between batches.
     Control(Control),
 }

@@ -1,7 +1,7 @@
-//! Paths in records and state, whatever their bytes: serde has a form only for those that are UTF-8.
+//! Serialization of arbitrary paths in records and state; serde itself supports only UTF-8 paths.
 //!
 //! ```text
-//! path := its text | NUL (a character for each byte)      no path has a NUL
+//! path := UTF-8 text | NUL (one character per byte)      paths never contain NUL
 //! ```
 
 use std::ffi::OsString;
@@ -12,7 +12,6 @@ use serde::{Deserialize, Deserializer, Serializer};
 
 const NO_TEXT: char = '\0';
 
-/// The form of a path.
 pub(crate) fn to_text(path: &Path) -> String {
     match path.to_str() {
         Some(text) => text.to_owned(),
@@ -23,7 +22,7 @@ pub(crate) fn to_text(path: &Path) -> String {
     }
 }
 
-/// The path of this form; none: it has a character that stands for no byte.
+/// Decodes a path. Returns `None` if an escaped character does not fit in a byte.
 pub(crate) fn from_text(text: String) -> Option<PathBuf> {
     let Some(bytes) = text.strip_prefix(NO_TEXT) else { return Some(text.into()) };
     let bytes: Option<Vec<u8>> = bytes.chars().map(|byte| u8::try_from(byte).ok()).collect();

@@ -6,20 +6,20 @@ use std::sync::OnceLock;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::AbortHandle;
 
-/// Calls wait far more than they work.
+/// Few threads suffice because calls mostly wait.
 const WORKER_THREADS: usize = 2;
 
-/// A runtime that is started when the first call is made.
+/// A Tokio runtime that starts on the first call.
 #[derive(Debug, Default)]
 pub(crate) struct AsyncPool {
     runtime: OnceLock<Result<Runtime, String>>,
 }
 
 impl AsyncPool {
-    /// Runs a future beside the tasks; it ends unfinished when it is aborted, or the pool is dropped.
+    /// Spawns a future outside the task threads. Aborting it or dropping the pool cancels the future.
     ///
     /// # Errors
-    /// The operating system has no thread left, or the like.
+    /// The runtime cannot start, for example because no more threads can be created.
     pub(crate) fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) -> Result<AbortHandle, String> {
         let start = || {
             let mut builder = Builder::new_multi_thread();
@@ -34,7 +34,7 @@ impl AsyncPool {
 }
 
 impl Drop for AsyncPool {
-    /// Waits for nothing: an executor may be dropped on a thread of another runtime, which must not block.
+    /// Shuts down without waiting: an executor may be dropped on another runtime's thread, which must not block.
     fn drop(&mut self) {
         if let Some(Ok(runtime)) = self.runtime.take() {
             runtime.shutdown_background();

@@ -6,17 +6,17 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::record::Timestamp;
 
-/// What a sub-task takes processing time from.
+/// A sub-task's source of processing time.
 #[derive(Debug, Clone)]
 pub enum ProcessingClock {
     /// The machine's clock.
     System,
-    /// One that is set by hand, for tests of operators.
+    /// A manually set clock, for operator tests.
     Manual(Arc<AtomicI64>),
 }
 
 impl ProcessingClock {
-    /// Milliseconds since the epoch.
+    /// Returns milliseconds since the Unix epoch.
     #[expect(clippy::disallowed_methods, reason = "this module is the clock")]
     #[must_use]
     pub fn now(&self) -> Timestamp {
@@ -29,8 +29,8 @@ impl ProcessingClock {
         }
     }
 
-    /// How long to sleep until this time; none: nobody knows when the clock will be set, and whoever does sends
-    /// something along.
+    /// Returns the duration until `time`. Returns `None` if a manual clock has not reached it; the test wakes the task
+    /// after setting the clock.
     #[must_use]
     pub fn until(&self, time: Timestamp) -> Option<Duration> {
         let left = u64::try_from(time.saturating_sub(self.now())).unwrap_or(0);
@@ -48,14 +48,14 @@ pub struct Stopwatch {
 }
 
 impl Stopwatch {
-    /// Starts now.
+    /// Starts a stop-watch.
     #[expect(clippy::disallowed_methods, reason = "this module is the clock")]
     #[must_use]
     pub fn start() -> Self {
         Self { started: Instant::now() }
     }
 
-    /// The time since the start.
+    /// Returns the time since the start.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.started.elapsed()

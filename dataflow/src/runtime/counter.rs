@@ -1,4 +1,4 @@
-//! User counters: added to by any code of a job, taken as exact deltas when a task finishes.
+//! User counters. Any code in a job may add to them; each task reports its exact delta when it finishes.
 
 use std::cell::Cell as ThreadCell;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ thread_local! {
     static HERE: ThreadCell<Option<ExecutionAttemptId>> = const { ThreadCell::new(None) };
 }
 
-/// Runs code of an attempt: what it adds to counters is the attempt's.
+/// Runs `code` and attributes its counter additions to `attempt`.
 pub(crate) fn on_behalf_of<R>(attempt: ExecutionAttemptId, code: impl FnOnce() -> R) -> R {
     let before = HERE.replace(Some(attempt));
     let result = code();
@@ -21,16 +21,16 @@ pub(crate) fn on_behalf_of<R>(attempt: ExecutionAttemptId, code: impl FnOnce() -
     result
 }
 
-/// What was added through one handle; alone on its cache lines.
+/// One handle's sum, aligned to avoid false sharing.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Cell(AtomicI64);
 
-/// One counter's parts: each clone of the handle adds to a cell of its own, so that sub-tasks do not contend.
+/// One counter's partial sums. Each handle has its own cell, so sub-tasks do not contend.
 #[derive(Debug, Default)]
 struct Parts {
     cells: Vec<(ExecutionAttemptId, Arc<Cell>)>,
-    /// What was added through handles that were dropped, or that are no attempt's.
+    /// Sums from dropped handles, shared handles and restored checkpoints.
     settled: BTreeMap<ExecutionAttemptId, i64>,
 }
 
@@ -55,8 +55,8 @@ impl Parts {
 
 /// The counters of a program, by name.
 ///
-/// Regions of a job fail and start again by themselves: what an attempt counted is told with its own end, or never. One
-/// that starts from a checkpoint goes on from what was counted until then, as it does with its state.
+/// Failover regions restart independently, so an attempt's counts are reported only when that attempt finishes. A
+/// restored attempt resumes from the checkpoint's counts, as with other state.
 #[derive(Debug, Clone, Default)]
 pub struct Counters {
     by_name: Arc<Mutex<BTreeMap<String, Parts>>>,
@@ -68,7 +68,7 @@ impl Counters {
         self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A handle to the counter of this name, which exists from now on.
+    /// Returns a handle to the named counter, creating the counter if needed.
     #[must_use]
     pub fn counter(&self, name: &str) -> Counter {
         self.handle(name, HERE.get())
@@ -85,14 +85,14 @@ impl Counters {
         Counter { counters: self.clone(), name: name.to_owned(), own }
     }
 
-    /// What an attempt has added until now, for a checkpoint.
+    /// Returns an attempt's current counts, for a checkpoint.
     pub(crate) fn so_far(&self, attempt: ExecutionAttemptId) -> Accumulators {
         let counters = self.lock();
         let counted = counters.iter().map(|(name, parts)| (name.clone(), parts.so_far(attempt)));
         counted.filter(|(_, count)| *count != 0).collect()
     }
 
-    /// An attempt goes on from what an earlier one had added.
+    /// Adds an earlier attempt's restored counts to `attempt`.
     pub(crate) fn go_on(&self, attempt: ExecutionAttemptId, counted: Accumulators) {
         let mut counters = self.lock();
         for (name, count) in counted {
@@ -100,25 +100,24 @@ impl Counters {
         }
     }
 
-    /// What an attempt added since the last call: each addition is in the answer to exactly one call.
+    /// Takes an attempt's additions since the last call. Each addition is returned exactly once.
     #[must_use]
     pub fn take(&self, attempt: ExecutionAttemptId) -> Accumulators {
         self.lock().iter_mut().map(|(name, parts)| (name.clone(), parts.take(attempt))).collect()
     }
 }
 
-/// A handle to a counter; clones count together.
+/// A handle to a counter. Clones add to the same counter.
 #[derive(Debug)]
 pub struct Counter {
     counters: Counters,
     name: String,
-    /// The attempt that the handle was made for, and what it added. None: the handle is the program's, whose sub-tasks
-    /// may share it.
+    /// The owning attempt and its sum. `None` for a handle created outside tasks, which sub-tasks may share.
     own: Option<(ExecutionAttemptId, Arc<Cell>)>,
 }
 
 impl Counter {
-    /// Adds to the counter. What is added outside the job's tasks does not count.
+    /// Adds to the counter. Additions outside the job's tasks are ignored.
     #[inline]
     pub fn add(&self, amount: i64) {
         match &self.own {
@@ -136,7 +135,7 @@ impl Counter {
         }
     }
 
-    /// The counter's name.
+    /// Returns the counter's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
@@ -205,7 +204,7 @@ mod tests {
         let program = counters.counter("words");
         for (owner, amount) in [(failed, 100), (healthy, 20), (next, 3)] {
             on_behalf_of(owner, || program.clone().add(amount));
-            // Functions that are called beside the task share the program's handle.
+            // Functions called outside the task thread share the program's handle.
             on_behalf_of(owner, || program.add(amount));
         }
         program.add(5_000);

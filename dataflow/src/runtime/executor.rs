@@ -1,4 +1,4 @@
-//! All sub-tasks of one job and one attempt number on one task manager: starts them, stops them, publishes their output.
+//! The executor: starts and cancels a job's local sub-tasks, and publishes their output.
 
 mod checkpoints;
 mod finalization;
@@ -35,10 +35,10 @@ use crate::runtime::watermark_group::{AlignedSubtask, SharedGroup};
 
 pub use crate::runtime::event::{CollectedRecords, ExecutorEvent};
 
-/// How much mail may wait: only cancellations, of which the first suffices.
+/// Capacity of a task's mailbox. It can be small, because one pending cancellation suffices.
 const MAILBOX_CAPACITY: usize = 4;
 
-/// Passes an attempt's states on, and remembers the last.
+/// Reports an attempt's state changes and remembers the latest.
 struct Reporter {
     attempt: ExecutionAttemptId,
     last: Mutex<Option<ExecutorEvent>>,
@@ -60,7 +60,7 @@ impl Reporter {
     }
 
     fn send(&self, event: ExecutorEvent) {
-        // Nobody listens any more: the executor is being dropped.
+        // Sending fails only while the executor is being dropped.
         let _ = self.events.send(event);
     }
 }
@@ -83,7 +83,7 @@ struct PreparedTask {
 
 /// All sub-tasks of one job and one attempt number on one task manager.
 ///
-/// Dropping it cancels them.
+/// Dropping the executor cancels its sub-tasks.
 pub struct Executor {
     job: JobId,
     flow: Arc<Flow>,
@@ -94,28 +94,28 @@ pub struct Executor {
     clock: ProcessingClock,
     async_pool: Arc<AsyncPool>,
     wirings: BTreeMap<AttemptNumber, Arc<Wiring>>,
-    /// By name: sources whose watermarks are kept close to each other.
+    /// Watermark alignment groups, by attempt number and name.
     groups: BTreeMap<(AttemptNumber, String), SharedGroup>,
     tasks: BTreeMap<ExecutionAttemptId, RunningTask>,
-    /// None: the job takes no checkpoints. An error: it cannot.
+    /// `Ok(None)` if checkpointing is disabled; `Err` if the storage cannot be opened.
     checkpointing: Result<Option<Checkpointing>, Failure>,
     writers: BTreeMap<AttemptNumber, SnapshotWriter>,
-    /// What the job starts from before it has a checkpoint.
+    /// The savepoint to restore until the job has a checkpoint.
     savepoint: Option<SavepointRestore>,
     savepoint_source: Option<SavepointSource>,
     state: StateBackend,
-    /// Where state on disk is, and the memory for it.
+    /// Folder for on-disk state.
     state_folder: PathBuf,
     state_memory_bytes: u64,
-    /// Each thread of a task, and of a writer of snapshots, holds it until its end.
+    /// Held by each task thread and snapshot writer thread until it exits.
     threads: WaitGroup,
 }
 
 impl Executor {
-    /// An executor without tasks.
+    /// Creates an executor without tasks.
     ///
-    /// `events` must be drained by another thread than the one that calls `deploy`, or have room for four events an
-    /// attempt: reports wait for room.
+    /// Reports block while `events` is full. Drain it on a thread that does not call `deploy`, or give it capacity for
+    /// four events per attempt.
     pub fn new(
         job: JobId,
         flow: Arc<Flow>,
@@ -148,8 +148,8 @@ impl Executor {
         }
     }
 
-    /// Has tasks that are deployed from now on take checkpoints, if the job's settings say so. They fail when the place
-    /// for checkpoints is none that this program can use.
+    /// Sets checkpointing for tasks deployed later; `None` disables it. The tasks fail if this program cannot use the
+    /// checkpoint storage.
     #[must_use]
     pub fn with_checkpoints(self, settings: Option<&CheckpointSettings>) -> Self {
         let open = |settings| Checkpointing::open(settings, self.job);
@@ -157,7 +157,7 @@ impl Executor {
         Self { checkpointing, ..self }
     }
 
-    /// Keeps copies of the state in this folder of the machine's own, and reads them first.
+    /// Keeps copies of checkpointed state in a local folder, and prefers them on restore.
     #[must_use]
     pub fn with_local_state(mut self, folder: Option<&Path>) -> Self {
         if let Ok(Some(checkpointing)) = &mut self.checkpointing {
@@ -167,33 +167,33 @@ impl Executor {
         self
     }
 
-    /// Has tasks that are deployed from now on go by this clock.
+    /// Sets the processing-time clock for tasks deployed later.
     #[must_use]
     pub fn with_clock(self, clock: ProcessingClock) -> Self {
         Self { clock, ..self }
     }
 
-    /// Has tasks that are deployed without a checkpoint start from a savepoint.
+    /// Sets the savepoint that tasks restore when deployed without a checkpoint.
     #[must_use]
     pub fn with_savepoint(self, savepoint: Option<&SavepointRestore>) -> Self {
         Self { savepoint: savepoint.cloned(), ..self }
     }
 
-    /// Has tasks that are deployed from now on keep their state in this back-end: below this folder, if on disk, and in
-    /// this much memory for all tasks of the job on this task manager.
+    /// Sets the state back-end for tasks deployed later. On-disk state goes under `folder`. All of the job's tasks on
+    /// this task manager share `memory_bytes`.
     #[must_use]
     pub fn with_state(self, state: StateBackend, folder: &Path, memory_bytes: u64) -> Self {
         Self { state, state_folder: folder.to_owned(), state_memory_bytes: memory_bytes, ..self }
     }
 
-    /// Has the threads of tasks that are deployed from now on, and of those who write their snapshots, hold this until
-    /// their end, which comes after the report of it: what a task has open is closed then, and its state on disk deleted.
+    /// Sets a wait group that later task threads and snapshot writers hold until they exit. A task thread exits after
+    /// its terminal report, once its resources are closed and its on-disk state is deleted.
     #[must_use]
     pub fn with_threads(self, threads: WaitGroup) -> Self {
         Self { threads, ..self }
     }
 
-    /// Starts the named attempts; one already known is not started again, its state is reported again.
+    /// Starts the deployment's attempts. For a known attempt, only repeats its latest report.
     pub fn deploy(&mut self, deployment: &JobDeployment) {
         let mut prepared = Vec::new();
         for &attempt in &deployment.start {
@@ -207,7 +207,7 @@ impl Executor {
         }
     }
 
-    /// What all have before the first one runs.
+    /// Creates a task's mailbox and joins its alignment group. All tasks are prepared before any starts.
     fn prepare(&mut self, attempt: ExecutionAttemptId) -> PreparedTask {
         let (mailbox, mails) = bounded(MAILBOX_CAPACITY);
         let mailbox = Arc::new(mailbox);
@@ -283,15 +283,15 @@ impl Executor {
         }
     }
 
-    /// Stops the named attempts, even while they wait for input or output; unknown ones are ignored.
+    /// Cancels attempts, even if they are blocked on input or output. Ignores unknown attempts.
     pub fn cancel(&mut self, attempts: &[ExecutionAttemptId]) {
         for task in attempts.iter().filter_map(|attempt| self.tasks.get(attempt)) {
-            // Full: a cancellation waits there already. Disconnected: the task has ended.
+            // Full: a cancellation is already pending. Disconnected: the task has ended.
             let _ = task.mailbox.try_send(Mail::Cancel);
         }
     }
 
-    /// How far the tasks have come, now and later.
+    /// Returns a live view of the tasks' progress.
     #[must_use]
     pub fn watch(&self) -> ProgressWatch {
         self.progress.clone()

@@ -5,12 +5,11 @@ use std::sync::{Arc, Weak};
 
 use crossbeam_channel::Sender;
 
-/// Message of the executor, or of another thread, to a sub-task.
+/// A message to a sub-task from the executor or another thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mail {
-    /// The sub-task is to stop.
     Cancel,
-    /// The result or notice that an operator waits for has come.
+    /// A result or notification for an operator has arrived.
     Wake,
 }
 
@@ -20,7 +19,7 @@ pub(crate) enum Mail {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TaskWaker {
     mailbox: Weak<Sender<Mail>>,
-    /// Whether the mailbox has a wake-up. One is the most, so that a cancellation has room.
+    /// Whether a wake-up is queued. At most one is, so a cancellation always fits.
     waiting: Arc<AtomicBool>,
 }
 
@@ -29,7 +28,7 @@ impl TaskWaker {
         Self { mailbox: Arc::downgrade(mailbox), waiting: Arc::default() }
     }
 
-    /// Wakes the task, which then sees what the caller did before.
+    /// Wakes the task. The caller's earlier writes are visible to the woken task.
     pub(crate) fn wake(&self) {
         if self.waiting.swap(true, Ordering::AcqRel) {
             return;
@@ -40,7 +39,7 @@ impl TaskWaker {
         }
     }
 
-    /// Allows the next wake-up: the task has taken this one.
+    /// Marks the queued wake-up as consumed, which allows the next.
     pub(crate) fn woken(&self) {
         self.waiting.swap(false, Ordering::AcqRel);
     }

@@ -1,4 +1,4 @@
-//! The data flow at work: tasks on their threads, the channels between them, sources, sinks, and the executor role.
+//! The data flow runtime: task threads, channels, sources, sinks and the executor role.
 
 pub mod any_batch;
 pub(crate) mod any_path;

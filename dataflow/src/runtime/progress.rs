@@ -3,16 +3,16 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// How far an executor has come.
+/// An executor's record counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Progress {
     /// Records that sources emitted.
     pub records_in: u64,
-    /// Records that sinks took.
+    /// Records that sinks received.
     pub records_out: u64,
 }
 
-/// A view of an executor's progress that waits for no task.
+/// A view of an executor's progress that never blocks on a task.
 #[derive(Debug, Clone, Default)]
 pub struct ProgressWatch(Arc<Mutex<Vec<Arc<ProgressCounters>>>>);
 
@@ -34,7 +34,7 @@ impl ProgressWatch {
     }
 }
 
-/// The counts of one task, alone on their cache lines. Only the task's thread writes them.
+/// One task's counts, aligned to avoid false sharing. Only the task's thread writes them.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub(crate) struct ProgressCounters {

@@ -1,4 +1,4 @@
-//! Whether a task manager has started this process as an executor.
+//! Tracks whether a task manager started this process as an executor.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,29 +1,29 @@
-//! The only place where the data flow starts threads: each has a name and a kind that says what its end means.
+//! Starts the data flow's threads, each with a name and a kind.
 
 use std::io;
 use std::thread::JoinHandle;
 
-/// What a thread is for, and so what its failure means.
+/// A thread's purpose, which determines the effect of its failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TaskKind {
-    /// A sub-task; it catches panics and reports its own end.
+    /// A sub-task, which catches panics and reports its terminal state.
     Subtask,
-    /// A reader or writer of a data connection; its end fails the connection's channels.
+    /// A data connection's reader or writer. Its exit fails the connection's channels.
     Connection,
-    /// Control of this process; its end ends the process.
+    /// A control thread that this process needs in order to work.
     Control,
 }
 
 /// Starts a thread.
 ///
 /// # Errors
-/// The operating system has none left.
+/// The operating system cannot create a thread.
 pub fn spawn<F>(kind: TaskKind, name: &str, body: F) -> io::Result<JoinHandle<()>>
 where
     F: FnOnce() + Send + 'static,
 {
     tracing::trace!(?kind, name, "start thread");
-    // A NUL byte, which a user's operator name may have, is not allowed in a thread's name.
+    // An operator name may contain NUL, which thread names must not.
     let name = name.replace('\0', " ");
     std::thread::Builder::new().name(name).spawn(body)
 }

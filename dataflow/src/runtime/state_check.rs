@@ -1,4 +1,4 @@
-//! Whether a program can go on with the state in a savepoint: asked by its client, before there is a job.
+//! The client's check, before submission, that a program can restore a savepoint.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -20,15 +20,14 @@ use crate::runtime::network::NoNetwork;
 use crate::runtime::network::wiring::Wiring;
 use crate::runtime::task::{RestoreSource, StatePlace, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
 
-/// Asks every operator whether it can read the state that a savepoint has for it, of which a sample is decoded: one key
-/// group of each state, and some of the values of whole sub-tasks.
+/// Checks that every operator can read its state in a savepoint. Decodes a sample: one key group of each keyed state,
+/// and some non-keyed values.
 ///
-/// Keyed functions are opened for it, as only they know which states they have; no record is processed, and neither
-/// sources nor sinks are opened. Blocks, and must not be called inside an asynchronous runtime.
+/// Opens keyed functions, because only they know their states. Processes no records and opens no sources or sinks.
+/// Blocks, so it must not be called inside an asynchronous runtime.
 ///
 /// # Errors
-/// One cannot: the failure with which the job would end when its sub-tasks start. It names operator, state, both types and
-/// the reason.
+/// Returns the failure that the job would hit at start-up. It names the operator, the state, both types and the reason.
 pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<(), Failure> {
     let source = SavepointSource::open(restore).map_err(|error| checkpoint_failure(&error))?;
     for vertex in &flow.graph().vertices {
@@ -43,13 +42,13 @@ pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<(
             restore: Some(RestoreSource { earlier, storage: source.storage.clone(), origin: Origin::Sample }),
         };
         let setup = TaskSetup::open(&context(flow, vertex), resources)?;
-        // A function that panics here may want what is there only where the job is to run.
+        // Ignore panics: the function may need resources that exist only where the job runs.
         catch_unwind(AssertUnwindSafe(|| flow.check_state(&setup))).unwrap_or(Ok(()))?;
     }
     Ok(())
 }
 
-/// The first sub-task of a vertex, alone, with all key groups, so that it takes any sample.
+/// Builds a stand-alone context for a vertex's first sub-task. It owns all key groups, so it accepts any sample.
 fn context(flow: &Arc<Flow>, vertex: &JobVertex) -> TaskContext {
     let first = ExecutionVertexId { vertex: vertex.id, subtask: SubtaskIndex(0) };
     let (mailbox, mails) = bounded(1);

@@ -1,4 +1,4 @@
-//! A group of sources in one process whose watermarks are kept close to each other: who waits, and who wakes whom.
+//! Watermark alignment within one process: pauses and wakes the splits of a group's sources.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use crate::engine::watermark_groups::{MemberId, Pace, WatermarkGroup};
 use crate::record::Timestamp;
 use crate::runtime::mailbox::TaskWaker;
 
-/// A group that the sub-tasks of one executor share.
+/// An alignment group shared by one executor's sub-tasks.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SharedGroup(Arc<Mutex<State>>);
 
@@ -19,7 +19,7 @@ struct State {
     members: BTreeMap<MemberId, Contact>,
 }
 
-/// How a member learns that it may go on.
+/// The handles for resuming a paused member.
 #[derive(Debug, Clone)]
 struct Contact {
     paused: Arc<AtomicBool>,
@@ -49,7 +49,7 @@ impl State {
     }
 }
 
-/// One of a group: a split that is read, or a sub-task that has none yet. Dropping it takes it out of the group.
+/// A group member: an open split, or a sub-task awaiting splits. Dropping the member removes it from the group.
 #[derive(Debug)]
 pub(crate) struct GroupMember {
     group: SharedGroup,
@@ -59,17 +59,17 @@ pub(crate) struct GroupMember {
 }
 
 impl GroupMember {
-    /// Whether it has to wait; its task is woken when it may go on.
+    /// Returns whether the member is paused. Its task is woken when it resumes.
     #[inline]
     pub(crate) fn is_paused(&self) -> bool {
         self.paused.load(Ordering::Acquire)
     }
 
-    /// Tells the others how far event time has come here, and learns whether it may go on.
+    /// Reports the member's watermark, which may pause this member or resume others.
     pub(crate) fn report(&self, watermark: Timestamp) {
         let mut state = self.group.lock();
         let released = state.group.advance(self.id, watermark);
-        // Who has to wait already is paused already.
+        // A paused member stays paused until the group releases it.
         if !self.is_paused() {
             let pause = state.group.pace(self.id, self.drift_max) == Pace::Pause;
             self.paused.store(pause, Ordering::Release);
@@ -77,7 +77,7 @@ impl GroupMember {
         state.release(&released);
     }
 
-    /// Whether others need not wait for it.
+    /// Sets the member's idleness. Idle members do not hold back the group.
     pub(crate) fn set_idle(&self, idle: bool) {
         let mut state = self.group.lock();
         let released = state.group.set_idle(self.id, idle);
@@ -96,29 +96,29 @@ impl Drop for GroupMember {
 
 /// A sub-task that reads splits of a group's source.
 ///
-/// It is made before any sub-task of the group runs, so that none is far ahead before another has begun.
+/// Created before any of the group's sub-tasks runs, so none can get far ahead during start-up.
 pub(crate) struct AlignedSubtask {
     group: SharedGroup,
     drift_max: Timestamp,
     waker: TaskWaker,
-    /// Stands for the splits that are on their way while none is open.
+    /// A placeholder for expected splits while none is open.
     awaited: GroupMember,
     awaits_splits: Cell<bool>,
 }
 
 impl AlignedSubtask {
-    /// A sub-task whose splits are not ahead of the group's lowest watermark by more than `drift_max` milliseconds.
+    /// Joins `group`. Splits pause when more than `drift_max` milliseconds ahead of the group's lowest watermark.
     pub(crate) fn new(group: &SharedGroup, drift_max: Timestamp, waker: TaskWaker) -> Self {
         let awaited = group.join(drift_max, waker.clone());
         Self { group: group.clone(), drift_max, waker, awaited, awaits_splits: Cell::new(true) }
     }
 
-    /// Reading of a split begins.
+    /// Adds a newly opened split to the group.
     pub(crate) fn open_split(&self) -> GroupMember {
         self.group.join(self.drift_max, self.waker.clone())
     }
 
-    /// Whether no split is open, but some are on their way.
+    /// Sets whether the sub-task has no open split but expects more.
     pub(crate) fn set_awaits_splits(&self, awaits_splits: bool) {
         if self.awaits_splits.replace(awaits_splits) != awaits_splits {
             self.awaited.set_idle(!awaits_splits);

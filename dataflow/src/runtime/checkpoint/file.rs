@@ -1,4 +1,4 @@
-//! The bytes that one checkpoint adds: held back while they are few, else one file for all sub-tasks of the process.
+//! The data that a checkpoint adds. Small state stays inline; the process's sub-tasks share one file for the rest.
 
 use bytes::Bytes;
 use crc32fast::Hasher;
@@ -8,32 +8,32 @@ use tidemill_storage::{JobStorage, StateWriter};
 
 use super::Error;
 
-/// How much is written at a time.
+/// Buffer size that triggers a write.
 const WRITE_BYTES: usize = 1024 * 1024;
 
-/// The state of a sub-task up to this size stands in the checkpoint's metadata, as Flink's `fs.memory-threshold` does:
-/// a file would cost more than it holds.
+/// Largest sub-task state stored inline in the checkpoint's metadata, like Flink's `fs.memory-threshold`. Smaller state
+/// is not worth a file's overhead.
 pub(super) const INLINE_BYTES_MAX: usize = 1024;
 
-/// The file of one checkpoint and process; it comes into being with the first state that is too large to stand inline.
+/// One process's file for a checkpoint, created when the first state is too large to inline.
 pub(super) struct CheckpointFile {
     storage: JobStorage,
-    /// The path of the first file of its kind; others follow, numbered.
+    /// Path of the first file. Later files append their number.
     stem: String,
     number: u32,
     path: String,
     writer: Option<StateWriter>,
-    /// Something has to be in it, however little state there is: the leader looks whether it has the same folder.
+    /// Whether to create the file even for small state. The leader uses it to verify that the folder is shared.
     shown: bool,
 }
 
 impl CheckpointFile {
-    /// `process` tells this process from every other one that ever takes part in a checkpoint of the job.
+    /// Prepares a checkpoint's file. `process` must be unique among all processes that ever checkpoint this job.
     pub(super) fn new(storage: JobStorage, checkpoint: CheckpointId, process: &str) -> Self {
         Self::of(storage, format!("{checkpoint}/{process}"), 0)
     }
 
-    /// The file of what a sub-task leaves at the end of its input, which belongs to no checkpoint.
+    /// Prepares the file for a sub-task's final snapshot, which belongs to no checkpoint.
     pub(super) fn last(storage: JobStorage, name: &str) -> Self {
         Self::of(storage, format!("last/{name}"), 0)
     }
@@ -43,27 +43,27 @@ impl CheckpointFile {
         Self { storage, stem, number, path, writer: None, shown: false }
     }
 
-    /// The same; it comes into being in any case.
+    /// Sets whether to create the file even for small state.
     pub(super) fn showing(self, shown: bool) -> Self {
         Self { shown, ..self }
     }
 
-    /// Whether the next bytes must be in it.
+    /// Returns whether the next bytes must go to the file instead of staying inline.
     pub(super) fn is_wanted(&self) -> bool {
         self.shown && self.writer.is_none()
     }
 
-    /// Another file of the same checkpoint and process, after this one.
+    /// Returns the next file of the same checkpoint and process.
     pub(super) fn next(&self) -> Self {
         Self::of(self.storage.clone(), self.stem.clone(), self.number + 1)
     }
 
-    /// A file of the same checkpoint and process that holds one file of a sub-task's store.
+    /// Returns a sibling file for one file of a sub-task's store.
     pub(super) fn beside(&self, ExecutionVertexId { vertex, subtask }: ExecutionVertexId, name: &str) -> Self {
         Self::of(self.storage.clone(), format!("{}-{vertex}-{subtask}-{name}", self.stem), 0)
     }
 
-    /// Writes the whole file, durably; answers its path.
+    /// Writes the whole file durably and returns its path.
     pub(super) async fn write_whole(mut self, bytes: Bytes) -> Result<String, Error> {
         self.write(bytes).await?;
         let path = self.path.clone();
@@ -71,7 +71,7 @@ impl CheckpointFile {
         Ok(path)
     }
 
-    /// Where the next range would begin.
+    /// Returns the offset of the next range.
     fn position(&self) -> u64 {
         self.writer.as_ref().map_or(0, StateWriter::position)
     }
@@ -84,7 +84,7 @@ impl CheckpointFile {
         Ok(writer.write(bytes).await?)
     }
 
-    /// Makes durable what was written.
+    /// Makes the written bytes durable.
     pub(super) async fn finish(self) -> Result<(), Error> {
         if let Some(writer) = self.writer {
             writer.finish().await?;
@@ -93,28 +93,28 @@ impl CheckpointFile {
     }
 }
 
-/// The range that one sub-task adds.
+/// The byte range that one sub-task adds to the file.
 pub(super) struct Range {
     begin: u64,
     length: u64,
     buffer: Vec<u8>,
     hasher: Hasher,
-    /// Whether the beginning is in the file already.
+    /// Whether part of the range is already in the file.
     spilled: bool,
 }
 
 impl Range {
-    /// An empty range at the end of the file.
+    /// Starts an empty range at the end of the file.
     pub(super) fn begin(file: &CheckpointFile) -> Self {
         Self { begin: file.position(), length: 0, buffer: Vec::new(), hasher: Hasher::new(), spilled: false }
     }
 
-    /// The end of the buffer, to be appended to; then call [`settle`](Self::settle).
+    /// Returns the buffer. Call [`settle`](Self::settle) after appending.
     pub(super) fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.buffer
     }
 
-    /// How many bytes the range has, those in the buffer among them.
+    /// Returns the length in bytes, including buffered bytes.
     pub(super) fn length(&self) -> u64 {
         self.length + u64::try_from(self.buffer.len()).unwrap_or(u64::MAX)
     }
@@ -132,7 +132,7 @@ impl Range {
         file.write(Bytes::from(std::mem::take(&mut self.buffer))).await
     }
 
-    /// The handle of the range; none of an empty one.
+    /// Ends the range and returns its handle, or `None` if the range is empty.
     pub(super) async fn end(mut self, file: &mut CheckpointFile) -> Result<Option<StateHandle>, Error> {
         if !self.spilled && self.buffer.len() <= INLINE_BYTES_MAX {
             return Ok((!self.buffer.is_empty()).then_some(StateHandle::Inline(self.buffer)));

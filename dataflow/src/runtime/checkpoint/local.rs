@@ -1,5 +1,5 @@
-//! The copies of state that this process leaves on its machine, for the one that is started again here: kept as long as the
-//! checkpoints that they are of, or as a later one builds on them.
+//! Local copies of state, for an executor that restarts on this machine. A copy is retained while its checkpoint, or a
+//! later one, needs it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,11 +7,11 @@ use tidemill_model::checkpoint::{StateHandle, SubtaskState};
 use tidemill_model::id::CheckpointId;
 use tidemill_storage::LocalCopy;
 
-/// What is kept on this machine, if anything is.
+/// Tracks this machine's copies, if local copies are enabled.
 pub(super) struct LocalCopies {
     copy: Option<LocalCopy>,
     process: String,
-    /// What each acknowledged checkpoint consists of, from the newest completed one on.
+    /// Files of each acknowledged checkpoint, starting with the latest completed one.
     paths: BTreeMap<CheckpointId, BTreeSet<String>>,
 }
 
@@ -27,7 +27,7 @@ impl LocalCopies {
         }
     }
 
-    /// Older checkpoints are of no use any more, whichever process they are of.
+    /// Removes unreferenced copies of older checkpoints, including those of other processes.
     pub(super) fn completed(&mut self, checkpoint: CheckpointId) {
         let Some(copy) = &self.copy else { return };
         self.paths.retain(|id, _| *id >= checkpoint);

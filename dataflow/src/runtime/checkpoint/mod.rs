@@ -1,4 +1,4 @@
-//! Checkpoints inside an executor: how tasks hear of them, what they leave, who writes it, and how they start from it.
+//! Checkpointing inside an executor: notifying tasks, writing their snapshots and restoring state.
 //!
 //! ```text
 //! agent --trigger--> Notices --> source task -- barrier in band --> every task of the chain, operator by operator
@@ -38,14 +38,14 @@ pub(crate) use savepoint::SavepointSource;
 pub(crate) use text::KeptText;
 pub(crate) use writer::{Message, SnapshotWriter};
 
-/// How the executors of a job take checkpoints, and where they keep them.
+/// A job's checkpoint settings and storage.
 #[derive(Clone)]
 pub(crate) struct Checkpointing {
     pub(crate) settings: CheckpointSettings,
     pub(crate) storage: JobStorage,
 }
 
-/// Why state cannot be kept or had back.
+/// An error in writing or restoring state.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error(transparent)]
@@ -96,7 +96,7 @@ pub(crate) enum Error {
     Store(String),
     #[error("keep the first {length} bytes of {path}: {source}")]
     Text { path: PathBuf, length: u64, source: std::io::Error },
-    #[error("keep the text of a staged file: nobody waits for it any more")]
+    #[error("copy staged file: cancelled")]
     GivenUp,
     #[error(
         "use state.backend.type = rocksdb: this program was built without it; build it with the feature `rocksdb` of the \
@@ -107,7 +107,7 @@ pub(crate) enum Error {
 }
 
 impl Error {
-    /// What sort of failure it is for a task: what may be better another time is tried again.
+    /// Classifies the error as a task failure. Transient errors get a kind that is retried.
     pub(crate) fn kind(&self) -> FailureKind {
         match self {
             Self::Storage(error) if error.is_transient() => FailureKind::Io,
@@ -130,7 +130,7 @@ impl Error {
     }
 }
 
-/// A state, for people.
+/// Displays a state's id in messages.
 #[derive(Debug, Clone)]
 pub(crate) struct StateName(pub(crate) StateId);
 
@@ -141,17 +141,17 @@ impl fmt::Display for StateName {
 }
 
 impl Checkpointing {
-    /// The checkpoints of a job.
+    /// Opens a job's checkpoint storage.
     ///
     /// # Errors
-    /// The folder's URL is none that this program can use.
+    /// The folder's URL is invalid or unsupported by this program.
     pub(crate) fn open(settings: &CheckpointSettings, job: JobId) -> Result<Self, Error> {
         let storage = CheckpointStorage::open(&settings.directory)?.job(job);
         Ok(Self { settings: settings.clone(), storage })
     }
 }
 
-/// What waits for the storage on the calling thread.
+/// Builds a runtime for blocking on storage operations in the calling thread.
 fn waiting_runtime() -> Result<tokio::runtime::Runtime, Error> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Error::Start)
 }
@@ -159,34 +159,34 @@ fn waiting_runtime() -> Result<tokio::runtime::Runtime, Error> {
 /// One state of a sub-task, for a snapshot.
 pub(crate) struct StatePart {
     pub(crate) id: StateId,
-    /// The types that it is made of.
+    /// Names of the state's component types.
     pub(crate) types: Vec<String>,
-    /// What it is; none: a value of the whole sub-task.
+    /// `None` for non-keyed state.
     pub(crate) shape: Option<StateShape>,
     pub(crate) content: Content,
 }
 
-/// What is kept of a state.
+/// A state's content in a snapshot.
 pub(crate) enum Content {
     /// Values by key.
     Keyed(Box<dyn FrozenState>),
-    /// One value of the whole sub-task.
+    /// A non-keyed value.
     Value(Box<dyn FrozenValue>),
-    /// A value of the whole sub-task that names a file of the job, and what the file begins with: it goes with the job, and
-    /// a snapshot that may outlive the job has the text itself, which is copied first.
+    /// A non-keyed value that names a file of the job, and that file's prefix. The file is removed with the job. A
+    /// snapshot that may outlive the job first copies the text.
     File(Box<dyn FrozenValue>, FileText, Option<KeptText>),
-    /// What was in flight to the sub-task, as it is on the wire.
+    /// The sub-task's in-flight input, in wire form.
     InFlight(Bytes),
 }
 
-/// The beginning of a file, which never changes.
+/// An immutable prefix of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FileText {
     pub(crate) path: PathBuf,
     pub(crate) length: u64,
 }
 
-/// The checkpoints of one sub-task: what it hears, and where it leaves its snapshots.
+/// A sub-task's handles for writing snapshots and reporting on checkpoints.
 #[derive(Clone)]
 pub(crate) struct TaskCheckpoints {
     pub(crate) checkpointing: Checkpointing,
@@ -195,9 +195,9 @@ pub(crate) struct TaskCheckpoints {
 }
 
 impl TaskCheckpoints {
-    /// Tells the leader something.
+    /// Sends a report to the leader.
     pub(crate) fn report(&self, report: CheckpointReport) {
-        // Nobody listens any more: the executor is being dropped.
+        // Sending fails only while the executor is being dropped.
         let _ = self.events.send(ExecutorEvent::Checkpoint(report));
     }
 }

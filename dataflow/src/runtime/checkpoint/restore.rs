@@ -1,4 +1,4 @@
-//! What a sub-task starts from: snapshots of the sub-tasks whose work it goes on with, of a checkpoint or a savepoint.
+//! Restores a sub-task from its predecessors' snapshots in a checkpoint or savepoint.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -23,49 +23,49 @@ mod files;
 
 pub(crate) use files::EarlierFile;
 
-/// Up to which size what a handle stands for is read at once and kept; of what is larger, a part at a time.
+/// Largest handle that is read whole and cached. Larger handles are read part by part.
 const WHOLE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
-/// How many files of a store are read at once, each of which is in memory meanwhile.
+/// Number of store files fetched concurrently. Each is held in memory during the fetch.
 #[cfg(feature = "rocksdb")]
 const FETCHED_AT_ONCE: usize = 4;
 
 /// A snapshot of an earlier sub-task.
 #[derive(Debug, Clone)]
 pub(crate) struct EarlierState {
-    /// Which sub-task of its vertex it was, and how many there were.
+    /// The earlier sub-task's index within its vertex.
     pub(crate) subtask: u32,
     pub(crate) parallelism: u32,
     pub(crate) state: SubtaskState,
 }
 
-/// Where the state comes from that a sub-task starts from.
+/// The source of restored state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     /// A checkpoint of the job itself.
     Checkpoint,
-    /// A savepoint: perhaps of another program.
+    /// A savepoint, possibly from another program.
     Savepoint,
-    /// The same, of which the smallest part of each keyed state is read, to see whether it can be.
+    /// A savepoint under a compatibility check. Only the smallest section of each keyed state is read.
     Sample,
 }
 
-/// A snapshot with its table of contents.
+/// A snapshot with its decoded index.
 struct Snapshot {
     subtask: u32,
-    /// How many sub-tasks its vertex had.
+    /// The vertex's parallelism at the time of the snapshot.
     parallelism: u32,
     index: SnapshotIndex,
     handles: Vec<StateHandle>,
-    /// What was read so far, by handle.
+    /// Cached bytes, by handle index.
     read: RefCell<BTreeMap<u32, Bytes>>,
 }
 
 impl Snapshot {
-    /// Where a state lies that is this now.
+    /// Locates a state and checks it against `wanted`. Returns `None` if the snapshot lacks the state.
     ///
     /// # Errors
-    /// It was something that cannot become this, or of other types in the form that says nothing of them.
+    /// The shape is incompatible, or the types differ and the state is in wire form, which is not self-describing.
     fn content(&self, id: &StateId, wanted: StateType<'_>) -> Result<Option<(Form, &ContentIndex)>, Error> {
         let Some(state) = self.index.state(id) else { return Ok(None) };
         let StateType { types, shape } = wanted;
@@ -77,7 +77,8 @@ impl Snapshot {
             let new = Box::new(new.clone());
             return Err(Error::Shape { state: StateName(id.clone()), old, new });
         }
-        // What is first of some says what the shape does. The files of a store are taken as they are.
+        // Skip a first type name that only repeats the shape. Store files are reused unchanged, so all names must
+        // match.
         let stored = matches!(state.content, ContentIndex::Stored(_));
         let first = usize::from(!stored && StateShape::of_types(&state.types).is_some());
         if state.form == Form::Wire && state.types.get(first..) != owned(types).get(first..) {
@@ -87,36 +88,35 @@ impl Snapshot {
     }
 }
 
-/// The snapshots that a sub-task starts from.
+/// The snapshots from which a sub-task restores.
 ///
-/// State by key is taken from all of them, by key group. Values of whole sub-tasks are shared out: each has one new owner.
+/// Keyed state is read from all snapshots, by key group. Each non-keyed value goes to exactly one new sub-task.
 pub(crate) struct Restored {
     storage: JobStorage,
     snapshots: Vec<Snapshot>,
-    /// This sub-task, and how many there are.
+    /// Index of the restoring sub-task.
     subtask: u32,
     parallelism: u32,
     origin: Origin,
-    /// Whether what is in the stores of earlier sub-tasks comes with the store of this one.
+    /// Whether state in earlier stores is restored through this sub-task's store.
     store_is_open: Cell<bool>,
 }
 
-/// The store of a sub-task that this one goes on with, or a part of it.
+/// An earlier sub-task's store, which this sub-task restores in whole or in part.
 #[cfg(feature = "rocksdb")]
 pub(crate) struct EarlierStore<'a> {
-    /// The key groups that it has.
     pub(crate) range: KeyGroupRange,
-    /// The states that it has, by number.
+    /// Each state's number within the store.
     pub(crate) states: BTreeMap<StateId, u32>,
     pub(crate) index: &'a StoreIndex,
     snapshot: &'a Snapshot,
 }
 
 impl Restored {
-    /// Reads the tables of contents.
+    /// Reads the snapshots' indexes.
     ///
     /// # Errors
-    /// One cannot be read.
+    /// An index cannot be read.
     pub(crate) fn open(
         earlier: Vec<EarlierState>,
         storage: &JobStorage,
@@ -126,60 +126,59 @@ impl Restored {
         let open = |EarlierState { subtask, parallelism, state: SubtaskState(handles) }| {
             let index = match handles.first() {
                 Some(handle) => SnapshotIndex::decode(&read(storage, handle)?)?,
-                // It kept no state.
+                // The sub-task had no state.
                 None => SnapshotIndex::default(),
             };
             Ok(Snapshot { subtask, parallelism, index, handles, read: RefCell::default() })
         };
         let snapshots = earlier.into_iter().map(open).collect::<Result<_, Error>>()?;
-        // A sample is taken of what can be read without a store.
+        // Sampling skips state that needs a store.
         let store_is_open = Cell::new(origin == Origin::Sample);
         Ok(Self { storage: storage.clone(), snapshots, subtask, parallelism, origin, store_is_open })
     }
 
-    /// The last snapshot of one sub-task.
+    /// Opens one sub-task's final snapshot.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// The snapshot cannot be read.
     pub(crate) fn of_one(state: SubtaskState, storage: &JobStorage) -> Result<Self, Error> {
         Self::open(vec![EarlierState { subtask: 0, parallelism: 1, state }], storage, (0, 1), Origin::Checkpoint)
     }
 
-    /// Where it comes from.
     pub(crate) fn origin(&self) -> Origin {
         self.origin
     }
 
-    /// How many sub-tasks had a state, if there are more or fewer now.
+    /// Returns a state's earlier parallelism, or `None` if it is unchanged or the state is absent.
     pub(crate) fn other_parallelism(&self, id: &StateId) -> Option<u32> {
         let had = self.snapshots.iter().find(|snapshot| snapshot.index.state(id).is_some())?;
         (had.parallelism != self.parallelism).then_some(had.parallelism)
     }
 
-    /// Whether values of the sub-task of a snapshot are this one's now.
+    /// Returns whether this sub-task inherits the snapshot's non-keyed values.
     fn owns(&self, snapshot: &Snapshot) -> bool {
         snapshot.subtask % self.parallelism.max(1) == self.subtask
     }
 
-    /// What a state was.
+    /// Returns a state's shape, if a snapshot records it.
     pub(crate) fn shape(&self, id: &StateId) -> Option<&StateShape> {
         self.snapshots.iter().find_map(|snapshot| snapshot.index.state(id)?.shape.as_ref())
     }
 
-    /// Which states the snapshots have, those of other operators among them.
+    /// Returns the ids of all states in the snapshots, including those of other operators.
     pub(crate) fn states(&self) -> impl Iterator<Item = &StateId> {
         self.snapshots.iter().flat_map(|snapshot| &snapshot.index.states).map(|state| &state.id)
     }
 
-    /// Whether all of them had come to the end of their input.
+    /// Returns whether all earlier sub-tasks had reached the end of their input.
     pub(crate) fn finished(&self) -> bool {
         !self.snapshots.is_empty() && self.snapshots.iter().all(|snapshot| snapshot.index.finished)
     }
 
-    /// Shows the sections of a keyed state in these key groups, of so many, of which one at a time is in memory.
+    /// Passes a keyed state's sections in `range` to `take`, loading one at a time.
     ///
     /// # Errors
-    /// They cannot be read, the state was of another kind, or `take` does not understand one.
+    /// A section cannot be read, the state is incompatible, or `take` fails.
     pub(crate) fn sections(
         &self,
         id: &StateId,
@@ -205,7 +204,7 @@ impl Restored {
                 Some((_, ContentIndex::Value(_) | ContentIndex::File(_) | ContentIndex::Store(_))) => {
                     return Err(other_kind(id, "a value of the sub-task", "values by key"));
                 }
-                // They came with the store.
+                // Restored with the store.
                 Some((_, ContentIndex::Stored(_))) if self.store_is_open.get() => {}
                 Some((_, ContentIndex::Stored(_))) => return Err(Error::OtherBackend { state: StateName(id.clone()) }),
                 None => {}
@@ -214,7 +213,7 @@ impl Restored {
         Ok(())
     }
 
-    /// Why a state in the described form could not be read: which types it was of, and which the program wants.
+    /// Builds the error for an undecodable state. For the described form, the error names the old and new types.
     pub(crate) fn unreadable(&self, id: &StateId, types: &[&str], source: crate::record::Error) -> Error {
         let described = |state: &&StateIndex| state.form == Form::Described;
         let old = self.snapshots.iter().filter_map(|snapshot| snapshot.index.state(id)).find(described);
@@ -227,7 +226,7 @@ impl Restored {
         }
     }
 
-    /// The stores of sub-tasks that had some of these key groups; what is in them need not be shown as sections then.
+    /// Returns the earlier stores that overlap `range`. Afterwards, `sections` skips state held in stores.
     #[cfg(feature = "rocksdb")]
     pub(crate) fn stores(&self, range: &KeyGroupRange, max_parallelism: u32) -> Vec<EarlierStore<'_>> {
         self.store_is_open.set(true);
@@ -249,10 +248,10 @@ impl Restored {
         stores.filter(|store| store.range.0.start < range.0.end && range.0.start < store.range.0.end).collect()
     }
 
-    /// Puts the files of a store into a folder that is made for them; waits for it.
+    /// Creates `folder` and downloads a store's files into it. Blocks until done.
     ///
     /// # Errors
-    /// They cannot be read, or not be written there.
+    /// A file cannot be read or written.
     #[cfg(feature = "rocksdb")]
     pub(crate) fn fetch(&self, store: &EarlierStore<'_>, folder: &std::path::Path) -> Result<(), Error> {
         use futures::{StreamExt, TryStreamExt};
@@ -264,7 +263,7 @@ impl Restored {
             let name = std::path::PathBuf::from(&file.name);
             async move {
                 let handle = handle.ok_or_else(|| beyond(&StateId::store()))?;
-                // A name and no path: nothing is written elsewhere, whoever made the checkpoint.
+                // Use only the file name, so a crafted checkpoint cannot write outside the folder.
                 let name = name.file_name().ok_or_else(|| beyond(&StateId::store()))?;
                 let bytes = self.storage.read(&handle).await?;
                 std::fs::write(folder.join(name), bytes).map_err(Error::StoreFile)
@@ -274,19 +273,19 @@ impl Restored {
         waiting_runtime()?.block_on(fetched.try_collect())
     }
 
-    /// The values of a state, one from each snapshot that has it.
+    /// Returns a state's value from each snapshot that this sub-task inherits.
     ///
     /// # Errors
-    /// They cannot be read, or the state was of another kind.
+    /// A value cannot be read, or the state is incompatible.
     pub(crate) fn values(&self, id: &StateId, types: &[&str]) -> Result<Vec<KeptValue>, Error> {
         self.check_values(id, types)?;
         self.values_of_any_type(id)
     }
 
-    /// The values of a state, one from each snapshot that has it, whoever owns it.
+    /// Returns a state's value from every snapshot, regardless of owner.
     ///
     /// # Errors
-    /// They cannot be read, or the state was of another kind.
+    /// A value cannot be read, or the state is incompatible.
     pub(crate) fn union_values(&self, id: &StateId, types: &[&str]) -> Result<Vec<KeptValue>, Error> {
         self.check_values(id, types)?;
         self.values_of(id, self.snapshots.iter())
@@ -296,10 +295,10 @@ impl Restored {
         self.snapshots.iter().try_for_each(|snapshot| snapshot.content(id, StateType::value(types)).map(|_| ()))
     }
 
-    /// The same, for one who knows the type otherwise.
+    /// Returns the inherited values without a type check, for callers that already know the type.
     ///
     /// # Errors
-    /// They cannot be read, or the state was of another kind.
+    /// A value cannot be read, or the state is keyed.
     pub(crate) fn values_of_any_type(&self, id: &StateId) -> Result<Vec<KeptValue>, Error> {
         self.values_of(id, self.snapshots.iter().filter(|snapshot| self.owns(snapshot)))
     }
@@ -349,7 +348,7 @@ impl Restored {
     }
 }
 
-/// Reads what a handle stands for, verified; waits for it.
+/// Reads and verifies a handle's bytes. Blocks until done.
 fn read(storage: &JobStorage, handle: &StateHandle) -> Result<Bytes, Error> {
     Ok(waiting_runtime()?.block_on(storage.read(handle))?)
 }

@@ -1,4 +1,4 @@
-//! The savepoint that a job's sub-tasks start from while the job has no checkpoint of its own.
+//! Restores from a savepoint until the job has its own checkpoint.
 
 use tidemill_model::id::SubtaskIndex;
 use tidemill_model::job_graph::JobVertex;
@@ -8,7 +8,7 @@ use tidemill_storage::{CheckpointStorage, JobStorage};
 use super::{EarlierState, Error, waiting_runtime};
 use crate::engine::snapshot::SnapshotIndex;
 
-/// A savepoint that was read.
+/// A savepoint's storage and loaded metadata.
 #[derive(Clone)]
 pub(crate) struct SavepointSource {
     pub(crate) storage: JobStorage,
@@ -16,31 +16,31 @@ pub(crate) struct SavepointSource {
 }
 
 impl SavepointSource {
-    /// Reads what the savepoint says of itself; waits for it.
+    /// Reads the savepoint's metadata. Blocks until done.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// The savepoint cannot be read.
     pub(crate) fn open(restore: &SavepointRestore) -> Result<Self, Error> {
         let storage = CheckpointStorage::open_savepoint(&restore.path)?.folder();
         let savepoint = waiting_runtime()?.block_on(storage.read_savepoint())?;
         Ok(Self { storage, savepoint })
     }
 
-    /// What a sub-task goes on with: of vertices that had as many sub-tasks what its own number left, of others the state of
-    /// all, which it shares with its neighbours.
+    /// Returns the snapshots that a sub-task restores. With unchanged parallelism, a vertex contributes only the
+    /// snapshot with the same index. Otherwise it contributes all snapshots, for redistribution.
     ///
     /// # Errors
-    /// Its keys were distributed otherwise.
+    /// The keyed state has a different max parallelism.
     pub(crate) fn of_subtask(&self, vertex: &JobVertex, subtask: SubtaskIndex) -> Result<Vec<EarlierState>, Error> {
         let mut earlier = self.of(vertex)?;
         earlier.retain(|state| state.parallelism != vertex.parallelism || state.subtask == subtask.0);
         Ok(earlier)
     }
 
-    /// The state of a vertex of the program, by the uids of its operators: they may have been in other chains.
+    /// Returns a vertex's snapshots. Matches by operator uid, because chaining may have changed.
     ///
     /// # Errors
-    /// Its keys were distributed otherwise.
+    /// The keyed state has a different max parallelism.
     pub(crate) fn of(&self, vertex: &JobVertex) -> Result<Vec<EarlierState>, Error> {
         let mut earlier = Vec::new();
         for old in self.savepoint.of(&vertex.operators) {
@@ -57,7 +57,7 @@ impl SavepointSource {
         Ok(earlier)
     }
 
-    /// Whether a chain of the savepoint has state by key.
+    /// Returns whether a vertex of the savepoint has keyed state.
     fn has_keys(&self, vertex: &SavepointVertex) -> Result<bool, Error> {
         for handle in vertex.subtasks.iter().filter_map(|subtask| subtask.0.first()) {
             let index = waiting_runtime()?.block_on(self.storage.read(handle))?;

@@ -1,4 +1,4 @@
-//! The files of a sub-task's store in checkpoints: each a file of its own, written once and pointed to by later ones.
+//! Checkpoints a sub-task's store file by file. Each table is written once, and later checkpoints refer to it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,16 +14,16 @@ use super::subtask::Place;
 use crate::engine::snapshot::{ContentIndex, Form, Location, StateId, StateIndex, StoreIndex, StoredFile};
 use crate::state::StoreFiles;
 
-/// How many files are written at once, each of which is in memory meanwhile.
+/// Number of files uploaded concurrently. Each is held in memory during the upload.
 const FILES_AT_ONCE: usize = 2;
 
-/// What RocksDB's tables end with: they never change, and no name is used twice.
+/// Suffix of RocksDB table files. Tables are immutable, and their names are never reused.
 const TABLE: &str = ".sst";
 
-/// What RocksDB needs beside its tables: the list of them, and which one it is.
+/// Prefixes of the other files that RocksDB needs: the manifest and the pointer to it.
 const MANIFEST: [&str; 2] = ["CURRENT", "MANIFEST-"];
 
-/// The files of a store as they are in the checkpoint storage.
+/// A store's files in the checkpoint storage.
 pub(super) struct Kept {
     next_state: u32,
     files: Vec<(String, StateHandle)>,
@@ -60,7 +60,7 @@ async fn write(local: &Path, file: CheckpointFile) -> Result<StateHandle, Error>
 }
 
 impl Kept {
-    /// Their entry in the table of contents; adds their handles to those behind the table.
+    /// Builds the store's index entry and appends the file handles to `handles`.
     pub(super) fn index(&self, handles: &mut Vec<StateHandle>) -> Result<StateIndex, Error> {
         let mut files = Vec::with_capacity(self.files.len());
         for (name, handle) in &self.files {
@@ -77,7 +77,7 @@ impl Kept {
         Ok(StateIndex { id: StateId::store(), types: Vec::new(), shape: None, form: Form::Wire, content })
     }
 
-    /// Where the tables are, for a later snapshot.
+    /// Returns the tables' locations, for reuse by a later snapshot.
     pub(super) fn places(self) -> BTreeMap<String, Place> {
         let place = |(name, handle): (String, StateHandle)| match handle {
             StateHandle::File { path, offset, length, checksum } if name.ends_with(TABLE) => {

@@ -1,5 +1,4 @@
-//! Writes the snapshot of one sub-task: what has changed since the newest checkpoint that it was told of, and pointers to
-//! the rest.
+//! Writes one sub-task's snapshot: the changes since its last notified checkpoint, and references to unchanged state.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -17,20 +16,20 @@ use crate::engine::snapshot::{
 use crate::state::{FrozenState, FrozenValue, LaterFiles};
 use crate::user_error::panic_message;
 
-/// The most ranges of older files that a snapshot may consist of; with more, everything is written anew. It bounds the
-/// checkpoint's metadata and the number of old files that are kept for little.
+/// Most ranges of older files that a snapshot may refer to; beyond this, a full snapshot is written. Bounds the
+/// metadata size and the number of mostly obsolete files retained.
 const OLDER_RANGES_MAX: usize = 32;
 
-/// A key group as a snapshot wrote it: in which version, and where.
+/// A key group's version and location in a snapshot.
 #[derive(Debug, Clone)]
 struct WrittenGroup {
     version: u64,
     keys: u64,
-    /// None: the group has no keys, or stands inline.
+    /// `None` if the group is empty or stored inline.
     place: Option<Place>,
 }
 
-/// A range of a file of the checkpoint storage.
+/// A byte range of a file in the checkpoint storage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) path: String,
@@ -39,32 +38,31 @@ pub(super) struct Place {
     pub(super) checksum: u32,
 }
 
-/// What a snapshot wrote, for a later one to build on.
+/// A snapshot's locations, which a later incremental snapshot may reuse.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Base {
     groups: BTreeMap<(StateId, u32), WrittenGroup>,
-    /// The files of the sub-task's store, by name: none ever changes.
+    /// The store's immutable files, by name.
     files: BTreeMap<String, Place>,
 }
 
-/// When a snapshot was taken.
+/// The point at which a snapshot was taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Occasion {
-    /// At a barrier.
     Barrier(CheckpointKind),
     /// At the end of input.
     End,
 }
 
 impl Occasion {
-    /// Whether state that is in the files of a store is kept as these files. A savepoint is for any back-end, and what is
-    /// left at the end becomes a part of savepoints, too.
+    /// Returns whether state in a store is checkpointed as the store's files. Savepoints must work with any back-end,
+    /// and final snapshots become part of savepoints.
     fn keeps_files(self) -> bool {
         self == Self::Barrier(CheckpointKind::Periodic)
     }
 
-    /// How values are encoded. What is left at the end stays as it is for the program that wrote it: few savepoints have
-    /// some, and every job that ends waits for it.
+    /// Returns the encoding for values. Final snapshots use the program's wire form: few savepoints contain them, and
+    /// every finishing job waits for them.
     fn form(self) -> Form {
         match self {
             Self::Barrier(CheckpointKind::Savepoint) => Form::Described,
@@ -73,7 +71,7 @@ impl Occasion {
     }
 }
 
-/// The snapshot of one sub-task while it is written.
+/// A sub-task's snapshot in progress.
 struct Writing<'a> {
     vertex: ExecutionVertexId,
     occasion: Occasion,
@@ -81,24 +79,24 @@ struct Writing<'a> {
     base: Option<&'a Base>,
     range: Range,
     states: Vec<StateIndex>,
-    /// Groups that are pointed to: which state and entry of its list, and where the group is.
+    /// Reused key groups: index in `states`, index in that state's groups, and location.
     older: Vec<(usize, usize, Place)>,
-    /// Texts of files, and which state each belongs to.
+    /// Copied file texts, each with its index in `states`.
     texts: Vec<(usize, &'a KeptText)>,
     versions: BTreeMap<(StateId, u32), u64>,
-    /// The files of the sub-task's store, if any of these states is in it.
+    /// The store's files; `None` if no state refers to them.
     store: Option<LaterFiles>,
 }
 
-/// Handle 0 is the table of contents, handle 1 what is written now.
+/// Index of the handle for newly written bytes. Handle 0 is the snapshot index.
 const NEW: u32 = 1;
 
-/// Writes the snapshot of a sub-task; answers it and what a later one may build on.
+/// Writes a sub-task's snapshot. Returns it and the base for later snapshots.
 ///
-/// In the described form it is whole, and nothing builds on it: all that it points to would be in the other one.
+/// A snapshot in the described form is always full and is never a base, because checkpoints use the wire form.
 ///
 /// # Errors
-/// It cannot be written, or the user's code panics that encodes it: what was written of the file is of no use then.
+/// Writing fails, or the user's encoding code panics. The partly written file is then unusable.
 pub(super) async fn write(
     vertex: ExecutionVertexId,
     parts: &[StatePart],
@@ -139,7 +137,7 @@ async fn write_parts(
 }
 
 impl Base {
-    /// How many ranges a snapshot of this state would take from older files.
+    /// Counts the ranges of older files that a snapshot of this state would reuse.
     fn reusable(&self, part: &StatePart) -> usize {
         let Content::Keyed(frozen) = &part.content else { return 0 };
         if frozen.stored().is_some() {
@@ -168,7 +166,7 @@ impl<'a> Writing<'a> {
             Content::File(value, _, Some(text)) => {
                 let (form, value) = self.value(&part.id, value.as_ref()).await?;
                 self.texts.push((self.states.len(), text));
-                // Where they are is known when all ranges are.
+                // `end` fills in the pieces once all handles are known.
                 (form, ContentIndex::File(FileIndex { value, pieces: Vec::new() }))
             }
             Content::Value(value) | Content::File(value, _, None) => {
@@ -217,7 +215,7 @@ impl<'a> Writing<'a> {
             let unchanged = self.base.and_then(|base| base.unchanged(id, group.0, version));
             if let Some(WrittenGroup { keys, place: Some(place), .. }) = unchanged {
                 self.older.push((self.states.len(), groups.len(), place.clone()));
-                // The handle and offset are known when all ranges are.
+                // `end` fills in the handle and offset once all ranges are known.
                 let location = Location { handle: 0, offset: 0, length: place.length, checksum: place.checksum };
                 groups.push(GroupIndex { group: group.0, keys: *keys, location });
                 continue;
@@ -238,7 +236,7 @@ impl<'a> Writing<'a> {
 
     async fn end(mut self) -> Result<(SubtaskState, Base), Error> {
         let new = self.range.end(self.file).await?;
-        // Without new bytes the handles of older ranges come directly behind the table of contents.
+        // Without new bytes, the handles of older ranges directly follow the index.
         let mut handles: Vec<StateHandle> = new.iter().cloned().collect();
         for (state, entry, place) in std::mem::take(&mut self.older) {
             let offset = join(&mut handles, place, new.is_some());
@@ -279,7 +277,7 @@ impl<'a> Writing<'a> {
     }
 }
 
-/// What a later snapshot may point to.
+/// Collects the locations that a later snapshot may refer to.
 fn base_of(states: &[StateIndex], versions: &BTreeMap<(StateId, u32), u64>, handles: &[StateHandle]) -> Base {
     let mut base = BTreeMap::new();
     for state in states {
@@ -308,8 +306,8 @@ fn new_location(offset: u64, bytes: &[u8]) -> Location {
     Location { handle: NEW, offset, length, checksum: crc32fast::hash(bytes) }
 }
 
-/// Adds a range of an older file to the handles, as a part of the last one if it follows on it; answers where in the last
-/// handle it begins.
+/// Appends a range of an older file to `handles`, merging it into the last handle if adjacent. Returns the range's
+/// offset within the last handle.
 fn join(handles: &mut Vec<StateHandle>, place: Place, first_is_new: bool) -> u64 {
     let joinable = handles.len() > usize::from(first_is_new);
     if let Some(StateHandle::File { path, offset, length, checksum }) = handles.last_mut().filter(|_| joinable)

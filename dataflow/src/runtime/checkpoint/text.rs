@@ -1,5 +1,4 @@
-//! The text of the files that a sink writes, copied into the checkpoint storage: a snapshot that may outlive the job has
-//! more than their names.
+//! Copies the text of a sink's files into the checkpoint storage, for snapshots that may outlive the job.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -10,31 +9,31 @@ use super::file::{CheckpointFile, Range};
 use super::{Error, FileText};
 use crate::engine::snapshot::Location;
 
-/// How much of a text is in memory at a time, here and when it is read again.
+/// Bytes of text held in memory at a time, when copying and when restoring.
 const PIECE_BYTES: u64 = 4 * 1024 * 1024;
 
-/// A text as it is in the checkpoint storage.
+/// A text's copy in the checkpoint storage.
 #[derive(Debug)]
 pub(crate) struct KeptText {
-    /// None: it is empty.
+    /// `None` for an empty text.
     handle: Option<StateHandle>,
     pieces: Vec<Location>,
 }
 
 impl KeptText {
-    /// Where the pieces are, of which the handle becomes the last one of the snapshot.
+    /// Appends the text's handle to `handles` and returns the pieces' locations.
     pub(super) fn index(&self, handles: &mut Vec<StateHandle>) -> Vec<Location> {
         handles.extend(self.handle.clone());
-        // The table of contents comes before them.
+        // The snapshot index will become handle 0.
         let handle = u32::try_from(handles.len()).unwrap_or(u32::MAX);
         self.pieces.iter().map(|piece| Location { handle, ..*piece }).collect()
     }
 }
 
-/// Copies a text to a file of its own, as long as somebody waits for it: it may be large.
+/// Copies a text to its own file. The text may be large, so `is_awaited` is checked before each piece.
 ///
 /// # Errors
-/// It cannot be read or written, or nobody waits any more.
+/// Reading or writing fails, or `is_awaited` returns false.
 pub(super) async fn keep(
     FileText { path, length }: &FileText,
     mut file: CheckpointFile,

@@ -1,6 +1,6 @@
-//! The thread that writes the snapshots of all sub-tasks of this process, while they go on.
+//! The background thread that writes the snapshots of this process's sub-tasks.
 //!
-//! It hears of all that has come before it writes on: a snapshot that nobody waits for is not written.
+//! The writer scans queued messages before each write, so it skips aborted and superseded checkpoints.
 
 mod staged;
 
@@ -23,32 +23,32 @@ use crate::engine::awaited::Awaited;
 use crate::runtime::event::ExecutorEvent;
 use crate::runtime::spawn::{TaskKind, spawn};
 
-/// How many messages may wait to be heard, and as many to be obeyed: some for each sub-task of a large process, whose
-/// frozen states they hold.
+/// Capacity of the channel, and of the look-ahead queue. Allows several messages per sub-task of a large process.
+/// Queued messages hold frozen state.
 const MESSAGES: usize = 1024;
 
-/// By how much the thread is nicer than tasks.
+/// The writer's nice value, relative to task threads.
 const NICER: i32 = 5;
 
-/// What the writer is told.
+/// A message to the writer.
 pub(crate) enum Message {
-    /// These attempts of this process take part in a checkpoint.
+    /// A checkpoint was triggered for these local attempts.
     Trigger { checkpoint: CheckpointId, kind: CheckpointKind, attempts: Vec<ExecutionAttemptId> },
     /// An attempt's state at a checkpoint's barrier.
     Snapshot { attempt: ExecutionAttemptId, checkpoint: CheckpointId, parts: Vec<StatePart> },
-    /// What an attempt has at the end of its input: its state at every later barrier.
+    /// An attempt's state at the end of input, which is also its state at every later barrier.
     AtEnd { attempt: ExecutionAttemptId, parts: Vec<StatePart> },
-    /// The texts of the files that this names are copied; the attempt adds nothing more to any checkpoint.
+    /// The attempt has copied its files' texts and requests its final snapshot. It joins no further checkpoints.
     Last { attempt: ExecutionAttemptId, texts: Vec<KeptText>, reply: Sender<Result<SubtaskState, Error>> },
-    /// An attempt has ended otherwise.
+    /// An attempt ended without a final snapshot.
     Ended(ExecutionAttemptId),
-    /// A checkpoint is committed: later ones may build on it, and on none before it.
+    /// A checkpoint completed. Later snapshots may build on it, but not on earlier checkpoints.
     Completed(CheckpointId),
-    /// A checkpoint came to nothing.
+    /// A checkpoint was aborted. Its snapshots are discarded.
     Aborted(CheckpointId),
 }
 
-/// Sends to the writer's thread, which ends with the last sender.
+/// A handle to the writer's thread, which ends when the last handle is dropped.
 #[derive(Clone)]
 pub(crate) struct SnapshotWriter {
     messages: Sender<Message>,
@@ -58,11 +58,11 @@ pub(crate) struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// Starts the thread, which holds `threads` until its end: only then the files that it had to write are deleted.
-    /// `process` tells this process from every other one that takes part in the job's checkpoints.
+    /// Starts the thread. It holds `threads` until it ends, so files that it still needs are not deleted. `process`
+    /// must be unique among the processes that checkpoint this job.
     ///
     /// # Errors
-    /// There is no thread left, or the like.
+    /// The thread or its runtime cannot be created.
     pub(crate) fn start(
         checkpointing: Checkpointing,
         process: String,
@@ -82,10 +82,10 @@ impl SnapshotWriter {
         Ok(Self { messages: sender, storage, process, aborted })
     }
 
-    /// Tells the writer something, if there is room.
+    /// Sends a message without blocking.
     ///
     /// # Errors
-    /// The writer is far behind: the message comes back.
+    /// Returns the message if the queue is full.
     pub(crate) fn tell(&self, message: Message) -> Result<(), Message> {
         match self.messages.try_send(message) {
             // Disconnected: the process is being torn down.
@@ -94,7 +94,7 @@ impl SnapshotWriter {
         }
     }
 
-    /// Tells the writer something, and waits for room; the caller is no task.
+    /// Sends a message, blocking while the queue is full. Not for tasks that are still processing records.
     pub(crate) fn tell_waiting(&self, message: Message) {
         if let Message::Aborted(checkpoint) = &message {
             self.aborted.store(checkpoint.0, Ordering::Relaxed);
@@ -107,12 +107,12 @@ impl SnapshotWriter {
 /// A checkpoint that is being written.
 struct Pending {
     file: CheckpointFile,
-    /// What is wanted, and who takes part here; unknown until the trigger has come, which a barrier from another process
-    /// may overtake.
+    /// The checkpoint's kind and local participants. `None` until the trigger arrives; a barrier from another process
+    /// may arrive first.
     wanted: Option<(CheckpointKind, BTreeSet<ExecutionAttemptId>)>,
-    /// Snapshots that came before the trigger: its kind says how they are written.
+    /// Snapshots that arrived before the trigger, whose kind determines their encoding.
     early: Vec<(ExecutionAttemptId, Vec<StatePart>)>,
-    /// What was written and is not acknowledged.
+    /// Snapshots written but not yet acknowledged.
     states: BTreeMap<ExecutionAttemptId, SubtaskState>,
     acknowledged: BTreeSet<ExecutionAttemptId>,
 }
@@ -122,27 +122,27 @@ struct Writer {
     copies: LocalCopies,
     process: String,
     events: Sender<ExecutorEvent>,
-    /// Those that were heard of.
+    /// Triggered checkpoints that may still complete.
     awaited: Awaited,
-    /// The checkpoint that came to nothing last: the writer may be in the midst of it.
+    /// Id of the last aborted checkpoint, shared so that a copy in progress can stop.
     aborted: Arc<AtomicU64>,
     pending: BTreeMap<CheckpointId, Pending>,
-    /// The newest that is committed; older ones are done with.
+    /// Latest completed checkpoint. Older checkpoints are closed.
     completed: CheckpointId,
-    /// Newer ones that are done with: a snapshot of them may still come.
+    /// Closed checkpoints newer than `completed`. Late snapshots for them are ignored.
     closed: BTreeSet<CheckpointId>,
-    /// Attempts at the end of their input whose last snapshot is not written yet.
+    /// Attempts at the end of input whose final snapshot is not yet written.
     at_end: BTreeMap<ExecutionAttemptId, Vec<StatePart>>,
-    /// Attempts that add nothing more.
+    /// Attempts that will send no more snapshots.
     ended: BTreeSet<ExecutionAttemptId>,
-    /// For each attempt, what its next snapshot may build on. Invariant: of the newest checkpoint that the attempt was
-    /// told is committed, since the files of older ones are deleted.
+    /// The base for each attempt's next snapshot. Invariant: it comes from the attempt's latest notified checkpoint,
+    /// because the files of older checkpoints are deleted.
     bases: BTreeMap<ExecutionAttemptId, Base>,
-    /// What each attempt wrote for checkpoints that are not known to be committed.
+    /// Candidate bases from checkpoints not yet known to be complete.
     written: BTreeMap<CheckpointId, BTreeMap<ExecutionAttemptId, Base>>,
 }
 
-/// Nobody waits for a snapshot, and everybody for the tasks: this thread takes what they leave of the processor.
+/// Lowers this thread's priority, because record processing is more urgent than snapshots.
 fn yield_to_tasks() {
     let thread = rustix::thread::gettid();
     let lowered = rustix::process::getpriority_process(Some(thread))
@@ -173,7 +173,7 @@ impl Writer {
 
     async fn run(mut self, messages: &Receiver<Message>) {
         yield_to_tasks();
-        // In their order, and each of them heard once.
+        // Messages in arrival order, each passed to `hear` exactly once.
         let mut heard = VecDeque::new();
         loop {
             let first = if heard.is_empty() { messages.recv().ok() } else { None };
@@ -189,12 +189,12 @@ impl Writer {
         }
     }
 
-    /// Takes note of what a message says of checkpoints as a whole, before those that came earlier are obeyed.
+    /// Applies a message's effect on checkpoint status before earlier messages are handled.
     fn hear(&mut self, message: &Message) {
         match message {
             Message::Trigger { checkpoint, .. } => {
                 for superseded in self.awaited.triggered(*checkpoint) {
-                    // One that was acknowledged may be committed yet, and built on then.
+                    // An acknowledged checkpoint may still complete and become a base.
                     if superseded > self.completed && !self.closed.contains(&superseded) {
                         self.give_up(superseded);
                     }
@@ -230,7 +230,7 @@ impl Writer {
             Message::Last { attempt, texts, reply } => {
                 let state = self.last(attempt, texts).await;
                 self.leave(attempt).await;
-                // Nobody waits any more: the task was dropped.
+                // Sending fails only if the task was dropped.
                 let _ = reply.send(state);
             }
             Message::Ended(attempt) => self.leave(attempt).await,
@@ -248,12 +248,12 @@ impl Writer {
         }
     }
 
-    /// A checkpoint that snapshots may be added to.
+    /// Gets or creates a pending checkpoint. Returns `None` if it is closed.
     fn pending(&mut self, checkpoint: CheckpointId) -> Option<&mut Pending> {
         if checkpoint <= self.completed || self.closed.contains(&checkpoint) {
             return None;
         }
-        // Until one is committed that this process has taken part in.
+        // Force a file until a checkpoint that includes this process has completed.
         let storage = &self.checkpointing.storage;
         let process = &self.process;
         let shown = self.bases.is_empty();
@@ -311,8 +311,8 @@ impl Writer {
         }
     }
 
-    /// Before an attempt is known to have finished, everything that it left for checkpoints is acknowledged: the leader
-    /// would take what it leaves in the end for its state at their barriers, and records between would be lost.
+    /// Acknowledges an attempt's pending snapshots before it is reported as finished. Otherwise the leader would use
+    /// the final snapshot for those barriers, losing the records in between.
     async fn acknowledge_first(&mut self, attempt: ExecutionAttemptId) {
         for checkpoint in self.pending.keys().copied().collect::<Vec<_>>() {
             self.write_early(attempt, checkpoint).await;
@@ -326,7 +326,7 @@ impl Writer {
         }
     }
 
-    /// Writes what an attempt left for a checkpoint that this process has not heard of, in the form that suits any kind.
+    /// Writes an attempt's snapshot whose trigger has not arrived, in the form that suits any checkpoint kind.
     async fn write_early(&mut self, attempt: ExecutionAttemptId, checkpoint: CheckpointId) {
         let Some(pending) = self.pending.get_mut(&checkpoint) else { return };
         let Some(index) = pending.early.iter().position(|(other, _)| *other == attempt) else { return };
@@ -334,7 +334,7 @@ impl Writer {
         self.snapshot(attempt, (checkpoint, CheckpointKind::Savepoint), parts).await;
     }
 
-    /// An attempt adds nothing more: nobody waits for it.
+    /// Stops waiting for an attempt's snapshots.
     async fn leave(&mut self, attempt: ExecutionAttemptId) {
         self.ended.insert(attempt);
         self.at_end.remove(&attempt);
@@ -344,7 +344,7 @@ impl Writer {
         }
     }
 
-    /// Closes the file when all who take part here have added theirs, and tells the leader: what is acknowledged is
+    /// Closes the file once all local participants are done, then acknowledges. Acknowledged state is therefore
     /// durable.
     async fn finish_if_whole(&mut self, checkpoint: CheckpointId) {
         let Some(Pending { wanted: Some((_, expected)), states, acknowledged, .. }) = self.pending.get(&checkpoint)
@@ -381,7 +381,7 @@ impl Writer {
         }
     }
 
-    /// A snapshot could not be written: one attempt says so, and the leader gives the checkpoint up.
+    /// Declines a checkpoint after a failed write. One attempt's report makes the leader abort it.
     fn decline(&mut self, checkpoint: CheckpointId, attempt: ExecutionAttemptId, error: &Error) {
         self.pending.remove(&checkpoint);
         self.written.remove(&checkpoint);
@@ -394,7 +394,7 @@ impl Writer {
     }
 
     fn report(&self, attempt: ExecutionAttemptId, checkpoint: CheckpointId, outcome: CheckpointOutcome) {
-        // Nobody listens any more: the executor is being dropped.
+        // Sending fails only while the executor is being dropped.
         let _ = self.events.send(ExecutorEvent::Checkpoint(CheckpointReport { attempt, checkpoint, outcome }));
     }
 }

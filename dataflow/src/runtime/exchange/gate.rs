@@ -1,8 +1,8 @@
-//! A sub-task's input: its channels, taken in turn, and what their control means together.
+//! A sub-task's input gate: reads its channels round robin and merges their control signals.
 //!
-//! While a snapshot overtakes (`engine/alignment.rs`), what comes on channels whose barrier is missing is taken at once,
-//! kept for the snapshot, and waits here for its turn: so the barrier comes soon, however slow the sub-task is, and
-//! producers that wait for room come to their own snapshots.
+//! During an unaligned checkpoint (`engine/alignment.rs`), the gate reads ahead on channels whose barrier is missing.
+//! It copies those elements into the snapshot and queues them for processing. Barriers therefore arrive quickly even at
+//! a slow sub-task, and blocked producers reach their own snapshots.
 
 mod channel;
 mod checkpoints;
@@ -28,21 +28,22 @@ use crate::runtime::network::wiring::ReceivingHalf;
 use crate::runtime::network::{ChannelId, WireElement};
 use crate::runtime::task::{TakeTurns, Task, TaskContext, TaskSetup};
 
-/// The name of the state that says how far event time came on any channel, in the operator that begins the chain: a
-/// producer that had ended before a restart says it no more.
+/// Name of the state that holds the highest event time reached on any channel. It belongs to the chain's first
+/// operator. A producer that finished before a restart does not resend that time.
 const LATEST_TIME: &str = "$latest-time-of-input";
 
 /// The input channels of one sub-task.
 pub struct InputGate {
     channels: Vec<InputChannel>,
-    /// The type of the records, for checkpoints.
+    /// Name of the record type, for checkpoints.
     record_type: &'static str,
     alignment: Alignment,
-    /// The snapshot that was taken before all barriers had come.
+    /// The unaligned snapshot in progress, if any.
     overtaking: Option<Overtaking>,
-    /// So that a slow task need not end a batch before its snapshot overtakes; none: it never does.
+    /// Splits batches so that a slow task can take an unaligned snapshot mid-batch. `None` without unaligned
+    /// checkpoints.
     pieces: Option<Pieces>,
-    /// Where the search for input goes on, so that no channel starves.
+    /// Channel to poll first, rotated so that no channel starves.
     next: usize,
     context: TaskContext,
 }
@@ -68,7 +69,7 @@ impl InputGate {
         Ok(Self { channels, record_type, alignment, overtaking: None, pieces, next: 0, context })
     }
 
-    /// An element that is there already.
+    /// Takes an available element without blocking.
     fn try_take(&mut self, turn: Turn) -> Option<(usize, Taken)> {
         let count = self.channels.len();
         for offset in 0..count {
@@ -79,7 +80,7 @@ impl InputGate {
             let channel = &mut self.channels[index];
             let taken = match channel.pop_waiting() {
                 Some(element) => Some(Ok(element)),
-                // It comes by way of those that wait.
+                // In-flight elements must pass through the waiting queue.
                 None if self.alignment.is_in_flight(index) => None,
                 None => channel.try_take(turn),
             };
@@ -91,7 +92,8 @@ impl InputGate {
         None
     }
 
-    /// Waits for an element or mail, or until an operator wants to be called; nothing is there already.
+    /// Blocks for an element while handling mail. Call only after `try_take` found nothing. Returns `None` if an
+    /// operator is due or the element was in flight.
     fn take(&mut self, turn: Turn) -> Result<Option<(usize, Taken)>, Stopped> {
         loop {
             let mut select = Select::new();
@@ -128,7 +130,7 @@ impl InputGate {
         }
     }
 
-    /// An element that is there, or comes.
+    /// Takes the next element, blocking if necessary.
     fn next(&mut self, turn: Turn) -> Result<Option<(usize, Taken)>, Stopped> {
         match self.try_take(turn) {
             Some(taken) => Ok(Some(taken)),
@@ -136,7 +138,8 @@ impl InputGate {
         }
     }
 
-    /// The sub-task's snapshot was taken: what waits already is in flight, as is all that comes before the barriers.
+    /// Starts recording in-flight data after an unaligned snapshot: queued and arriving elements that precede the
+    /// barriers.
     fn begin_overtaking(&mut self, overtaking: Overtaking) {
         let Self { channels, alignment, context, .. } = self;
         let overtaking = self.overtaking.insert(overtaking);
@@ -146,7 +149,7 @@ impl InputGate {
         }
     }
 
-    /// Takes what has come before the barriers that are missing; leaves the snapshot when there are none.
+    /// Reads ahead on channels whose barrier is missing. Submits the snapshot once all barriers have arrived.
     #[cold]
     fn go_on_overtaking(&mut self) -> Result<(), Stopped> {
         for index in 0..self.channels.len() {
@@ -196,7 +199,8 @@ impl InputGate {
     }
 }
 
-/// Keeps a copy of an element that is in flight. Answers whether it waits for its turn: all but the awaited barrier do.
+/// Copies an element into the snapshot if it is in flight. Returns whether to queue it, which is false only for the
+/// awaited barrier.
 fn keeps_waiting(
     alignment: &mut Alignment,
     overtaking: &mut Overtaking,
@@ -226,7 +230,7 @@ fn keeps_waiting(
 pub(crate) struct InputTask {
     gate: InputGate,
     next: Box<dyn Intake>,
-    /// The checkpoint whose barrier was pushed last, until somebody asks.
+    /// Checkpoint of the last barrier pushed, until `take_reached` clears it.
     reached: Option<u64>,
 }
 
@@ -235,17 +239,17 @@ impl InputTask {
         Self { gate, next, reached: None }
     }
 
-    /// Whether every channel has ended.
+    /// Returns whether every channel has ended.
     pub(crate) fn ended(&self) -> bool {
         self.gate.alignment.ended()
     }
 
-    /// The checkpoint whose barrier was pushed since this was last asked.
+    /// Returns the checkpoint whose barrier was pushed since the last call, if any.
     pub(crate) fn take_reached(&mut self) -> Option<u64> {
         self.reached.take()
     }
 
-    /// Takes elements and forgets them, until every channel has ended.
+    /// Discards elements until every channel has ended.
     pub(crate) fn drain(&mut self) -> Result<(), Stopped> {
         while !self.ended() {
             let Some((channel, taken)) = self.gate.next(Turn::Come)? else { continue };
@@ -256,8 +260,8 @@ impl InputTask {
         Ok(())
     }
 
-    /// Pushes an element that is there already; answers whether there was one. A batch keeps its place in the channel until
-    /// it is [released](Self::release).
+    /// Pushes an available element and returns whether there was one. A batch counts against the channel's capacity
+    /// until it is [released](Self::release).
     pub(crate) fn try_step_early(&mut self) -> Result<bool, Stopped> {
         match self.gate.try_take(Turn::Early) {
             Some((channel, taken)) => self.element(channel, taken).map(|()| true),
@@ -265,7 +269,7 @@ impl InputTask {
         }
     }
 
-    /// The same, but waits for an element; returns without one when it is time for an operator to be called.
+    /// Blocks for an element and pushes it like `try_step_early`. Returns early when an operator is due.
     pub(crate) fn step_early(&mut self) -> Result<(), Stopped> {
         match self.gate.next(Turn::Early)? {
             Some((channel, taken)) => self.element(channel, taken),
@@ -273,7 +277,7 @@ impl InputTask {
         }
     }
 
-    /// The turn of a batch has come that was pushed early; there is one channel.
+    /// Frees the capacity held by a batch that was pushed early. The gate must have exactly one channel.
     pub(crate) fn release(&self) {
         self.gate.channels.iter().for_each(|channel| channel.half.unhold());
     }
@@ -343,7 +347,7 @@ impl Task for InputTask {
                     self.gate.take(Turn::Come)?
                 }
             };
-            // Before the element: it came after the time that was waited for.
+            // Advance time first: the element arrived after any deadline that expired during the wait.
             self.poll_time()?;
             if let Some((channel, taken)) = taken {
                 self.element(channel, taken)?;

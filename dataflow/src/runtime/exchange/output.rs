@@ -1,4 +1,4 @@
-//! What a sub-task produces: for each edge a channel to each consumer, with the batch that fills.
+//! A sub-task's output: one channel and one open batch per edge and consumer.
 
 use bytes::Bytes;
 use tidemill_model::execution::{Failure, FailureKind};
@@ -17,7 +17,7 @@ use crate::runtime::network::wiring::SendingHalf;
 use crate::runtime::network::{ChannelId, WireElement};
 use crate::runtime::task::{OutputEdge, TaskContext, TaskSetup};
 
-/// The ways to the consumers on one edge.
+/// The output channels of one edge.
 pub(crate) struct Consumers<T> {
     channels: Vec<OutputChannel<T>>,
     context: TaskContext,
@@ -30,7 +30,7 @@ impl<T> Consumers<T> {
         Self { channels, context: context.clone() }
     }
 
-    /// Those on the only edge behind the main port, and how many key groups their vertex has.
+    /// Opens the main port's only edge. Also returns the consuming vertex's max parallelism.
     pub(crate) fn of_only_edge(setup: &TaskSetup) -> Result<(Self, u32), Failure> {
         let edge = setup.outputs(OutputPort::MAIN)?.pop().expect("the builder makes an edge with each exchange");
         let max_parallelism = edge.max_parallelism;
@@ -42,20 +42,18 @@ impl<T> Consumers<T> {
         self.channels.len()
     }
 
-    /// How many elements a consumer has not come to yet, as far as is known here.
+    /// Estimates the number of elements queued for a consumer.
     pub(crate) fn waiting(&self, consumer: usize) -> usize {
         self.channels[consumer].half.waiting()
     }
 }
 
 impl<T: Data> Consumers<T> {
-    /// Gives a record to one consumer.
     #[inline(always)]
     pub(crate) fn push(&mut self, consumer: usize, record: T, time: Timestamp) -> Result<(), Stopped> {
         self.channels[consumer].push(record, time, &self.context)
     }
 
-    /// Gives a record to each consumer.
     pub(crate) fn push_to_all(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
         let Some((last, others)) = self.channels.split_last_mut() else { return Ok(()) };
         for channel in others {
@@ -64,7 +62,7 @@ impl<T: Data> Consumers<T> {
         last.push(record, time, &self.context)
     }
 
-    /// Gives control to each consumer, behind the records that fill its batch.
+    /// Sends a control signal to each consumer, after its buffered records.
     pub(crate) fn control(&mut self, control: Control) -> Result<(), Stopped> {
         for channel in &mut self.channels {
             channel.control(control, &self.context)?;
@@ -72,7 +70,7 @@ impl<T: Data> Consumers<T> {
         Ok(())
     }
 
-    /// Sends what fills batches.
+    /// Sends all partly filled batches.
     pub(crate) fn flush(&mut self) -> Result<(), Stopped> {
         for channel in &mut self.channels {
             channel.flush(&self.context)?;
@@ -81,27 +79,27 @@ impl<T: Data> Consumers<T> {
     }
 }
 
-/// The way to one consumer: a batch that fills, and the channel behind it.
+/// The channel to one consumer, with its open batch.
 struct OutputChannel<T> {
     id: ChannelId,
     batch: Batch<T>,
-    /// How many records make a full batch, for this consumer.
+    /// Records per full batch for this consumer.
     capacity: usize,
-    /// The same for any, as far as is known of what records point to.
+    /// Upper bound for `capacity`, from the estimated record size including heap data.
     fit: usize,
-    /// Whether something behind the channel needs the records' event times.
+    /// Whether a downstream operator needs the records' event times.
     timed: bool,
-    /// How records are encoded; none: no record has been here.
+    /// The record encoding; `None` until the first batch is sent.
     carrier: Option<Carrier>,
     half: SendingHalf,
     flight: Flight,
-    /// Runs since the channel was opened.
+    /// Time since the channel was opened.
     watch: Stopwatch,
 }
 
 impl<T> OutputChannel<T> {
     fn new(id: ChannelId, half: SendingHalf, timed: bool) -> Self {
-        // How large they are is learned from the first one. Those that own no memory are as large as their type says.
+        // Records that own heap memory are sized from the first record. For other records, the type gives the size.
         let fit = if std::mem::needs_drop::<T>() { 1 } else { batch_capacity::<T>() };
         let flight = Flight::new(half.room());
         Self {
@@ -117,7 +115,7 @@ impl<T> OutputChannel<T> {
         }
     }
 
-    /// An element has been sent, for which there was no room at first, or there was.
+    /// Records a sent element, and whether sending had to wait for capacity.
     fn sent(&mut self, records: usize, waited: bool) {
         self.flight.sent(records, waited.then(|| self.watch.elapsed()));
     }
@@ -146,8 +144,8 @@ impl<T: Data> OutputChannel<T> {
         }
         match &mut self.half {
             SendingHalf::Local(sender) => {
-                // In one process nothing else tells how large they are. When there is no room, there is time to look; and as
-                // long as batches are smaller than they might be, it is worth it.
+                // Local batches are not encoded, so measure one record. This pays off while batches are below full
+                // size, and costs nothing while the channel is full.
                 if std::mem::needs_drop::<T>()
                     && (self.fit < batch_capacity::<T>() || sender.elements.is_full())
                     && let Some(record) = self.batch.records.last()
@@ -180,8 +178,8 @@ impl<T: Data> OutputChannel<T> {
         Ok(())
     }
 
-    /// How records are encoded. The first has to come back, also within a process: a program that works there works in a
-    /// cluster.
+    /// Returns the record encoding. The first record must round-trip even on a local channel, so a program that works
+    /// locally also works in a cluster.
     fn carrier(&mut self, context: &TaskContext) -> Result<Carrier, Stopped> {
         if let Some(known) = self.carrier.filter(|known| *known != Carrier::TriedPosition) {
             return Ok(known);

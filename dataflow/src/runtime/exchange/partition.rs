@@ -1,4 +1,4 @@
-//! The ends of chains: which consumer each record goes to.
+//! Partitioners, which end a chain and choose each record's consumer.
 
 use std::borrow::Borrow;
 use std::rc::Rc;
@@ -14,24 +14,24 @@ use crate::record::{Control, Data, Timestamp};
 use crate::runtime::exchange::output::Consumers;
 use crate::runtime::task::{TaskContext, TaskSetup};
 
-/// How records find their consumer when no key decides.
+/// A partitioning that uses no key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UnkeyedPartitioning {
-    /// The consumer of the same number.
+    /// The consumer with the same index.
     Forward,
-    /// Round robin among all.
+    /// Round robin over all consumers.
     Rebalance,
-    /// Round robin among a share of the consumers.
+    /// Round robin over a subset of the consumers.
     Rescale,
-    /// By chance.
+    /// A random consumer.
     Shuffle,
-    /// The first.
+    /// The first consumer.
     Global,
-    /// All.
+    /// All consumers.
     Broadcast,
 }
 
-/// The end of a chain whose records are distributed by their keys' groups.
+/// Partitions records by key group.
 pub(crate) struct HashPartitioner<T, S> {
     consumers: Consumers<T>,
     /// The consumer of each key group.
@@ -41,20 +41,20 @@ pub(crate) struct HashPartitioner<T, S> {
     operator: Rc<str>,
 }
 
-/// The consumer of each key group.
+/// Computes the consumer of each key group.
 fn routes(consumers: usize, max_parallelism: u32) -> Vec<u32> {
     let consumers = u32::try_from(consumers).expect("at most MAX_PARALLELISM_LIMIT sub-tasks");
     (0..max_parallelism).map(|group| KeyGroup(group).subtask(consumers, max_parallelism).0).collect()
 }
 
 impl<T: Data, S: KeySelector<T>> HashPartitioner<T, S> {
-    /// `operator` is blamed when the selector panics.
+    /// Creates the partitioner. A panic in the selector is attributed to `operator`.
     pub(crate) fn new(selector: S, operator: Rc<str>, setup: &TaskSetup) -> Result<Self, Failure> {
         let (consumers, max_parallelism) = Consumers::of_only_edge(setup)?;
         Ok(Self { routes: routes(consumers.count(), max_parallelism), max_parallelism, consumers, selector, operator })
     }
 
-    /// Sends a record whose key's hash is known.
+    /// Sends a record with a precomputed key hash.
     #[inline(always)]
     pub(crate) fn push_hashed(&mut self, hash: KeyHash, record: T, time: Timestamp) -> Result<(), Stopped> {
         let group = KeyGroup::of(hash, self.max_parallelism);
@@ -83,33 +83,32 @@ impl<T: Data, S: KeySelector<T>> Push<T> for HashPartitioner<T, S> {
     }
 }
 
-/// The next consumer each time.
 pub(crate) struct RoundRobin {
     next: usize,
 }
 
 impl RoundRobin {
-    /// Producers start at different consumers, so that few records do not all go to the first.
+    /// Starts each producer at a different consumer, so small inputs do not all go to the first.
     pub(crate) fn new(context: &TaskContext) -> Self {
         Self { next: usize::try_from(context.subtask().0).unwrap_or(0) }
     }
 
     #[inline(always)]
     fn consumer(&mut self, consumers: usize) -> usize {
-        // The first start may lie behind the last consumer.
+        // The initial index may exceed the number of consumers.
         let chosen = if self.next < consumers { self.next } else { self.next % consumers };
         self.next = chosen + 1;
         chosen
     }
 }
 
-/// Any consumer, by chance.
+/// Chooses consumers pseudo-randomly.
 pub(crate) struct Shuffle {
     state: u64,
 }
 
 impl Shuffle {
-    /// Each sub-task draws other numbers.
+    /// Seeds each sub-task differently.
     pub(crate) fn new(context: &TaskContext) -> Self {
         Self { state: u64::from(context.subtask().0) }
     }
@@ -124,7 +123,7 @@ impl Shuffle {
     }
 }
 
-/// Which consumers get a record, whatever is in it.
+/// A routing rule that ignores record content.
 enum Route {
     /// Rebalance, rescale, and (with one consumer) forward.
     RoundRobin(RoundRobin),
@@ -133,7 +132,7 @@ enum Route {
     All,
 }
 
-/// The end of a chain whose exchange looks at no record. It is one type for all of them, so that a chain before it is
+/// Partitions records without inspecting them. One type covers all unkeyed partitionings, so the preceding chain is
 /// compiled once.
 pub(crate) struct UnkeyedPartitioner<T> {
     consumers: Consumers<T>,
@@ -176,7 +175,7 @@ impl<T: Data> Push<T> for UnkeyedPartitioner<T> {
     }
 }
 
-/// The end of a chain in which a user's function chooses each record's consumer; the operator is blamed when it panics.
+/// Partitions records with a user function. A panic in the function is attributed to `operator`.
 pub(crate) struct CustomPartitioner<T, F> {
     consumers: Consumers<T>,
     function: F,
@@ -211,9 +210,9 @@ impl<T: Data, F: FnMut(&T, usize) -> usize> Push<T> for CustomPartitioner<T, F> 
     }
 }
 
-/// The end of a chain, or a side output, whose records go to a consumer of every edge behind a port.
+/// Sends each record of a main or side output to one consumer on every edge of the port.
 ///
-/// A port without edges takes records and forgets them: nobody asked for them.
+/// A port without edges discards records.
 pub(crate) struct PortPartitioner<T> {
     edges: Vec<(Consumers<T>, RoundRobin)>,
 }

@@ -1,4 +1,4 @@
-//! The sending half of a channel: what does not depend on the records that go through it.
+//! The operations of a channel's sending half that are independent of the record type.
 
 use crossbeam_channel::{Select, TrySendError};
 
@@ -11,7 +11,7 @@ use crate::runtime::network::wiring::SendingHalf;
 use crate::runtime::network::{RemoteSender, WireElement};
 use crate::runtime::task::TaskContext;
 
-/// Whether control goes beyond the operators of one chain.
+/// Returns whether a control signal propagates beyond its chain.
 pub(crate) fn travels(control: Control) -> bool {
     !matches!(
         control,
@@ -20,19 +20,19 @@ pub(crate) fn travels(control: Control) -> bool {
 }
 
 impl SendingHalf {
-    /// How many elements the consumer has not come to yet, as far as is known here.
+    /// Estimates the number of elements queued for the consumer.
     pub(crate) fn waiting(&self) -> usize {
         match self {
             Self::Local(sender) => sender.waiting(),
             Self::Remote(sender) => {
-                // The consumer may have taken some without having said so: credits come back in groups.
+                // Credits return in groups, so some consumed elements may still be unreported.
                 let unknown = usize::try_from(CREDITS_PER_CHANNEL - (CREDITS_PER_FRAME - 1)).unwrap_or(0);
                 unknown.saturating_sub(sender.credits().len())
             }
         }
     }
 
-    /// How many elements there is room for.
+    /// Returns the channel's capacity in elements.
     pub(crate) fn room(&self) -> usize {
         match self {
             Self::Local(_) => QUEUE_ELEMENTS,
@@ -40,7 +40,7 @@ impl SendingHalf {
         }
     }
 
-    /// Sends control that [travels](travels); answers whether there was no room for it at first.
+    /// Sends a control signal that [travels](travels). Returns whether sending had to wait for capacity.
     pub(crate) fn control(&mut self, control: Control, context: &TaskContext) -> Result<bool, Stopped> {
         let element = match control {
             Control::Watermark(time) => WireElement::Watermark(time),
@@ -49,7 +49,7 @@ impl SendingHalf {
             Control::Active => WireElement::Active,
             Control::EndOfInput => WireElement::EndOfInput,
             Control::FinishedBefore => {
-                // Nothing comes from this channel: it had ended before the checkpoint that this sub-task starts from.
+                // This sub-task finished before the restored checkpoint, so the channel ends immediately.
                 self.control(Control::Watermark(END_OF_TIME), context)?;
                 return self.control(Control::EndOfInput, context);
             }
@@ -64,7 +64,7 @@ impl SendingHalf {
     }
 }
 
-/// Sends to a consumer in this process, and waits for room if there is none; answers whether it did.
+/// Sends to a local consumer, blocking while the channel is full. Returns whether it blocked.
 pub(crate) fn send_local(sender: &LocalSender, element: StreamElement, context: &TaskContext) -> Result<bool, Stopped> {
     let element = match sender.try_send(element) {
         Ok(()) => return Ok(false),
@@ -87,7 +87,7 @@ pub(crate) fn send_local(sender: &LocalSender, element: StreamElement, context: 
     }
 }
 
-/// Sends to a consumer elsewhere, and waits for a credit if there is none; answers whether it did.
+/// Sends to a remote consumer, blocking until a credit is available. Returns whether it blocked.
 pub(crate) fn send_remote(
     sender: &mut RemoteSender,
     element: WireElement,

@@ -1,4 +1,4 @@
-//! The checkpoints of an executor's tasks: who is told what, and who declines.
+//! Routes checkpoint commands to an executor's tasks and writers, and chooses the state to restore.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +14,8 @@ use crate::runtime::event::ExecutorEvent;
 use crate::runtime::task::RestoreSource;
 
 impl Executor {
-    /// What an attempt that is being deployed starts from: the job's checkpoint, while it has none the savepoint that it
-    /// was submitted with, or nothing.
+    /// Chooses the state for a new attempt: the job's checkpoint, or else the savepoint given at submission. Returns
+    /// `None` if there is nothing to restore.
     pub(super) fn restore_source(
         &mut self,
         attempt: ExecutionAttemptId,
@@ -44,7 +44,7 @@ impl Executor {
         Ok(Some(RestoreSource { earlier, storage: source.storage.clone(), origin: Origin::Savepoint }))
     }
 
-    /// The checkpoints of a sub-task that is being started.
+    /// Returns a new sub-task's checkpoint handles, starting the writer if needed. `None` if checkpointing is disabled.
     pub(super) fn checkpoints(&mut self, attempt: AttemptNumber) -> Result<Option<TaskCheckpoints>, Failure> {
         let Some(checkpointing) = self.checkpointing.as_ref().map_err(Failure::clone)? else { return Ok(None) };
         let writer = match self.writers.get(&attempt) {
@@ -63,7 +63,7 @@ impl Executor {
         Ok(Some(TaskCheckpoints { checkpointing, writer, events }))
     }
 
-    /// Has attempts take a snapshot, or tells them what became of it.
+    /// Passes a trigger, completion, abort or drain command to its attempts.
     pub fn checkpoint(&mut self, command: &CheckpointCommand) {
         let checkpoint = command.checkpoint;
         if command.action == CheckpointAction::NotifyComplete {
@@ -78,7 +78,7 @@ impl Executor {
             CheckpointAction::Drain => None,
         };
         let numbers: BTreeSet<AttemptNumber> = command.attempts.iter().map(|attempt| attempt.attempt).collect();
-        // First the writer: what a task does after it was told must not be built on what was committed before.
+        // Notify the writer first, so a notified task's next snapshot never builds on an older checkpoint.
         for writer in numbers.iter().filter_map(|number| self.writers.get(number)) {
             message().into_iter().for_each(|message| writer.tell_waiting(message));
         }
@@ -102,7 +102,7 @@ impl Executor {
         if matches!(command.action, CheckpointAction::Trigger(_)) {
             let checkpoint = command.checkpoint;
             let outcome = CheckpointOutcome::Declined(reason.to_owned());
-            // Nobody listens any more: the executor is being dropped.
+            // Sending fails only while the executor is being dropped.
             let _ = self.events.send(ExecutorEvent::Checkpoint(CheckpointReport { attempt, checkpoint, outcome }));
         }
     }

@@ -1,4 +1,4 @@
-//! The end of a job: what its sinks have staged or prepared becomes visible, or goes.
+//! Job finalization: publishes or removes the output that sinks have staged or prepared.
 
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -15,10 +15,10 @@ use crate::runtime::sink::{FILES, FileOutput, TRANSACTIONS, staged};
 use crate::user_error::{UserError, panic_message};
 
 impl Executor {
-    /// Publishes, or removes, what the job's sinks have staged; repeating it is harmless.
+    /// Publishes or removes the job's staged output. Idempotent.
     ///
     /// # Errors
-    /// The first output that could not be dealt with; the others were.
+    /// Returns the first failure. One file output's failure does not stop the remaining outputs.
     pub fn finalize(&self, finalization: &Finalization) -> Result<(), Failure> {
         let mut result = Ok(());
         let (Finalization::Commit { checkpoint: last, .. } | Finalization::Abort { checkpoint: last, .. }) =
@@ -27,7 +27,7 @@ impl Executor {
             result = self.commit_transactions(last);
         }
         if result.is_err() && matches!(finalization, Finalization::Commit { .. }) {
-            // Another try follows; until it succeeds no part of the output is to be taken for the whole.
+            // The commit will be retried. Publish nothing yet, so partial output is not mistaken for the whole.
             return result;
         }
         for (output, subtasks) in self.flow.outputs() {
@@ -54,7 +54,7 @@ impl Executor {
                 }
             };
             if let Err(error) = outcome {
-                // The job has written there before: what the file system refuses now it may allow again.
+                // The job has written to this path before, so treat file system errors as transient.
                 let passes = matches!(error, staged::Error::Io { .. });
                 let kind = if passes { FailureKind::Io } else { error.kind() };
                 let failure = Failure { kind, vertex: None, operator: None, message: error.to_string() };
@@ -64,7 +64,7 @@ impl Executor {
         result
     }
 
-    /// Commits the transactions of the user's sinks that the job's final checkpoint has.
+    /// Commits the user sinks' transactions in the job's final checkpoint.
     fn commit_transactions(&self, last: &RestoreFrom) -> Result<(), Failure> {
         let Some(checkpointing) = self.checkpointing.as_ref().map_err(Failure::clone)? else { return Ok(()) };
         for (uid, commit) in self.flow.committers() {
@@ -80,7 +80,7 @@ impl Executor {
         Ok(())
     }
 
-    /// Commits the transactions of a sink that the job's final checkpoint has.
+    /// Commits a file sink's transactions in the job's final checkpoint.
     fn commit_last(
         &self,
         output: &FileOutput,
@@ -103,7 +103,7 @@ impl Executor {
     }
 }
 
-/// Calls a user's sink outside its task. One that panics would do so with each further try.
+/// Calls a user's sink outside its task. A panic gets its own failure kind, because each retry would panic again.
 fn commit_prepared(uid: &str, commit: impl FnOnce() -> Result<(), UserError>) -> Result<(), Failure> {
     let failure = |kind, reason: &dyn Display| Failure {
         kind,

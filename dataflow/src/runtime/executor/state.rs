@@ -1,4 +1,4 @@
-//! Where the tasks of an executor keep their state, and in how much memory.
+//! Chooses the state location and memory budget for an executor's tasks.
 
 use tidemill_model::execution::Schedule;
 use tidemill_model::id::{ExecutionAttemptId, JobVertexId};
@@ -8,14 +8,14 @@ use tidemill_model::job_graph::Partitioning;
 use super::Executor;
 use crate::runtime::task::StatePlace;
 
-/// The least memory for the store of a sub-task: what RocksDB cannot do without.
+/// Minimum memory that RocksDB needs for a sub-task's store.
 const STORE_BYTES_MIN: u64 = 1024 * 1024;
 
-/// The memory for the store of a sub-task where no task manager says how much there is: in the embedded cluster.
+/// Memory per store in the embedded cluster, where no task manager sets a budget.
 const STORE_BYTES_EMBEDDED: u64 = 64 * 1024 * 1024;
 
 impl Executor {
-    /// Where an attempt that is being deployed keeps its state.
+    /// Returns the state location for a new attempt.
     pub(super) fn state_place(&self, attempt: ExecutionAttemptId, schedule: &Schedule) -> StatePlace {
         let StateBackend::RocksDb { slot_memory_bytes } = self.state else { return StatePlace::Heap };
         let ExecutionAttemptId { vertex, attempt: number, .. } = attempt;
@@ -25,7 +25,7 @@ impl Executor {
         StatePlace::RocksDb { folder, memory_bytes: usize::try_from(memory).unwrap_or(usize::MAX) }
     }
 
-    /// The memory of this process, or of its slots, in equal parts for the keyed sub-tasks that are scheduled here.
+    /// Divides the memory of this process, or of its slots, evenly among the local keyed sub-tasks.
     fn store_bytes(&self, slot_memory_bytes: Option<u64>, schedule: &Schedule) -> u64 {
         let here = schedule.attempts.iter().filter(|(_, at)| at.slot.task_manager == self.task_manager);
         let mut slots: Vec<_> = here.clone().map(|(_, scheduled)| scheduled.slot).collect();

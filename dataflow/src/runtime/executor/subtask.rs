@@ -1,4 +1,4 @@
-//! One sub-task on its thread, from its start to the report of its end.
+//! The body of a sub-task's thread.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -10,7 +10,7 @@ use crate::push::{Stopped, take_blamed};
 use crate::runtime::task::{StopReason, Task, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
 use crate::user_error::panic_message;
 
-/// The life of a sub-task on its thread.
+/// Runs a sub-task and reports each of its state changes.
 pub(super) fn run_subtask(flow: &Flow, environment: TaskEnvironment, resources: TaskResources, reporter: &Reporter) {
     reporter.report(ExecutionState::Initializing, Vec::new());
     let context = TaskContext::new(environment);
@@ -48,9 +48,9 @@ pub(super) fn run_subtask(flow: &Flow, environment: TaskEnvironment, resources: 
     if !matches!(end, TerminalState::Finished { .. }) {
         context.leave_checkpoints();
     }
-    // Reported before the chain is dropped: a neighbour sees its channel end only after the cause is known.
+    // Report before dropping the chain, so the cause is known before neighbours see their channels close.
     reporter.report(ExecutionState::Terminal(end), context.take_collected());
     drop(task);
-    // What was counted in vain.
+    // Discard unreported counts.
     let _ = flow.counters().take(context.attempt());
 }

@@ -1,4 +1,4 @@
-//! Small flows driven through an executor, command by command.
+//! Tests that drive small flows through an executor, command by command.
 
 use std::sync::atomic::Ordering;
 
@@ -30,7 +30,7 @@ fn task_manager() -> TaskManagerId {
     "00000000000000000000000000000001".parse().unwrap()
 }
 
-/// Numbers without end, keyed, into a sink.
+/// Builds a flow that keys an unbounded sequence and discards the results.
 fn endless(parallelism: u32, per_second: Option<u64>) -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     let source = builder.add_vertex(parallelism);
@@ -44,7 +44,7 @@ fn endless(parallelism: u32, per_second: Option<u64>) -> Flow {
     builder.build(RuntimeMode::Automatic).unwrap()
 }
 
-/// `count` numbers into a file; the map fails when it is told to.
+/// Builds a flow that writes `count` numbers to a file. With `fail`, the map panics on the last number.
 fn numbers_to_file(count: u64, path: &std::path::Path, fail: bool) -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     let vertex = builder.add_vertex(2);
@@ -99,7 +99,7 @@ fn ends(events: &Receiver<ExecutorEvent>, count: usize) -> Vec<TerminalState> {
 
 #[test]
 fn tasks_are_cancelled_whatever_they_wait_for() {
-    // At full speed producers wait for room; at one record a second everybody waits for input.
+    // At full speed, producers block on output. At one record per second, all tasks wait for input.
     for per_second in [None, Some(1)] {
         let flow = endless(3, per_second);
         let deployment = deployment(&flow, AttemptNumber(0));
@@ -121,7 +121,7 @@ fn a_producer_whose_consumer_never_starts_is_cancelled_while_its_output_is_full(
     deployment.start.truncate(1);
     let (mut executor, events) = executor(flow);
     executor.deploy(&deployment);
-    // The count stands still once the queue is full.
+    // The count stops growing once the queue is full.
     let mut before = u64::MAX;
     while before == 0 || executor.watch().get().records_in != before {
         before = executor.watch().get().records_in;

@@ -1,4 +1,4 @@
-//! The two halves of a channel as tasks hold them.
+//! The task-side halves of a remote channel.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crossbeam_channel::Receiver;
 use super::link::Link;
 use super::{ChannelId, ConnectionLost, WireElement};
 
-/// The sending half of a channel: one credit for each element that may be in flight.
+/// The sending half of a remote channel. Each element in flight consumes one credit.
 #[derive(Debug)]
 pub struct RemoteSender {
     link: Arc<Link>,
@@ -20,13 +20,13 @@ impl RemoteSender {
         Self { link, channel, credits }
     }
 
-    /// Which channel this is.
+    /// Returns the channel's id.
     #[must_use]
     pub fn channel(&self) -> ChannelId {
         self.channel
     }
 
-    /// Yields one `()` per credit; disconnected when the connection is lost.
+    /// Returns a queue with one `()` per credit. It disconnects when the connection is lost.
     #[must_use]
     pub fn credits(&self) -> &Receiver<()> {
         &self.credits
@@ -40,7 +40,7 @@ impl RemoteSender {
         self.link.send(self.channel, element)
     }
 
-    /// Why the credits ended.
+    /// Returns the reason the credit queue disconnected.
     #[must_use]
     pub fn lost(&self) -> ConnectionLost {
         self.link.lost()
@@ -64,27 +64,26 @@ impl RemoteReceiver {
         Self { link, channel, elements }
     }
 
-    /// Which channel this is.
+    /// Returns the channel's id.
     #[must_use]
     pub fn channel(&self) -> ChannelId {
         self.channel
     }
 
-    /// The elements in the order in which they were sent; an error is the last one.
+    /// Returns the queue of elements, in send order. An error is always the last item.
     #[must_use]
     pub fn elements(&self) -> &Receiver<Result<WireElement, ConnectionLost>> {
         &self.elements
     }
 
-    /// Gives the sender one credit back, after the element was consumed.
+    /// Returns one credit to the sender. Call after consuming an element.
     ///
     /// Credits travel in groups of [`CREDITS_PER_FRAME`](crate::engine::credit::CREDITS_PER_FRAME).
     pub fn release(&self) {
         self.link.release(self.channel);
     }
 
-    /// Lets the sender send one element more, if it has no credits left. None of it may be in the queue of
-    /// [`elements`](Self::elements).
+    /// Lends the sender one credit if it has none left. The [`elements`](Self::elements) queue must be empty.
     pub fn lend(&self) {
         self.link.lend(self.channel);
     }

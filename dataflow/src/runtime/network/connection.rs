@@ -1,4 +1,4 @@
-//! The two loops of a connection: bytes to frames, and frames to bytes.
+//! A data connection's read and write loops.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Read, Write};
@@ -9,33 +9,30 @@ use bytes::Bytes;
 use super::link::{self, Link};
 use crate::engine::frame::{self, Frame, FrameDecoder, HEADER_BYTES};
 
-/// How much is read at once; a batch has about 32 KiB.
+/// Read buffer size. A batch is about 32 KiB.
 const READ_BYTES: usize = 128 * 1024;
 
-/// How many frames go into one system call; each takes two slices, of which the kernel allows 1,024.
+/// Frames per system call. Each frame takes two I/O slices, and the kernel allows 1,024.
 const FRAMES_PER_WRITE: usize = 64;
 
-/// Why a connection ended.
+/// The reason a connection ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    /// The peer closed it.
     #[error("the peer closed the connection")]
     Closed,
-    /// It could not be read.
     #[error("read from the data connection: {0}")]
     Read(#[source] io::Error),
-    /// It could not be written.
     #[error("write to the data connection: {0}")]
     Write(#[source] io::Error),
-    /// What came is no frame.
+    /// A frame is malformed.
     #[error(transparent)]
     Frame(#[from] frame::Error),
-    /// What came is a frame that the peer must not send.
+    /// The peer sent a frame that violates the protocol.
     #[error(transparent)]
     Link(#[from] link::Error),
 }
 
-/// Reads frames until the connection ends, or `take` refuses one. The result says why.
+/// Reads frames until the connection ends or `take` fails, and returns the cause.
 pub(super) fn read_frames(mut stream: &TcpStream, mut take: impl FnMut(Frame) -> Result<(), Error>) -> Error {
     let mut decoder = FrameDecoder::default();
     let mut buffer = vec![0; READ_BYTES];
@@ -59,7 +56,7 @@ pub(super) fn read_frames(mut stream: &TcpStream, mut take: impl FnMut(Frame) ->
     }
 }
 
-/// Writes what the link has to say until it is lost.
+/// Writes the link's queued frames until the link is lost.
 pub(super) fn write_frames(stream: &TcpStream, link: &Link) -> Result<(), Error> {
     while let Some(mut frames) = link.next_frames() {
         while !frames.is_empty() {

@@ -1,4 +1,4 @@
-//! The ends of a link's channels: their accounts, and the queues of the tasks that hold them.
+//! A link's per-channel state: credit accounts and task queues.
 
 use crossbeam_channel::{Sender, TrySendError};
 
@@ -19,20 +19,19 @@ pub(super) struct Inbound {
     pub(super) consumer: Consumer,
 }
 
-/// An element, or why there is none.
 pub(super) type Received = Result<WireElement, ConnectionLost>;
 
-/// The task at the end of a channel from the peer.
+/// The task that reads an inbound channel.
 #[derive(Debug)]
 pub(super) enum Consumer {
-    /// The task has not opened the channel yet. Invariant: at most as many elements as there are credits, and an error.
+    /// The task has not opened the channel yet. Invariant: holds at most one element per credit, plus one error.
     Awaited(Vec<Received>),
     /// The channel is open. Its queue has room for all credits and an error.
     Present(Sender<Received>),
 }
 
 impl Consumer {
-    /// Hands over; a consumer that has gone away wants nothing any more.
+    /// Delivers an item, or discards it if the consumer was dropped.
     pub(super) fn take(&mut self, received: Received) -> Result<(), TrySendError<Received>> {
         match self {
             Self::Awaited(waiting) => waiting.push(received),
@@ -46,7 +45,7 @@ impl Consumer {
 }
 
 impl Outbound {
-    /// Hands out credits that the account has granted; a producer that has gone away needs none.
+    /// Passes granted credits to the producer, unless it was dropped.
     pub(super) fn add_credits(&self, count: u32) {
         for _ in 0..count {
             if self.credits.try_send(()).is_err() {

@@ -1,4 +1,4 @@
-//! The first words on a data connection: who dials whom for which attempt of which job, and the answer.
+//! The data connection handshake, which identifies the peers, the job and the attempt number.
 
 use std::io;
 use std::net::TcpStream;
@@ -8,37 +8,37 @@ use tidemill_proto::{convert, pb};
 
 use super::message;
 
-/// The version of handshake and frames together.
+/// The version of the handshake and frame formats.
 pub const PROTOCOL_VERSION: u32 = 1;
 
-/// The most bytes that a handshake or its answer may have.
+/// Size limit for a handshake or its answer.
 pub(super) const MAX_HANDSHAKE_BYTES: usize = 4 * 1024;
 
-/// Who dials whom.
+/// The dialler's first message on a data connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Handshake {
-    /// The cluster that both belong to.
+    /// The cluster of both peers.
     pub cluster: ClusterId,
     /// The job.
     pub job: JobId,
     /// The attempt number of the job's tasks.
     pub attempt: AttemptNumber,
-    /// The dialler.
+    /// The dialling task manager.
     pub from: TaskManagerId,
-    /// The dialled.
+    /// The accepting task manager.
     pub to: TaskManagerId,
 }
 
-/// Why a message is no handshake.
+/// An invalid handshake message.
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
-    /// The bytes are no such message.
+    /// The message is malformed.
     #[error("decode data handshake: {0}")]
     Decode(#[from] prost::DecodeError),
-    /// A field does not fit.
+    /// A field is invalid.
     #[error(transparent)]
     Field(#[from] convert::Error),
-    /// Another protocol.
+    /// The protocol versions differ.
     #[error("check data handshake: protocol version {found}, this executor speaks {PROTOCOL_VERSION}")]
     Version {
         /// The dialler's version.
@@ -77,27 +77,26 @@ impl TryFrom<pb::DataHandshake> for Handshake {
 }
 
 impl Handshake {
-    /// The handshake in the bytes of its message.
+    /// Decodes a handshake message.
     ///
     /// # Errors
-    /// The bytes are none.
+    /// The message is malformed or has another protocol version.
     pub fn decode(bytes: &[u8]) -> Result<Self, HandshakeError> {
         <pb::DataHandshake as prost::Message>::decode(bytes)?.try_into()
     }
 }
 
-/// What the dialled side says.
+/// The accepting side's answer to a handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Answer {
-    /// Elements may flow.
     Accepted,
-    /// The executor is not there yet: dial again.
+    /// The executor is not ready; the dialler should retry.
     NotYet(String),
-    /// Never.
+    /// A permanent refusal.
     Refused(String),
 }
 
-/// Says who dials, and reads the answer. An error means that the answer, if there was one, is not known.
+/// Sends the handshake and reads the answer. After an error, it is unknown whether the peer accepted.
 pub(super) fn ask(stream: &TcpStream, handshake: Handshake) -> Result<Answer, message::Error> {
     message::write(stream, &pb::DataHandshake::from(handshake), MAX_HANDSHAKE_BYTES)?;
     let Some(answer) = message::read::<pb::DataHandshakeAnswer>(stream, MAX_HANDSHAKE_BYTES)? else {
@@ -111,7 +110,6 @@ pub(super) fn ask(stream: &TcpStream, handshake: Handshake) -> Result<Answer, me
     })
 }
 
-/// Answers a handshake.
 pub(super) fn answer(stream: &TcpStream, answer: Answer) -> Result<(), message::Error> {
     let (answer, reason) = match answer {
         Answer::Accepted => (pb::data_handshake_answer::Answer::Accepted, String::new()),

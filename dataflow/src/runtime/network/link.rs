@@ -1,4 +1,4 @@
-//! One pair of executors: their channels, what waits to be written, and the state of their connection.
+//! The link between two executors: its channels, outgoing frames and connection state.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{Shutdown, TcpStream};
@@ -15,22 +15,19 @@ use crate::engine::credit::{self, CREDITS_PER_CHANNEL, InboundAccount, OutboundA
 use crate::engine::frame::{Frame, MAX_PAYLOAD_BYTES};
 use crate::engine::topology::Topology;
 
-/// A frame that the peer must not have sent.
+/// The reason a received frame was rejected.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    /// Against the rules of a channel.
+    /// The frame violates a channel's credit or sequence rules.
     #[error(transparent)]
     Account(#[from] credit::Error),
     /// The job has no such channel in this direction between these two executors.
     #[error("accept frame: the job has no channel {channel} between these task managers in this direction")]
-    UnknownChannel {
-        /// The channel.
-        channel: ChannelId,
-    },
-    /// A second `Open`, or none at first.
+    UnknownChannel { channel: ChannelId },
+    /// `Open` was repeated, or was not the first frame.
     #[error("accept frame: the connection must be opened once, before anything else")]
     Open,
-    /// This connection is no longer the link's.
+    /// The connection was replaced or closed.
     #[error("accept frame: the connection was replaced or closed")]
     Superseded,
 }
@@ -39,12 +36,12 @@ pub(super) enum Error {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Generation(u64);
 
-/// What became of an accepted connection.
+/// The link's decision on an incoming connection.
 #[derive(Debug)]
 pub(super) enum Acceptance {
-    /// It is the link's connection now, unless a newer one comes before the dialler opens it.
+    /// Accepted. A newer connection may replace it until the dialler sends `Open`.
     Answer(Generation),
-    /// It is not wanted.
+    /// Refused, with the reason.
     Refused(String),
 }
 
@@ -55,7 +52,7 @@ pub(super) struct Link {
     peer: TaskManagerLocation,
     topology: Arc<Topology>,
     state: Mutex<State>,
-    /// Signals: something to write, or the link is lost.
+    /// Notified when frames are queued, or when the link opens or is lost.
     changed: Condvar,
 }
 
@@ -63,7 +60,7 @@ pub(super) struct Link {
 struct State {
     connection: Connection,
     accepted: u64,
-    /// Invariant: per channel at most the elements and the credit frames that credits allow.
+    /// Invariant: credits bound each channel's element and credit frames in this queue.
     outbox: VecDeque<Frame>,
     outbound: BTreeMap<ChannelId, Outbound>,
     inbound: BTreeMap<ChannelId, Inbound>,
@@ -71,15 +68,15 @@ struct State {
 
 #[derive(Debug)]
 enum Connection {
-    /// Nobody has dialled yet.
+    /// Not connected.
     Idle,
     /// A thread is dialling.
     Dialling,
-    /// Accepted, but the dialler may not know it: no data has flowed, and a newer connection replaces this one.
+    /// Accepted but unconfirmed. No data has been sent, so a newer connection may replace this connection.
     Answered { generation: Generation, stream: TcpStream },
-    /// Elements flow.
+    /// Confirmed and carrying elements.
     Open { stream: TcpStream },
-    /// Over.
+    /// Permanently closed.
     Lost(ConnectionLost),
 }
 
@@ -99,7 +96,7 @@ impl Link {
         &self.peer
     }
 
-    /// Whether this side dials: the executor with the smaller id does.
+    /// Returns whether this side dials. The executor with the smaller id dials.
     pub(super) fn dials(&self) -> bool {
         self.this < self.peer.id
     }
@@ -125,13 +122,13 @@ impl Link {
         Ok(taken)
     }
 
-    /// Opens a channel from the peer, of which elements may be here already.
+    /// Opens a channel from the peer, delivering any elements that have already arrived.
     pub(super) fn open_inbound(&self, channel: ChannelId) -> Result<Receiver<Received>, ConnectionLost> {
         if !self.topology.has(channel, self.peer.id, self.this) {
             return Err(self.failure(format!("the job has no channel {channel} from it")));
         }
         let mut state = self.lock();
-        // A channel that the peer used before is complete or carries its own error, even when the link is lost.
+        // A channel that received elements opens even on a lost link: it is complete or ends with its own error.
         let lost = match &state.connection {
             Connection::Lost(lost) => Some(lost.clone()),
             Connection::Idle | Connection::Dialling | Connection::Answered { .. } | Connection::Open { .. } => None,
@@ -173,7 +170,7 @@ impl Link {
         Ok(())
     }
 
-    /// Books that the consumer of a channel has used up an element.
+    /// Records that the channel's consumer has consumed an element.
     pub(super) fn release(&self, channel: ChannelId) {
         self.give_back(channel, InboundAccount::release);
     }
@@ -193,7 +190,7 @@ impl Link {
         }
     }
 
-    /// Takes in a frame from the open connection.
+    /// Handles a frame from the open connection.
     pub(super) fn receive(&self, frame: Frame) -> Result<(), Error> {
         let mut state = self.lock();
         let Connection::Open { .. } = &state.connection else { return Err(Error::Superseded) };
@@ -227,7 +224,7 @@ impl Link {
         inbound.consumer.take(Ok(element)).map_err(|_| credit::Error::WithoutCredit { channel }.into())
     }
 
-    /// Claims the right to dial: true once, if this side is the one that dials.
+    /// Claims the right to dial. Returns true only once, and only on the dialling side.
     pub(super) fn start_dialling(&self) -> bool {
         let mut state = self.lock();
         let starts = self.dials() && matches!(state.connection, Connection::Idle);
@@ -237,7 +234,7 @@ impl Link {
         starts
     }
 
-    /// Waits before dialling again; false when there is no need to any more.
+    /// Waits before the next dial. Returns false if the link is no longer dialling.
     pub(super) fn dial_again_after(&self, pause: Duration) -> bool {
         let state = self.lock();
         let dialling = |state: &mut State| matches!(state.connection, Connection::Dialling);
@@ -246,24 +243,24 @@ impl Link {
         matches!(state.connection, Connection::Dialling)
     }
 
-    /// The dialled connection was accepted: elements may flow.
+    /// Opens the link after the peer accepted the dialled connection.
     pub(super) fn dialled(&self, stream: TcpStream) -> Result<(), Error> {
         let mut state = self.lock();
         let Connection::Dialling = &state.connection else { return Err(Error::Superseded) };
-        // First of all, so that the acceptor knows that this connection will not be replaced.
+        // `Open` goes first. It tells the acceptor that this connection will not be replaced.
         state.outbox.push_front(Frame::Open);
         self.open(&mut state, stream);
         Ok(())
     }
 
-    /// Offers a connection that the peer dialled.
+    /// Accepts or refuses a connection that the peer dialled.
     pub(super) fn accept(&self, stream: TcpStream) -> Acceptance {
         let mut state = self.lock();
         match &state.connection {
             Connection::Dialling => return Acceptance::Refused("this side dials".into()),
             Connection::Open { .. } => return Acceptance::Refused("these executors are connected already".into()),
             Connection::Lost(lost) => return Acceptance::Refused(format!("the connection was lost: {}", lost.reason)),
-            // Its dialler gave up on it, or it would not have dialled again.
+            // A new dial means that the peer has abandoned the older connection.
             Connection::Answered { stream: older, .. } => drop(older.shutdown(Shutdown::Both)),
             Connection::Idle => {}
         }
@@ -273,7 +270,7 @@ impl Link {
         Acceptance::Answer(generation)
     }
 
-    /// The dialler has confirmed an accepted connection: elements may flow.
+    /// Opens the link after the dialler confirmed the accepted connection.
     pub(super) fn confirmed(&self, generation: Generation, stream: TcpStream) -> Result<(), Error> {
         let mut state = self.lock();
         if !state.connection.is_answered(generation) {
@@ -283,7 +280,7 @@ impl Link {
         Ok(())
     }
 
-    /// An accepted connection broke before it was confirmed: its dialler will dial again.
+    /// Discards an accepted connection that broke before confirmation. The peer will dial again.
     pub(super) fn unconfirmed(&self, generation: Generation) {
         let mut state = self.lock();
         if state.connection.is_answered(generation) {
@@ -299,7 +296,7 @@ impl Link {
         self.changed.notify_all();
     }
 
-    /// Waits for frames to write; none when the link is lost.
+    /// Waits for frames to write. Returns `None` once the link is lost.
     pub(super) fn next_frames(&self) -> Option<VecDeque<Frame>> {
         let idle = |state: &mut State| state.outbox.is_empty() && matches!(state.connection, Connection::Open { .. });
         let mut state = self.changed.wait_while(self.lock(), idle).unwrap_or_else(PoisonError::into_inner);
@@ -307,14 +304,14 @@ impl Link {
         open.then(|| std::mem::take(&mut state.outbox))
     }
 
-    /// Ends the link: every channel that has not ended learns of it. The first reason stands.
+    /// Closes the link and fails every unfinished channel. Only the first reason is retained.
     pub(super) fn lose(&self, reason: String) {
         let mut state = self.lock();
         let lost = self.failure(reason);
         match &state.connection {
             Connection::Lost(_) => return,
             Connection::Answered { stream, .. } | Connection::Open { stream } => {
-                // An error means that it is closed already, which is what is wanted.
+                // An error means that the socket is already closed.
                 drop(stream.shutdown(Shutdown::Both));
             }
             Connection::Idle | Connection::Dialling => {}
@@ -324,14 +321,14 @@ impl Link {
         state.outbox.clear();
         state.outbound.clear();
         for inbound in state.inbound.values_mut().filter(|inbound| !inbound.account.ended()) {
-            // Full only for a consumer that broke the rules and has an error coming in any case.
+            // The queue is full only if the consumer violated the credit rules, and that consumer fails anyway.
             drop(inbound.consumer.take(Err(lost.clone())));
         }
         state.inbound.retain(|_, inbound| matches!(inbound.consumer, Consumer::Awaited(_)));
         self.changed.notify_all();
     }
 
-    /// Why the link ended.
+    /// Returns the reason the link was lost.
     pub(super) fn lost(&self) -> ConnectionLost {
         match &self.lock().connection {
             Connection::Lost(lost) => lost.clone(),
@@ -345,7 +342,7 @@ impl Link {
         ConnectionLost { peer: format!("{} ({})", self.peer.name, self.peer.data_address), reason }
     }
 
-    /// No code under this lock calls foreign code, so a poisoned state is still whole.
+    /// Locks the state, ignoring poisoning. No foreign code runs under the lock, so the state stays consistent.
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,7 +1,7 @@
-//! A channel between two sub-tasks of one process: a bounded queue of batches, and the way back for empty buffers.
+//! An in-process channel: a bounded queue of elements, and a return queue for empty buffers.
 //!
-//! A receiver may take elements before their turn, to look for a barrier. They count as if they were in the queue still:
-//! otherwise each checkpoint of a slow job would add a queue's worth to what waits.
+//! A receiver may read ahead to find a barrier. Elements read ahead still count against the queue's capacity.
+//! Otherwise, each checkpoint of a slow job would add a full queue to the backlog.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -10,11 +10,10 @@ use crossbeam_channel::{Receiver, Sender, TrySendError, bounded};
 
 use crate::runtime::any_batch::{AnyBatch, StreamElement};
 
-/// The most elements that may wait: enough that producer and consumer overlap, small enough (half a megabyte of
-/// records) that back-pressure comes early.
+/// Queue capacity, about half a megabyte of records. Large enough for producer and consumer to overlap, and small
+/// enough for early back-pressure.
 pub(crate) const QUEUE_ELEMENTS: usize = 16;
 
-/// Makes the two halves of a channel.
 #[must_use]
 pub(crate) fn local_channel() -> (LocalSender, LocalReceiver) {
     let (elements_tx, elements_rx) = bounded(QUEUE_ELEMENTS);
@@ -27,62 +26,61 @@ pub(crate) fn local_channel() -> (LocalSender, LocalReceiver) {
     )
 }
 
-/// What was taken from the queue before its turn.
+/// Shared accounting for elements read ahead.
 #[derive(Debug, Default)]
 struct Early {
-    /// How many elements; 0 unless a checkpoint has overtaken some.
+    /// Number of elements read ahead and not yet processed.
     held: AtomicUsize,
-    /// How many more may wait than a queue has room for, so that a barrier comes through.
+    /// Extra capacity granted so that a barrier can get through.
     allowed: AtomicUsize,
-    /// Whether the sender waits for less to be held.
+    /// Whether the sender is waiting on `resumed`.
     awaited: AtomicBool,
 }
 
-/// The sending half.
 #[derive(Debug)]
 pub(crate) struct LocalSender {
     pub(crate) elements: Sender<StreamElement>,
     buffers: Receiver<Box<dyn AnyBatch>>,
     early: Arc<Early>,
-    /// Yields something when [`must_wait`](Self::must_wait) is to be asked again.
+    /// Signals the sender to check [`must_wait`](Self::must_wait) again.
     pub(crate) resumed: Receiver<()>,
 }
 
 impl LocalSender {
-    /// An empty buffer that was used before, if there is one.
+    /// Returns a recycled empty buffer, if available.
     pub(crate) fn buffer(&self) -> Option<Box<dyn AnyBatch>> {
         self.buffers.try_recv().ok()
     }
 
-    /// How many elements the receiver has not come to yet.
+    /// Returns the number of unprocessed elements, queued or held.
     pub(crate) fn waiting(&self) -> usize {
         self.elements.len() + self.early.held.load(Ordering::SeqCst)
     }
 
-    /// Sends unless the queue is full or the receiver gone.
+    /// Sends without blocking. Fails if the channel is full or the receiver was dropped.
     pub(crate) fn try_send(&self, element: StreamElement) -> Result<(), TrySendError<StreamElement>> {
         if self.is_held_up() { Err(TrySendError::Full(element)) } else { self.elements.try_send(element) }
     }
 
-    /// Whether the receiver has taken so much early that the queue's room does not count. The answer is soft: elements
-    /// on their way from the queue to those that are held are not seen.
+    /// Returns whether held elements use up the queue's remaining capacity. Approximate: elements already dequeued but
+    /// not yet held are not counted.
     fn is_held_up(&self) -> bool {
         let held = self.early.held.load(Ordering::SeqCst);
         held > 0 && held + self.elements.len() >= QUEUE_ELEMENTS + self.early.allowed.load(Ordering::SeqCst)
     }
 
-    /// Whether the sender is to wait for [`resumed`](Self::resumed) instead of room in the queue.
+    /// Returns whether the sender must wait for [`resumed`](Self::resumed) instead of for space in the queue.
     pub(crate) fn must_wait(&self) -> bool {
         if !self.is_held_up() {
             return false;
         }
-        // Said before it is looked at again: whoever changes it either sees this, or is seen.
+        // Set the flag before checking again: either the receiver sees the flag, or this check sees the receiver's
+        // update.
         self.early.awaited.store(true, Ordering::SeqCst);
         self.is_held_up()
     }
 }
 
-/// The receiving half.
 #[derive(Debug)]
 pub(crate) struct LocalReceiver {
     pub(crate) elements: Receiver<StreamElement>,
@@ -92,25 +90,25 @@ pub(crate) struct LocalReceiver {
 }
 
 impl LocalReceiver {
-    /// Gives an emptied buffer back to the sender.
+    /// Returns an emptied buffer to the sender.
     pub(crate) fn recycle(&self, buffer: Box<dyn AnyBatch>) {
-        // The queue is full, or the sender has ended: then the buffer is freed.
+        // If the queue is full or the sender has ended, the buffer is freed.
         let _ = self.buffers.try_send(buffer);
     }
 
-    /// An element was taken whose turn had come. A sender that waits does so for the queue, too, when something is held.
+    /// Records a normal dequeue. While elements are held, a blocked sender waits on `resumed` and needs this wake-up.
     pub(crate) fn took(&self) {
         if self.early.awaited.load(Ordering::SeqCst) {
             self.resume();
         }
     }
 
-    /// An element was taken before its turn.
+    /// Records that an element was read ahead.
     pub(crate) fn hold(&self) {
         self.early.held.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// The turn of an element has come that was held. What the sender was allowed in addition is worked off first.
+    /// Releases a held element. Extra capacity is taken back before the sender gains any space.
     pub(crate) fn unhold(&self) {
         self.early.held.fetch_sub(1, Ordering::SeqCst);
         let allowed = self.early.allowed.load(Ordering::SeqCst);
@@ -118,7 +116,7 @@ impl LocalReceiver {
         self.resume();
     }
 
-    /// Lets the sender send one more, if it can send nothing.
+    /// Lets a blocked sender send one more element.
     pub(crate) fn allow_more(&self) {
         let held = self.early.held.load(Ordering::SeqCst);
         if self.elements.is_empty() && held >= QUEUE_ELEMENTS + self.early.allowed.load(Ordering::SeqCst) {
@@ -129,7 +127,7 @@ impl LocalReceiver {
 
     fn resume(&self) {
         if self.early.awaited.swap(false, Ordering::SeqCst) {
-            // There is one already, or the sender has ended.
+            // Fails only if a wake-up is already pending or the sender has ended.
             let _ = self.resume.try_send(());
         }
     }
@@ -144,12 +142,12 @@ mod tests {
         StreamElement::Control(Control::Watermark(1))
     }
 
-    /// Sends until there is no room; answers how many were sent.
+    /// Sends until the channel is full, and returns the count.
     fn fill(sender: &LocalSender) -> usize {
         std::iter::from_fn(|| sender.try_send(element()).ok()).count()
     }
 
-    /// Takes everything before its turn; answers how many there were.
+    /// Reads ahead all queued elements, and returns the count.
     fn take_early(receiver: &LocalReceiver) -> usize {
         receiver.elements.try_iter().inspect(|_| receiver.hold()).count()
     }
@@ -169,7 +167,7 @@ mod tests {
         assert_eq!((fill(&sender), take_early(&receiver)), (QUEUE_ELEMENTS, QUEUE_ELEMENTS));
         for _ in 0..3 {
             receiver.allow_more();
-            // Twice is once: it has not been used.
+            // A second call adds nothing while the first allowance is unused.
             receiver.allow_more();
             assert_eq!((fill(&sender), take_early(&receiver)), (1, 1));
         }
@@ -189,7 +187,7 @@ mod tests {
         assert!(sender.must_wait() && sender.resumed.is_empty());
         receiver.unhold();
         assert!(!sender.must_wait() && sender.resumed.try_recv().is_ok());
-        // Nobody waits: nothing is said.
+        // The sender is not waiting, so no wake-up is sent.
         receiver.unhold();
         assert!(sender.resumed.is_empty());
     }

@@ -4,26 +4,24 @@ use std::io::{self, Read, Write};
 
 use prost::Message;
 
-/// Why a message could not be exchanged.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     /// The stream failed or ended within a message.
     #[error("exchange message: {0}")]
     Io(#[from] io::Error),
-    /// Longer than this stream allows.
+    /// The message exceeds the stream's size limit.
     #[error("exchange message: {length} bytes, at most {limit} are allowed")]
     TooLarge {
-        /// Its length.
+        /// Length in bytes.
         length: usize,
-        /// The limit.
         limit: usize,
     },
-    /// Not the message that was expected.
+    /// The bytes do not decode as the expected message type.
     #[error("decode message: {0}")]
     Decode(#[from] prost::DecodeError),
 }
 
-/// Reads one message; none when the stream ended before it.
+/// Reads one message. Returns `None` if the stream ends at a message boundary.
 pub(crate) fn read<M: Message + Default>(mut stream: impl Read, limit: usize) -> Result<Option<M>, Error> {
     let mut prefix = [0; 4];
     let filled = read_up_to(&mut stream, &mut prefix)?;
@@ -37,7 +35,7 @@ pub(crate) fn read<M: Message + Default>(mut stream: impl Read, limit: usize) ->
     if length > limit {
         return Err(Error::TooLarge { length, limit });
     }
-    // Grows as the bytes come: the prefix alone must not make us allot what it claims.
+    // Grow the buffer as bytes arrive, so a length prefix alone cannot force a large allocation.
     let mut bytes = Vec::new();
     let wanted = u64::try_from(length).expect("at most the limit");
     stream.take(wanted).read_to_end(&mut bytes)?;

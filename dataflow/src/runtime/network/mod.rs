@@ -1,10 +1,10 @@
-//! How sub-tasks in different processes exchange elements: the channels, and who connects them.
+//! Channels between sub-tasks, and the connections that carry them between processes.
 //!
 //! ```text
 //!  RemoteSender --element--> Link (outbox) --writer--> TCP --reader--> Link --> RemoteReceiver
 //!               <--credit---              <--reader--      <--writer--     <--release--
 //! ```
-//! One link, which is one TCP connection, per pair of executors carries all their channels.
+//! Each pair of executors has one link: a TCP connection that carries all their channels.
 
 mod channel;
 mod connection;
@@ -26,32 +26,32 @@ pub use self::handshake::{Handshake, HandshakeError, PROTOCOL_VERSION};
 pub use self::tcp::{Identity, TcpNetwork};
 pub use crate::engine::frame::{ChannelId, WireElement};
 
-/// Why a channel ended without [`WireElement::EndOfInput`].
+/// The error for a channel that ended without [`WireElement::EndOfInput`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("exchange records with task manager {peer}: {reason}")]
 pub struct ConnectionLost {
     /// The other task manager: its name and data address.
     pub peer: String,
-    /// What happened.
+    /// The cause of the loss.
     pub reason: String,
 }
 
-/// How an executor reaches the other executors of its job and attempt.
+/// An executor's connections to the other executors of its job and attempt number.
 pub trait Network: Send + Sync {
-    /// Opens the sending half of a channel to a sub-task on `peer`; returns at once, credits come when it is connected.
+    /// Opens a channel to a sub-task on `peer` without blocking. Credits become available once the peer is connected.
     ///
     /// # Errors
-    /// The job has no such channel to this peer, it was opened before, or the connection is lost already.
+    /// The job has no such channel to this peer, the channel is already open, or the connection is lost.
     fn sender(&self, peer: TaskManagerId, channel: ChannelId) -> Result<RemoteSender, ConnectionLost>;
 
-    /// Opens the receiving half of a channel from a sub-task on `peer`; returns at once.
+    /// Opens a channel from a sub-task on `peer` without blocking.
     ///
     /// # Errors
-    /// The job has no such channel from this peer, it was opened before, or the connection is lost already.
+    /// The job has no such channel from this peer, the channel is already open, or the connection is lost.
     fn receiver(&self, peer: TaskManagerId, channel: ChannelId) -> Result<RemoteReceiver, ConnectionLost>;
 }
 
-/// The network of an executor that is alone, such as the embedded cluster's: there are no peers.
+/// A network without peers, as in the embedded cluster.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoNetwork;
 

@@ -9,22 +9,22 @@ use nix::sys::socket::setsockopt;
 use nix::{getsockopt_impl, libc, setsockopt_impl, sockopt_impl};
 use rustix::net::sockopt;
 
-/// After how long without an acknowledgement a peer counts as gone.
+/// Time without a TCP acknowledgement after which the connection is lost.
 ///
-/// Losing a connection restarts the job, and a peer whose host is suspended for some seconds acknowledges nothing once
-/// its receive window is full. Dead task managers are found by their heartbeats, long before this.
+/// The time-out is long because a lost connection restarts the job. A briefly suspended host acknowledges nothing once
+/// its receive window is full. Heartbeats detect dead task managers much sooner.
 const PEER_TIMEOUT_MS: u32 = 20_000;
 
-/// How often an idle connection is probed.
+/// Keep-alive interval for idle connections.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How many probes may stay unanswered; with the user time-out above it is that which counts.
+/// Limit on unanswered probes. `PEER_TIMEOUT_MS` takes precedence.
 const PROBES: u32 = 20;
 
 /// The longest pause between two retransmissions.
 ///
-/// They double from 200 ms without an end that matters here: what was cut for 8 s would come back up to 5 s after it
-/// was healed, and the records with it.
+/// By default, pauses double from 200 ms with no useful cap. After an 8 s partition, records would resume up to 5 s
+/// late.
 const RETRANSMISSION_PAUSE_MS: u32 = 1_000;
 
 /// `TCP_RTO_MAX_MS` of `linux/tcp.h`.
@@ -39,8 +39,8 @@ sockopt_impl!(
     u32
 );
 
-/// Makes a connection blocking (whatever its former owner did), undelayed, aware of a peer that is gone, and quick to
-/// come back when the way to it does.
+/// Sets blocking mode, whatever the previous owner chose. Also enables `TCP_NODELAY`, dead peer detection and fast
+/// recovery from partitions.
 pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nonblocking(false)?;
     stream.set_nodelay(true)?;
@@ -52,7 +52,7 @@ pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     sockopt::set_tcp_keepcnt(stream, PROBES)?;
     sockopt::set_tcp_user_timeout(stream, PEER_TIMEOUT_MS)?;
     match setsockopt(stream, RetransmissionPauseMax, &RETRANSMISSION_PAUSE_MS) {
-        // Linux has it since 6.15; before that a healed connection comes back later, which is no reason to have none.
+        // The option needs Linux 6.15. Older kernels only recover more slowly from a partition.
         Ok(()) | Err(Errno::ENOPROTOOPT) => Ok(()),
         Err(error) => Err(error.into()),
     }

@@ -1,4 +1,4 @@
-//! The network of one executor: a link per peer, the threads that serve them, and who dials whom.
+//! An executor's TCP network: one link per peer, connection setup and I/O threads.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,36 +19,36 @@ use crate::engine::topology::Topology;
 use crate::runtime::clock::Stopwatch;
 use crate::runtime::spawn::{TaskKind, spawn};
 
-/// How long a dialler tries without an answer before its channels are lost: longer than a task manager is busy.
+/// Time without any answer after which a dialler fails its channels. Exceeds the delays of a busy task manager.
 const DIAL_LIMIT: Duration = Duration::from_secs(30);
 
-/// How long one attempt to connect may take.
+/// Time-out for each connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long one answer may take; a later one is dropped with its connection, and the next dial replaces it.
+/// Time-out for a handshake answer. On expiry, the dialler drops the connection and dials again.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The pauses between two dials: doubled from the first up to the last.
+/// Initial pause between dials. It doubles up to `BACKOFF_MAX`.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(200);
 
-/// Which executor this is.
+/// An executor's identity in handshakes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster.
     pub cluster: ClusterId,
     /// The job.
     pub job: JobId,
-    /// The attempt number of all its tasks.
+    /// The attempt number of the executor's tasks.
     pub attempt: AttemptNumber,
-    /// Its task manager.
+    /// The executor's task manager.
     pub task_manager: TaskManagerId,
 }
 
 /// The data connections of one executor to the other executors of its job and attempt.
 ///
-/// Dropping it closes them: what has not been written by then is lost, so it must outlive the tasks *and* their peers'
-/// need of them. An executor keeps it until its process ends.
+/// Dropping the network closes the connections and discards unwritten frames. It must outlive the local tasks *and* the
+/// remote tasks that read their output. An executor retains it until the process exits.
 #[derive(Debug)]
 pub struct TcpNetwork {
     identity: Identity,
@@ -56,7 +56,7 @@ pub struct TcpNetwork {
 }
 
 impl TcpNetwork {
-    /// The network of the executor `identity`; connects to a peer when the first channel to it is opened.
+    /// Creates the network. Each peer is connected when its first channel is opened.
     #[must_use]
     pub fn new(identity: Identity, graph: &JobGraph, schedule: &Schedule) -> Self {
         let topology = Arc::new(Topology::new(graph, schedule));
@@ -67,7 +67,7 @@ impl TcpNetwork {
         Self { identity, links: peers.map(link).collect() }
     }
 
-    /// Takes a connection that a peer dialled and whose handshake has been read; answers it.
+    /// Takes over an incoming connection whose handshake has been read, and answers the handshake.
     pub fn accept(&self, handshake: Handshake, stream: TcpStream) {
         if let Err(error) = self.try_accept(handshake, stream) {
             // The dialler notices and dials again.
@@ -82,7 +82,7 @@ impl TcpNetwork {
             Err(reason) => return Ok(handshake::answer(&stream, Answer::Refused(reason))?),
         };
         if is_closed(&stream)? {
-            // Its dialler gave it up, perhaps for a newer one that must not be replaced by this.
+            // The dialler abandoned this connection, so it must not replace a newer one.
             return Ok(());
         }
         match link.accept(stream.try_clone()?) {
@@ -99,7 +99,7 @@ impl TcpNetwork {
         }
     }
 
-    /// The link that the handshake is for, or why there is none.
+    /// Returns the handshake's link, or the reason for refusing it.
     fn check(&self, handshake: Handshake) -> Result<&Arc<Link>, String> {
         let Identity { cluster, job, attempt, task_manager } = self.identity;
         let expected = Handshake { cluster, job, attempt, from: handshake.from, to: task_manager };
@@ -110,7 +110,7 @@ impl TcpNetwork {
         if link.dials() { Err("this side dials".into()) } else { Ok(link) }
     }
 
-    /// The link to a peer, dialling it if that is this side's to do and has not been done.
+    /// Returns the link to a peer. On the dialling side, the first call starts dialling.
     fn link(&self, peer: TaskManagerId) -> Result<&Arc<Link>, ConnectionLost> {
         let link = self.links.get(&peer).ok_or_else(|| ConnectionLost {
             peer: peer.to_string(),
@@ -150,7 +150,7 @@ impl Drop for TcpNetwork {
     }
 }
 
-/// Why a connection could not be set up.
+/// A connection setup error.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("set up the data connection: {0}")]
@@ -167,7 +167,7 @@ pub(super) enum Error {
     GaveUp { limit: Duration, last: String },
 }
 
-/// Whether the other side has closed the connection.
+/// Returns whether the peer has closed the connection.
 fn is_closed(stream: &TcpStream) -> io::Result<bool> {
     stream.set_nonblocking(true)?;
     let peeked = stream.peek(&mut [0]);
@@ -178,7 +178,7 @@ fn is_closed(stream: &TcpStream) -> io::Result<bool> {
     }
 }
 
-/// The life of a dialled connection; this thread becomes its reader.
+/// Dials the peer, then reads the connection on this thread.
 fn serve_dialled(link: &Arc<Link>, identity: Identity) {
     let opened = dial(link, identity, DIAL_LIMIT).and_then(|stream| {
         link.dialled(stream.try_clone()?)?;
@@ -190,7 +190,7 @@ fn serve_dialled(link: &Arc<Link>, identity: Identity) {
     }
 }
 
-/// The life of an accepted connection; this thread becomes its reader.
+/// Answers the handshake, then reads the connection on this thread.
 fn serve_accepted(link: &Arc<Link>, generation: Generation, stream: &TcpStream) {
     if handshake::answer(stream, Answer::Accepted).is_err() {
         return link.unconfirmed(generation);
@@ -198,7 +198,7 @@ fn serve_accepted(link: &Arc<Link>, generation: Generation, stream: &TcpStream) 
     serve(link, stream, Some(generation));
 }
 
-/// Reads and writes until the connection ends. An accepted one that awaits confirmation is opened by its first frame.
+/// Reads and writes until the connection ends. With `awaiting`, the first frame must confirm the connection.
 fn serve(link: &Arc<Link>, stream: &TcpStream, mut awaiting: Option<Generation>) {
     if awaiting.is_none()
         && let Err(error) = start_writer(link, stream)
@@ -234,8 +234,8 @@ fn start_writer(link: &Arc<Link>, stream: &TcpStream) -> io::Result<()> {
 
 /// Dials until the peer accepts or refuses, or has not answered for `limit`.
 ///
-/// One that is not ready yet is waited for without a limit: its program may take long until it runs the job. When its
-/// process or its task manager ends instead, the leader notices, and ends the tasks that wait here.
+/// Waits indefinitely for a peer that answers `NotYet`, because its program may be slow to start the job. If the peer's
+/// process or task manager exits, the leader notices and cancels the waiting tasks.
 pub(super) fn dial(link: &Link, identity: Identity, limit: Duration) -> Result<TcpStream, Error> {
     let mut unanswered = Stopwatch::start();
     let mut pause = BACKOFF_MIN;
@@ -275,7 +275,7 @@ fn dial_once(link: &Link, identity: Identity) -> Result<TcpStream, Error> {
     }
 }
 
-/// Connects to the first of the name's addresses that answers.
+/// Resolves `address` and connects to the first result that accepts.
 fn connect(address: &str) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, format!("{address} has no address"));
     for address in address.to_socket_addrs()?.collect::<Vec<SocketAddr>>() {

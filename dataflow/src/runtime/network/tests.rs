@@ -1,4 +1,4 @@
-//! Executors of one process that exchange elements over real loopback sockets.
+//! Tests of element exchange over real loopback sockets, within one process.
 
 mod dialling;
 mod hand_made_peer;
@@ -24,22 +24,22 @@ use super::{
 };
 use crate::engine::credit::CREDITS_PER_CHANNEL;
 
-/// Far beyond what any step takes: only a defect waits this long.
+/// Time-out that no passing test reaches.
 const LIMIT: Duration = Duration::from_secs(60);
 
 const ATTEMPT: AttemptNumber = AttemptNumber(3);
 
-/// An id of any sort with this number.
+/// Builds an id of any type from a number.
 fn id<Id: FromStr<Err: std::fmt::Debug>>(number: u32) -> Id {
     format!("{number:032x}").parse().expect("32 digits")
 }
 
-/// The executor with this index; lower indices dial higher ones.
+/// Returns an executor's task manager id. Lower indices dial higher indices.
 fn task_manager(index: u32) -> TaskManagerId {
     id(0x100 + index)
 }
 
-/// What executor 0 says when it dials executor 1.
+/// Returns the handshake from executor 0 to executor 1.
 fn handshake() -> Handshake {
     Handshake { cluster: id(0xC), job: id(0x1), attempt: ATTEMPT, from: task_manager(0), to: task_manager(1) }
 }
@@ -52,7 +52,7 @@ fn batch(number: u32) -> WireElement {
     WireElement::Batch(Bytes::copy_from_slice(&number.to_le_bytes()))
 }
 
-/// `v0 -> v1`, everyone with everyone.
+/// Builds `v0 -> v1` with an all-to-all edge.
 fn graph(parallelism: u32) -> JobGraph {
     let vertex = |id| JobVertex {
         id: JobVertexId(id),
@@ -67,7 +67,7 @@ fn graph(parallelism: u32) -> JobGraph {
     JobGraph { vertices: vec![vertex(0), vertex(1)], edges: vec![edge] }
 }
 
-/// Sub-task i runs on executor i modulo their number.
+/// Places sub-task i on executor i modulo the executor count.
 fn schedule(parallelism: u32, addresses: &[String]) -> Schedule {
     let executors = u32::try_from(addresses.len()).expect("few");
     let place = |subtask: u32| SlotId { task_manager: task_manager(subtask % executors), index: subtask / executors };
@@ -88,10 +88,10 @@ fn network(index: u32, parallelism: u32, addresses: &[String]) -> Arc<TcpNetwork
     Arc::new(TcpNetwork::new(identity, &graph(parallelism), &schedule(parallelism, addresses)))
 }
 
-/// What the stand-in for an agent does with the next connections, first come first served; then it passes them on.
+/// The fake agent's answers to the first connections, in order. Later connections are passed to the executor.
 type Script = Vec<Answer>;
 
-/// Two executors behind the data ports of two stand-ins for agents.
+/// Two executors with fake agents on their data ports.
 struct Pair {
     networks: [Arc<TcpNetwork>; 2],
     /// Every connection that was passed on, so that a test can break it.
@@ -134,7 +134,7 @@ impl Pair {
         Self { networks, passed }
     }
 
-    /// Both halves of a channel, whichever way it goes.
+    /// Opens both halves of a channel, in either direction.
     fn open(&self, channel: ChannelId) -> (RemoteSender, RemoteReceiver) {
         let executor = |subtask: SubtaskIndex| usize::try_from(subtask.0 % 2).expect("small");
         let from = executor(channel.from);
@@ -162,7 +162,7 @@ fn receive(receiver: &RemoteReceiver) -> WireElement {
     element
 }
 
-/// The error that a channel ends with, after the elements that had come before it.
+/// Skips a channel's remaining elements and returns its final error.
 fn loss(receiver: &RemoteReceiver) -> ConnectionLost {
     loop {
         if let Err(lost) = receiver.elements().recv_timeout(LIMIT).expect("an error in the end") {
@@ -171,7 +171,7 @@ fn loss(receiver: &RemoteReceiver) -> ConnectionLost {
     }
 }
 
-/// The reason of the sending half, after the credits that it still has.
+/// Drains a sender's remaining credits and returns its error.
 fn loss_of_sender(sender: &RemoteSender) -> ConnectionLost {
     while sender.credits().recv_timeout(LIMIT) == Ok(()) {}
     sender.lost()
@@ -256,7 +256,7 @@ fn elements_that_come_before_the_consumer_opens_the_channel_wait_for_it() {
     let pair = Pair::new(4);
     let [first, second] = &pair.networks;
     let mut early = first.sender(task_manager(1), channel(0, 1)).expect("a channel");
-    // On the same connection behind the early elements: when this one has arrived, so have they.
+    // The marker follows the early elements on the same connection, so its arrival implies theirs.
     let (mut marker, marker_receiver) = pair.open(channel(2, 3));
     (0..3).for_each(|number| send(&mut early, batch(number)));
     send(&mut early, WireElement::EndOfInput);
@@ -273,7 +273,7 @@ fn a_broken_connection_ends_every_channel_on_both_sides() {
     let (mut there, there_receiver) = pair.open(channel(0, 1));
     let (mut back, back_receiver) = pair.open(channel(1, 0));
     let (mut ended, ended_receiver) = pair.open(channel(2, 1));
-    // On the same connection before the others: when they have arrived, so has it.
+    // Sent first on the same connection, so the later elements' arrival implies its arrival.
     send(&mut ended, WireElement::EndOfInput);
     send(&mut there, batch(1));
     send(&mut back, batch(2));
@@ -285,7 +285,7 @@ fn a_broken_connection_ends_every_channel_on_both_sides() {
     assert_ne!(loss_of_sender(&there).reason, "the connection is not lost");
     assert!(there.send(batch(3)).is_err());
     assert_ne!(loss_of_sender(&back).reason, "the connection is not lost");
-    // The end of input was there before the break, and makes it irrelevant for its channel.
+    // The end of input arrived before the break, so this channel is unaffected.
     assert_eq!(receive(&ended_receiver), WireElement::EndOfInput);
     let later = pair.networks[0].sender(task_manager(1), channel(0, 3));
     assert_eq!(later.map(drop), Err(there.lost()));

@@ -1,4 +1,4 @@
-//! Where the other sub-tasks of a job are, and the channels to them.
+//! Opens local or remote channels between sub-tasks, according to the schedule.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,10 +9,10 @@ use tidemill_model::id::{ExecutionVertexId, TaskManagerId};
 use crate::runtime::network::local_channel::{LocalReceiver, LocalSender, local_channel};
 use crate::runtime::network::{ChannelId, ConnectionLost, Network, RemoteReceiver, RemoteSender};
 
-/// Halves of local channels, by edge, from and to.
+/// Halves of local channels, by edge, producer and consumer.
 type Waiting<H> = BTreeMap<(u32, u32, u32), H>;
 
-/// The halves whose other half is already taken.
+/// Unclaimed halves of local channels whose other end is already open.
 #[derive(Default)]
 struct Halves {
     senders: Waiting<LocalSender>,
@@ -44,7 +44,7 @@ impl Wiring {
         Self { task_manager, schedule, network, halves: Mutex::default() }
     }
 
-    /// The task manager that runs a sub-task, when it is another one.
+    /// Returns a sub-task's task manager, or `None` if the sub-task is local or not scheduled.
     fn peer(&self, vertex: ExecutionVertexId) -> Option<TaskManagerId> {
         let peer = self.schedule.attempts.get(&vertex)?.slot.task_manager;
         (peer != self.task_manager).then_some(peer)

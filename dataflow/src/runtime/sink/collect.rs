@@ -15,27 +15,27 @@ use crate::record::{Control, Data, Timestamp, batch_capacity, decode, encode};
 use crate::runtime::event::CollectedRecords;
 use crate::runtime::task::{TaskContext, TaskSetup};
 
-/// The most encoded bytes of one sub-task: they travel in one message and are held in memory.
+/// Limit on one sub-task's encoded records, which are held in memory and sent in one message.
 const COLLECTED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The bytes of a length that precedes each encoded batch, little-endian.
+/// Size of each encoded batch's little-endian length prefix.
 const LENGTH_BYTES: usize = 4;
 
-/// Why collected records cannot be read.
+/// An error in decoding collected records.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The bytes end within a batch.
     #[error("read collected records: {left} bytes are left over, the result is damaged")]
     Truncated {
-        /// How many bytes.
+        /// Number of bytes left over.
         left: usize,
     },
-    /// A batch is something else.
+    /// A batch cannot be decoded.
     #[error("read collected records: {0}")]
     Record(#[from] crate::record::Error),
 }
 
-/// Gathers records, encoded, up to 64 MiB in each sub-task.
+/// Collects up to 64 MiB of encoded records per sub-task.
 pub struct CollectSink<T> {
     collect_index: u32,
     operator: OperatorIndex,
@@ -43,7 +43,7 @@ pub struct CollectSink<T> {
 }
 
 impl<T> CollectSink<T> {
-    /// The sink of the program's `collect_index`th `collect()`.
+    /// Creates the sink for the program's `collect()` call number `collect_index`.
     #[must_use]
     pub fn new(collect_index: u32, operator: OperatorIndex) -> Self {
         Self { collect_index, operator, records: PhantomData }
@@ -56,14 +56,14 @@ impl<T> Clone for CollectSink<T> {
     }
 }
 
-/// The name of the state that holds what was gathered.
+/// Name of the state that holds the collected records.
 const COLLECTED: &str = "collected";
 
 /// Encoded records, in a snapshot.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Collected(Bytes);
 
-/// What one sub-task has gathered.
+/// Collects one sub-task's records.
 pub struct CollectWriter<T> {
     collect_index: u32,
     state: StateId,
@@ -143,7 +143,7 @@ impl<T: Data> Push<T> for CollectWriter<T> {
     }
 }
 
-/// The records that one sub-task gathered.
+/// Decodes one sub-task's collected records.
 ///
 /// # Errors
 /// The bytes are damaged, or of another record type.

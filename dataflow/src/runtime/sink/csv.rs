@@ -1,6 +1,6 @@
-//! Records as delimited text: each primitive of a record is a field, in the order of its serde form.
+//! Writes records as delimited text. Each primitive value becomes a field, in serialization order.
 //!
-//! As in Flink's `writeAsCsv` nothing is quoted or escaped by [`CsvFormat`]; [`CsvRows`] does both.
+//! Like Flink's `writeAsCsv`, [`CsvFormat`] neither quotes nor escapes. [`CsvRows`] does both.
 
 mod columns;
 mod fields;
@@ -13,12 +13,12 @@ use crate::format::Format;
 
 pub use self::rows::{CsvRows, CsvStyle};
 
-/// How rows and fields end.
+/// Unquoted text with configurable delimiters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CsvFormat {
-    /// Follows each record.
+    /// Text after each record.
     pub row_delimiter: String,
-    /// Stands between two fields.
+    /// Text between fields.
     pub field_delimiter: String,
 }
 
@@ -32,7 +32,7 @@ impl<T: Serialize> Format<T> for CsvFormat {
     }
 }
 
-/// Writes the fields of one record as they are.
+/// Writes one record's fields without quoting.
 struct Plain<'a> {
     text: &'a mut Vec<u8>,
     delimiter: &'a [u8],

@@ -1,4 +1,4 @@
-//! A sink that counts its records and forgets them.
+//! A sink that counts and discards its records.
 
 use tidemill_model::execution::Failure;
 
@@ -7,11 +7,11 @@ use crate::push::{Push, Stopped};
 use crate::record::{Control, Timestamp};
 use crate::runtime::task::{TaskContext, TaskSetup};
 
-/// Forgets every record.
+/// Discards every record.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct DiscardSink;
 
-/// Counts what one sub-task forgets; the count is published now and then.
+/// Counts one sub-task's discarded records and publishes the count periodically.
 pub struct DiscardWriter {
     taken: u64,
     context: TaskContext,

@@ -1,7 +1,7 @@
-//! The steps by which output gets its names, in an order that a loss of power cannot undo: a file is on the disk before it
-//! is renamed, and its new name is before anybody hears of it.
+//! File operations for output that survives a power loss. A file is synced before its rename, and the rename is synced
+//! before it is reported.
 //!
-//! All sinks on files take these steps here, so that tests see their order.
+//! All file sinks use these functions, so tests can check the order of operations.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -13,7 +13,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 use tidemill_model::mutant::{self, Mutant};
 
-/// Makes a folder, and those above it that are not there, and has their names on the disk.
+/// Creates a folder and its missing ancestors, and syncs their directory entries.
 pub(super) fn create_folder(folder: &Path) -> io::Result<()> {
     let missing = |folder: &&Path| !folder.as_os_str().is_empty() && !folder.exists();
     let created: Vec<&Path> = folder.ancestors().take_while(missing).collect();
@@ -22,7 +22,6 @@ pub(super) fn create_folder(folder: &Path) -> io::Result<()> {
     parents.map(|parent| if parent.as_os_str().is_empty() { Path::new(".") } else { parent }).try_for_each(sync_folder)
 }
 
-/// Has what was written to a file on the disk.
 pub(super) fn sync_file(file: &File, path: &Path) -> io::Result<()> {
     if mutant::active(Mutant::RenameWithoutSync) {
         return Ok(());
@@ -32,17 +31,17 @@ pub(super) fn sync_file(file: &File, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Has the names in a folder on the disk.
+/// Syncs a folder's directory entries.
 pub(super) fn sync_folder(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()?;
     note(format_args!("sync folder {}", folder.display()));
     Ok(())
 }
 
-/// Gives a file or a folder another name.
+/// Renames a file or folder.
 pub(super) fn rename(from: &Path, to: &Path, flags: RenameFlags) -> Result<(), Errno> {
     match renameat_with(CWD, from, CWD, to, flags) {
-        // Network file systems know no flags.
+        // Network file systems do not support rename flags.
         Err(Errno::INVAL) if flags == RenameFlags::NOREPLACE => rename_in_steps(from, to).map_err(errno)?,
         renamed => renamed?,
     }
@@ -50,7 +49,7 @@ pub(super) fn rename(from: &Path, to: &Path, flags: RenameFlags) -> Result<(), E
     Ok(())
 }
 
-/// Gives a file or a folder a name that nothing has, where the file system does not do it in one step.
+/// Renames without replacing, on file systems that cannot do so atomically.
 fn rename_in_steps(from: &Path, to: &Path) -> io::Result<()> {
     let what = fs::symlink_metadata(from)?;
     if what.is_dir() {
@@ -60,7 +59,7 @@ fn rename_in_steps(from: &Path, to: &Path) -> io::Result<()> {
         };
     }
     match fs::hard_link(from, to) {
-        // Somebody was interrupted between the two steps: the file has both names.
+        // If both names share an inode, an earlier rename was interrupted after the link; complete it.
         Err(error) if fs::symlink_metadata(to).is_ok_and(|there| there.ino() != what.ino()) => return Err(error),
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         Ok(()) | Err(_) => {}
@@ -72,7 +71,7 @@ fn errno(error: io::Error) -> Errno {
     Errno::from_io_error(&error).unwrap_or(Errno::IO)
 }
 
-/// A step was taken.
+/// Records an operation for tests.
 #[inline]
 fn note(step: fmt::Arguments<'_>) {
     #[cfg(test)]
@@ -80,7 +79,7 @@ fn note(step: fmt::Arguments<'_>) {
     let _ = step;
 }
 
-/// What tests see of this thread's steps.
+/// A per-thread log of operations, for tests.
 #[cfg(test)]
 pub(super) mod record {
     use std::cell::RefCell;
@@ -95,7 +94,7 @@ pub(super) mod record {
         STEPS.with_borrow_mut(|steps| steps.push(step.to_string()));
     }
 
-    /// The steps since this was last asked, one a line, with paths from `folder`.
+    /// Takes the logged operations, one per line, with paths relative to `folder`.
     pub(in crate::runtime::sink) fn take(folder: &Path) -> String {
         let prefix = format!("{}/", folder.display());
         let line = |step: String| (step + "/").replace(&prefix, "").trim_end_matches(['/', ' ']).to_owned() + "\n";

@@ -1,4 +1,4 @@
-//! A sink that writes records as text into files: staged ones, or parts that appear one after the other.
+//! A sink that writes records as text to staged files or rolling parts.
 
 use std::marker::PhantomData;
 use std::path::Path;
@@ -19,11 +19,11 @@ use crate::record::{Control, Data, Timestamp};
 use crate::runtime::checkpoint::{EarlierFile, FileText};
 use crate::runtime::task::{TaskContext, TaskSetup};
 
-/// How much text is held back before it is written.
+/// Size of the write buffer.
 const TEXT_BYTES: usize = 128 * 1024;
 
 impl FileOutput {
-    /// Opens the files of one sub-task, which may each begin with a heading.
+    /// Opens one sub-task's files and restores their state.
     fn open(&self, state: &StateId, has_heading: bool, setup: &TaskSetup) -> Result<Files, Failure> {
         let context = setup.context();
         let id = (context.attempt().job, context.attempt_number(), context.subtask());
@@ -48,7 +48,7 @@ impl FileOutput {
     }
 }
 
-/// Adds what an earlier sub-task had staged to a part: the snapshot has the text itself, or names the file.
+/// Appends an earlier sub-task's staged text to `part`, from the snapshot or from the file that it names.
 fn go_on(
     part: &mut StagedPart,
     position: &StagedPosition,
@@ -77,7 +77,7 @@ fn failure(context: &TaskContext, error: staged::Error) -> Failure {
     context.failure(kind, None, message)
 }
 
-/// The name of the state of a sink's files.
+/// Name of a file sink's state.
 pub(crate) const FILES: &str = "files";
 
 /// The files of one sub-task.
@@ -87,7 +87,7 @@ enum Files {
 }
 
 impl Files {
-    /// Has each file begin with this.
+    /// Sets the heading that starts each file.
     fn begin(&mut self, heading: Vec<u8>) -> Result<(), staged::Error> {
         match self {
             Self::Staged(part) => part.begin(&heading),
@@ -105,7 +105,7 @@ impl Files {
         }
     }
 
-    /// Makes durable what is written: up to a barrier, or to the end of input.
+    /// Makes the written text durable at a barrier, or at the end of input (`None`).
     fn prepare(&mut self, checkpoint: Option<u64>) -> Result<(), staged::Error> {
         match self {
             Self::Staged(part) => part.sync(),
@@ -113,7 +113,7 @@ impl Files {
         }
     }
 
-    /// Leaves what a restart has to know.
+    /// Adds the files' state to the current snapshot.
     fn keep(&self, state: &StateId, context: &TaskContext) {
         match self {
             Self::Staged(part) => {
@@ -151,7 +151,7 @@ pub struct FileSink<T, F> {
 }
 
 impl<T, F> FileSink<T, F> {
-    /// The sink that stages `output`.
+    /// Creates a sink that writes to `output`.
     pub fn new(output: OutputIndex, format: F, operator: OperatorIndex) -> Self {
         Self { output, format, operator, records: PhantomData }
     }
@@ -168,11 +168,11 @@ pub struct FileWriter<T, F> {
     files: Files,
     state: StateId,
     text: Vec<u8>,
-    /// How much text is held back before it is written.
+    /// Buffer size that triggers a write.
     text_bytes: usize,
     taken: u64,
     format: F,
-    /// Whether the files know their heading.
+    /// Whether the heading has been set.
     has_begun: bool,
     operator: Rc<str>,
     context: TaskContext,
@@ -188,7 +188,7 @@ impl<T: Data, F: Format<T>> Sink<T> for FileSink<T, F> {
         let state = context.operator_uid(self.operator).state(FILES);
         let opened = context.plan().output(self.output).open(&state, self.format.has_heading(), setup);
         let mut files = opened.map_err(|failure| Failure { operator: Some(operator.to_string()), ..failure })?;
-        // A part is to end soon after it has its size.
+        // Buffer at most one part's size, so a part rolls soon after reaching it.
         let part_bytes = files.rolling().and_then(|parts| usize::try_from(parts.bytes()).ok());
         Ok(FileWriter {
             files,
@@ -245,7 +245,7 @@ impl<T, F> FileWriter<T, F> {
         })
     }
 
-    /// Asks to be called when a part is old enough.
+    /// Schedules a wake-up for the current part's roll time.
     fn wake(&mut self) {
         if let Some(time) = self.files.rolling().and_then(|parts| parts.due_at()) {
             self.context.wake_at(time);
@@ -311,10 +311,10 @@ impl<T: Data, F: Format<T>> Push<T> for FileWriter<T, F> {
 
     fn flush(&mut self) -> Result<(), Stopped> {
         if self.files.rolling().is_some() && !self.text.is_empty() {
-            // The part's time begins now, so that it appears even if nothing more comes.
+            // Writing starts the part's roll interval, so the part is published even without further input.
             return self.write_out();
         }
-        // Nobody reads a staged file before it is published; the count is for people who watch.
+        // A staged file has no readers until it is published, so only the progress count needs updating.
         self.context.count_out(std::mem::take(&mut self.taken));
         Ok(())
     }

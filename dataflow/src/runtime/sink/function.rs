@@ -1,4 +1,4 @@
-//! A sink that the user wrote.
+//! User-defined sink functions.
 
 use std::rc::Rc;
 
@@ -11,9 +11,9 @@ use crate::record::{Control, Data, Timestamp};
 use crate::runtime::task::{TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
-/// Takes records out of the job; each sub-task has a clone of its own.
+/// Writes records to an external destination. Each sub-task has its own clone.
 ///
-/// Unless it writes in transactions, what it has written when the job fails is written again by the next attempt.
+/// After a failure, the next attempt may write records again. Use transactions to avoid duplicates.
 pub trait SinkFunction<T>: Clone + Send + Sync + 'static {
     /// Called once, before the first record.
     ///
@@ -23,18 +23,18 @@ pub trait SinkFunction<T>: Clone + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Takes a record and its event time (`i64::MIN`: it has none).
+    /// Writes a record. `time` is its event time, or `i64::MIN` if it has none.
     ///
     /// # Errors
-    /// It could not be written.
+    /// The record cannot be written.
     fn write(&mut self, record: T, time: Timestamp) -> Result<(), UserError>;
 
-    /// The task has run out of input for the moment, or takes a checkpoint: what is held back goes out now.
+    /// Writes out buffered records. Called when no input is available, and at each checkpoint.
     ///
-    /// What came before a checkpoint does not come again after a failure.
+    /// Records that precede a completed checkpoint are not replayed after a failure.
     ///
     /// # Errors
-    /// It could not be written.
+    /// Buffered records cannot be written.
     fn flush(&mut self) -> Result<(), UserError> {
         Ok(())
     }
@@ -42,7 +42,7 @@ pub trait SinkFunction<T>: Clone + Send + Sync + 'static {
     /// Called once, after the last record.
     ///
     /// # Errors
-    /// What was held back could not be written.
+    /// Buffered records cannot be written.
     fn finish(&mut self) -> Result<(), UserError> {
         Ok(())
     }
@@ -56,7 +56,7 @@ pub struct FunctionSink<F> {
 }
 
 impl<F> FunctionSink<F> {
-    /// The sink of this operator.
+    /// Creates the sink for `operator`.
     pub fn new(function: F, operator: OperatorIndex) -> Self {
         Self { function, operator }
     }

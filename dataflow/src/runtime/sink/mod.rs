@@ -1,4 +1,4 @@
-//! Where records go.
+//! The sink trait and the built-in sinks.
 
 mod collect;
 mod csv;
@@ -34,9 +34,9 @@ pub use print::{OUTPUT_CLOSED, PrintSink};
 pub(crate) use transactional::{Committer, TRANSACTIONS};
 pub use transactional::{SinkAttempt, TransactionSink, TransactionWriter, TransactionalSink};
 
-/// Takes records at the end of a chain.
+/// Consumes records at the end of a chain.
 pub trait Sink<T>: Clone + Send + Sync + 'static {
-    /// What one sub-task writes with.
+    /// The writer for one sub-task.
     type Writer: Push<T> + 'static;
 
     /// Opens the output of one sub-task.
@@ -45,10 +45,10 @@ pub trait Sink<T>: Clone + Send + Sync + 'static {
     /// The output is not usable.
     fn open(&self, setup: &TaskSetup) -> Result<Self::Writer, Failure>;
 
-    /// Whether it can go on with the state that the context has for it; nothing is opened.
+    /// Checks that the sink can restore its state, without opening the output.
     ///
     /// # Errors
-    /// It cannot.
+    /// The state cannot be restored.
     fn check_state(&self, _setup: &TaskSetup) -> Result<(), Failure> {
         Ok(())
     }

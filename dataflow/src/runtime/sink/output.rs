@@ -1,4 +1,4 @@
-//! What becomes of a sink's files, and where.
+//! Operations common to staged and rolling file outputs.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use crate::plan::FileOutput;
 use crate::runtime::checkpoint::Restored;
 
 impl FileOutput {
-    /// The file or folder that it appears as, or in.
+    /// Returns the staged output's target, or the rolling output's folder.
     pub(crate) fn path(&self) -> &Path {
         match self {
             Self::Staged(output) => &output.path,
@@ -21,13 +21,13 @@ impl FileOutput {
         }
     }
 
-    /// Whether it can share its folder.
+    /// Returns whether the output is rolling, and so may share its folder.
     pub(crate) fn is_rolling(&self) -> bool {
         matches!(self, Self::Rolling(_))
     }
 
-    /// The same at the place that its path means, which is told once for a whole job: a slash at the end says nothing, and what
-    /// replaces a link would leave what that leads to as it is.
+    /// Normalizes a staged output's path, once per job. Removes trailing slashes. When overwriting, resolves symbolic
+    /// links, because replacing a link would leave its target unchanged.
     pub(crate) fn placed(mut self) -> Self {
         if let Self::Staged(output) = &mut self {
             output.path = output.path.components().collect();
@@ -38,7 +38,7 @@ impl FileOutput {
         self
     }
 
-    /// Claims it for a job that only this process can run.
+    /// Claims the output for a job that only this process can run.
     pub(crate) fn claim(&self, job: JobId) -> Option<Claim> {
         match self {
             Self::Staged(output) => output.claim(job),
@@ -46,7 +46,7 @@ impl FileOutput {
         }
     }
 
-    /// What tells it from a staged output that replaces nothing.
+    /// Describes the overwrite or rolling settings. Returns `None` for a staged output without overwrite.
     pub(crate) fn manner(&self) -> Option<String> {
         match self {
             Self::Staged(output) => output.overwrite.then(|| format!("overwrite {}", output.path.display())),
@@ -54,7 +54,7 @@ impl FileOutput {
         }
     }
 
-    /// Commits what a sub-task had prepared when it finished.
+    /// Commits the prepared parts in a sub-task's final snapshot.
     pub(crate) fn commit_last(&self, job: JobId, state: &StateId, restored: &Restored) -> Result<(), Failure> {
         let Self::Rolling(output) = self else { return Ok(()) };
         let failure = |kind, message| Failure { kind, vertex: None, operator: None, message };

@@ -1,11 +1,11 @@
-//! Which process a hidden output belongs to, so that what a killed one has left can be removed.
+//! Lock files that tie hidden output to a process, so a killed process's leftovers can be removed.
 //!
 //! ```text
-//! <dir>/.<name>.tidemill-<job>-owner           of a staged output: locked by the process that runs the job
-//! <folder>/.owner.tidemill-<job>-<output>      the same, of a rolling one
+//! <dir>/.<name>.tidemill-<job>-owner           staged output: locked by the process that runs the job
+//! <folder>/.owner.tidemill-<job>-<output>      rolling output: locked in the same way
 //! ```
-//! Only a program that runs a job itself, and without checkpoints, claims its outputs: nothing but that process can publish
-//! them or go on from them. The system takes the lock away when the process ends, however it does.
+//! Only embedded jobs without checkpoints claim their outputs, because no other process can publish or restore them.
+//! The kernel releases the lock however the process exits.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -15,35 +15,35 @@ use tidemill_model::id::JobId;
 
 use super::staged::Error;
 
-/// Differs after each start of a machine: a lock says nothing of processes elsewhere.
+/// Identifies one boot of one machine. A lock says nothing about processes on other machines.
 const SYSTEM: &str = "/proc/sys/kernel/random/boot_id";
 
-/// Where hidden files of several jobs may be.
+/// An output location that may hold hidden files of several jobs.
 pub(super) trait Hidden {
-    /// The folder that they are in.
+    /// Returns the folder that holds the hidden files.
     fn folder(&self) -> &Path;
 
-    /// The file that says which process a job belongs to.
+    /// Returns the path of a job's lock file.
     fn owner(&self, job: JobId) -> PathBuf;
 
-    /// Such files, and their jobs.
+    /// Lists the existing lock files with their jobs.
     fn owners(&self) -> Vec<(PathBuf, JobId)>;
 
-    /// Removes whatever is hidden of a job.
+    /// Removes all of a job's hidden files.
     fn remove_hidden(&self, job: JobId) -> Result<(), Error>;
 }
 
-/// An output that belongs to this process while this lives.
+/// This process's ownership of an output, released on drop.
 #[derive(Debug)]
 pub struct Claim {
     path: PathBuf,
-    /// Has the lock.
+    /// The locked file.
     _owner: File,
 }
 
 impl Claim {
-    /// Claims an output, after removing what ended processes have left of it. None: what is hidden stays if this process is
-    /// killed.
+    /// Removes the leftovers of exited processes, then claims the output. Returns `None` on failure; hidden files then
+    /// remain if this process is killed.
     pub(super) fn new(hidden: &impl Hidden, job: JobId) -> Option<Self> {
         let claimed = Self::take(hidden, job);
         claimed.inspect_err(|error| tracing::debug!(job_id = %job, %error, "an output is not claimed")).ok()
@@ -54,14 +54,14 @@ impl Claim {
         fs::create_dir_all(hidden.folder())?;
         for (owner, left) in hidden.owners() {
             if is_abandoned(&owner, &system).unwrap_or(false) {
-                // Another program may be removing it, too.
+                // Another program may be removing the same files.
                 let _ = hidden.remove_hidden(left);
             }
         }
         let path = hidden.owner(job);
         let mut owner = File::create_new(&path)?;
         owner.lock()?;
-        // Not before it is locked: without the name of the system it is nobody's.
+        // Write the boot id only after locking: a file without it never counts as abandoned.
         owner.write_all(system.as_bytes())?;
         Ok(Self { path, _owner: owner })
     }
@@ -69,7 +69,7 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        // The end of a job removes it with all that was staged.
+        // Finalization may already have removed the file with the staged output.
         let _ = fs::remove_file(&self.path);
     }
 }

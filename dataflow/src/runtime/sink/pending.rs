@@ -1,4 +1,4 @@
-//! What sinks have prepared and not committed, as a snapshot tells it to whoever has not got the program.
+//! Reads sinks' uncommitted transactions from a snapshot, without the job's program.
 
 use tidemill_model::id::CheckpointId;
 
@@ -9,19 +9,19 @@ use super::transactional::{OPEN, OpenTransactions};
 use crate::engine::snapshot::StateIndex;
 use crate::record;
 
-/// A transaction that a snapshot has.
+/// An uncommitted transaction in a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingTransaction {
-    /// The completed checkpoint that commits it; none: the end of the job does.
+    /// The checkpoint whose completion commits the transaction. `None` if it commits at the end of the job.
     pub waits_for: Option<CheckpointId>,
-    /// What an operator finds it by: files, or what the sink says of it.
+    /// A description for administrators: file names, or the sink's own text.
     pub what: String,
 }
 
-/// The transactions that a state of a snapshot has, whose value is `value`; none: it is no state of a sink.
+/// Decodes the pending transactions in a state's `value`. Returns `None` if the state is not a sink's.
 ///
 /// # Errors
-/// The value is of another release.
+/// The value cannot be decoded, for example because another release wrote it.
 pub fn pending_transactions(
     state: &StateIndex,
     value: &[u8],

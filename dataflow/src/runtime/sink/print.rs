@@ -14,20 +14,20 @@ use crate::record::{Control, Data, Timestamp};
 use crate::runtime::role::is_executor;
 use crate::runtime::task::{TaskContext, TaskSetup};
 
-/// How much text is held back at most.
+/// Buffer size that triggers printing.
 const TEXT_BYTES: usize = 32 * 1024;
 
-/// What a job fails with when the reader of the program's output has gone, such as `head`: its user knows.
+/// The failure message when a reader, such as `head`, closes standard output. The user expects this failure.
 pub const OUTPUT_CLOSED: &str = "print to standard output: its reader has closed it";
 
-/// Prints records in their `Debug` form, behind `i> ` (the sub-task, from 1) when there are several sub-tasks.
+/// Prints records in `Debug` form. With several sub-tasks, each line starts with `i> `, counting sub-tasks from 1.
 pub struct PrintSink<T> {
     operator: OperatorIndex,
     records: PhantomData<fn(T)>,
 }
 
 impl<T> PrintSink<T> {
-    /// The sink of this operator.
+    /// Creates the sink for `operator`.
     #[must_use]
     pub fn new(operator: OperatorIndex) -> Self {
         Self { operator, records: PhantomData }
@@ -40,7 +40,7 @@ impl<T> Clone for PrintSink<T> {
     }
 }
 
-/// The lines of one sub-task that are not printed yet.
+/// Buffers and prints one sub-task's lines.
 pub struct PrintWriter {
     prefix: String,
     text: String,
@@ -74,7 +74,8 @@ impl PrintWriter {
     }
 }
 
-/// No restart opens a program's standard output again; that of an executor goes to its task manager.
+/// Classifies a print error. A restart cannot reopen the program's own standard output. An executor's output goes to
+/// its task manager, so there a restart can help.
 fn failure(error: &io::Error, is_executor: bool) -> (FailureKind, String) {
     if is_executor {
         return (FailureKind::Io, format!("print to standard output: {error}"));
@@ -88,7 +89,7 @@ impl<T: Data + Debug> Push<T> for PrintWriter {
     fn push(&mut self, record: T, _time: Timestamp) -> Result<(), Stopped> {
         let text = &mut self.text;
         let prefix = &self.prefix;
-        // Writing to a string fails only when the record's `Debug` says so; its text so far is kept.
+        // Only the record's `Debug` implementation can fail here. Its partial output is retained.
         let _ = blame_on(&self.operator, &record, || writeln!(text, "{prefix}{record:?}"));
         self.taken += 1;
         if self.text.len() >= TEXT_BYTES { self.print() } else { Ok(()) }

@@ -1,14 +1,13 @@
-//! Output in parts: hidden while they are written, renamed when they are complete.
+//! Rolling output: parts are hidden during writing and renamed when complete.
 //!
 //! ```text
-//! <folder>/.part-<subtask>-<number>.tidemill-<job>-<output>-<attempt>   while it is written
-//! <folder>/part-<subtask>-<number>                                      afterwards
-//! <folder>/part-<subtask>-<number>-<further number>                     the same, if others have one of that name
+//! <folder>/.part-<subtask>-<number>.tidemill-<job>-<output>-<attempt>   in progress
+//! <folder>/part-<subtask>-<number>                                      published
+//! <folder>/part-<subtask>-<number>-<further number>                     published, if the plain name is taken
 //! ```
 //!
-//! In a job that takes checkpoints, a part appears when the checkpoint is committed that it was closed for: it is a
-//! prepared transaction until then (`prepared.rs`). What a restarted attempt finds hidden, and its checkpoint does not
-//! know, is removed.
+//! With checkpoints, a closed part is a prepared transaction (`prepared.rs`), published when its checkpoint completes.
+//! A restarted attempt removes hidden parts that its checkpoint does not list.
 
 mod hidden;
 mod prepared;
@@ -32,10 +31,10 @@ use crate::record::Timestamp;
 pub(crate) use prepared::{Occasion, PreparedPart};
 
 impl RollingOutput {
-    /// Removes what attempts of this job began for this output and did not complete, and in the end the folder's mark.
+    /// Removes the job's unpublished parts of this output, and then the folder's mark.
     ///
     /// # Errors
-    /// The file system refuses.
+    /// A file system operation fails.
     pub fn remove_unfinished(&self, job: JobId) -> Result<(), Error> {
         let infix = self.infix(job);
         let mark = self.mark_name(job);
@@ -43,7 +42,7 @@ impl RollingOutput {
         self.remove(|name| name == mark)
     }
 
-    /// What hidden names have between the part and the attempt.
+    /// Returns the text between the part name and the attempt number in hidden file names.
     fn infix(&self, job: JobId) -> String {
         format!(".tidemill-{job}-{}-", self.output.0)
     }
@@ -75,7 +74,7 @@ fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Erro
     move |source| Error::Io { action, path, source }
 }
 
-/// What a checkpoint has of the parts of one sub-task.
+/// One sub-task's checkpointed parts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PartsState {
     pub(crate) prepared: Transactions<Vec<PreparedPart>>,
@@ -83,7 +82,7 @@ pub(crate) struct PartsState {
 }
 
 impl PartsState {
-    /// The parts that wait, each by the path at which it will appear if nobody else takes that, and for which checkpoint; none: for the end.
+    /// Lists each prepared part's checkpoint (`None`: the end of the job), intended path and hidden name.
     pub(super) fn waiting(&self) -> impl Iterator<Item = (Option<u64>, String)> {
         self.prepared.waiting().flat_map(|(waits_for, parts)| {
             let what = |part: &PreparedPart| format!("{}, now {}", part.place().display(), part.hidden);
@@ -92,11 +91,11 @@ impl PartsState {
     }
 }
 
-/// When parts appear.
+/// The policy for publishing complete parts.
 enum Publishing {
-    /// As soon as they are complete.
+    /// Publish each part as soon as it is complete.
     AtOnce,
-    /// With checkpoints: those since the last barrier, and those before; and what the mark of their folder says.
+    /// Publish when a checkpoint completes. `mark` is the content of the folder's mark.
     WithCheckpoints { since_barrier: Vec<PreparedPart>, prepared: Transactions<Vec<PreparedPart>>, mark: String },
 }
 
@@ -112,11 +111,11 @@ struct OpenPart {
 pub(super) struct RollingParts {
     output: RollingOutput,
     job: JobId,
-    /// How names begin.
+    /// Prefix of part names.
     prefix: String,
-    /// How hidden names end.
+    /// Suffix of hidden names.
     suffix: String,
-    /// What each part begins with.
+    /// Text that starts each part.
     heading: Vec<u8>,
     /// The number of the next part.
     number: u64,
@@ -125,26 +124,26 @@ pub(super) struct RollingParts {
 }
 
 impl RollingParts {
-    /// Parts that appear as soon as they are complete.
+    /// Opens an output that publishes each part as soon as it is complete.
     pub(super) fn open(
         output: &RollingOutput,
         (job, attempt, subtask): (JobId, AttemptNumber, SubtaskIndex),
     ) -> Result<Self, Error> {
         let mut parts = Self::begin(output, (job, attempt, subtask))?;
-        // Only one attempt of a sub-task runs at a time: what an earlier one began is nobody's.
+        // Only one attempt of a sub-task runs at a time, so unfinished parts of earlier attempts can be deleted.
         parts.remove_older(job, attempt)?;
         parts.number = parts.number.max(parts.free_number()?);
         Ok(parts)
     }
 
-    /// Parts that appear with checkpoints. `restored` are those of the checkpoint that the sub-task starts from: it is
-    /// committed, so they appear now, and whatever else earlier attempts left is removed.
+    /// Opens an output that publishes parts with checkpoints. Publishes the `restored` parts, whose checkpoint is
+    /// complete, and removes earlier attempts' other hidden parts.
     pub(super) fn open_transactional(
         output: &RollingOutput,
         (job, attempt, subtask): (JobId, AttemptNumber, SubtaskIndex),
         restored: Vec<PartsState>,
     ) -> Result<Self, Error> {
-        // First of all: on a machine that has another folder here, nothing may begin.
+        // Publish before creating anything, in case this machine has a different folder at this path.
         let number = restored.iter().map(|parts| parts.next_number).max().unwrap_or_default();
         for parts in restored.into_iter().flat_map(|restored| restored.prepared.into_committed()) {
             output.publish(job, &parts, Occasion::Running)?;
@@ -172,8 +171,8 @@ impl RollingParts {
         Ok(Self { output, job, prefix, suffix, heading, number: 0, open: None, publishing })
     }
 
-    /// Removes the hidden parts of earlier attempts of this sub-task. Those of later attempts stay: this one may have
-    /// been superseded without knowing it.
+    /// Removes the hidden parts of this sub-task's earlier attempts. Later attempts' parts stay, because this attempt
+    /// may be stale without knowing it.
     fn remove_older(&self, job: JobId, attempt: AttemptNumber) -> Result<(), Error> {
         let infix = self.output.infix(job);
         self.output.remove(|name| {
@@ -183,28 +182,28 @@ impl RollingParts {
         })
     }
 
-    /// A number beyond all parts that there are.
+    /// Returns a number above those of this sub-task's published parts.
     fn free_number(&self) -> Result<u64, Error> {
         let number = |name: &String| name.strip_prefix(&self.prefix)?.parse::<u64>().ok();
         Ok(self.output.names()?.iter().filter_map(number).max().map_or(0, |last| last.saturating_add(1)))
     }
 
-    /// The size at which a part is complete.
+    /// Returns the size at which a part rolls.
     pub(super) fn bytes(&self) -> u64 {
         self.output.bytes
     }
 
-    /// What is written at present.
+    /// Returns the open part's path, or the folder if no part is open.
     pub(super) fn path(&self) -> &Path {
         self.open.as_ref().map_or(&self.output.folder, |part| &part.path)
     }
 
-    /// When the open part is old enough.
+    /// Returns the open part's roll time, or `None` if no part is open.
     pub(super) fn due_at(&self) -> Option<Timestamp> {
         self.open.as_ref().map(|part| part.due_at)
     }
 
-    /// Has each part from now on begin with this.
+    /// Sets the heading for later parts.
     pub(super) fn begin_with(&mut self, heading: Vec<u8>) {
         self.heading = heading;
     }
@@ -235,7 +234,7 @@ impl RollingParts {
         if self.due_at().is_some_and(|due_at| now >= due_at) { self.roll() } else { Ok(()) }
     }
 
-    /// Completes the open part, if there is one: it is on disk, and appears when its time has come.
+    /// Closes and syncs the open part, if any. Publishes it now or with a checkpoint.
     pub(super) fn roll(&mut self) -> Result<(), Error> {
         let Some(part) = self.open.take() else { return Ok(()) };
         sync_file(&part.file, &part.path).map_err(io_error("sync", &part.path))?;
@@ -252,7 +251,7 @@ impl RollingParts {
             self.number = self.number.saturating_add(1);
             match rename(&part.path, &path, RenameFlags::NOREPLACE) {
                 Ok(()) => break,
-                // Somebody else writes parts of the same name: theirs stays.
+                // Another writer took this name. Leave its file and try the next number.
                 Err(Errno::EXIST) => {}
                 Err(error) => return Err(io_error("rename", &part.path)(error.into())),
             }
@@ -260,7 +259,7 @@ impl RollingParts {
         sync_folder(&self.output.folder)
     }
 
-    /// Completes and prepares all that was written, for this checkpoint, or at the end of input for the job's last one.
+    /// Rolls, then prepares all new parts for `checkpoint`. `None` means the job's final checkpoint.
     pub(super) fn prepare(&mut self, checkpoint: Option<u64>) -> Result<(), Error> {
         FailPoint::SinkPrecommitPre.hit();
         self.roll()?;
@@ -277,21 +276,22 @@ impl RollingParts {
         Ok(())
     }
 
-    /// A checkpoint is committed, and with it the parts that wait for it.
+    /// Publishes the parts covered by a completed checkpoint.
     pub(super) fn commit(&mut self, checkpoint: u64) -> Result<(), Error> {
         let Publishing::WithCheckpoints { prepared, .. } = &mut self.publishing else { return Ok(()) };
         let committed = prepared.take_committed(checkpoint);
         committed.iter().try_for_each(|parts| self.output.publish(self.job, parts, Occasion::Running))
     }
 
-    /// Forgets what was prepared for a checkpoint that came to nothing: a known bug, since the next one commits it.
+    /// Discards the parts prepared for an aborted checkpoint. This is a deliberate bug for mutation tests: the next
+    /// checkpoint must commit them.
     pub(super) fn forget(&mut self, aborted: u64) {
         if let Publishing::WithCheckpoints { prepared, .. } = &mut self.publishing {
             prepared.forget(aborted);
         }
     }
 
-    /// What a checkpoint has to know of the parts; none when they appear at once.
+    /// Returns the state to checkpoint, or `None` if parts are published immediately.
     pub(super) fn state(&self) -> Option<PartsState> {
         match &self.publishing {
             Publishing::AtOnce => None,

@@ -1,21 +1,24 @@
-//! Output that appears all at once: written to a hidden folder beside its place, then renamed.
+//! Atomic output: written to a hidden folder beside the target, then renamed.
 //!
 //! ```text
-//! <dir>/.<name>.tidemill-<job>-<attempt>/1 2 3 ..   while the job runs: what each attempt wrote
+//! <dir>/.<name>.tidemill-<job>-<attempt>/1 2 3 ..   while the job runs: each attempt's parts
 //! <dir>/.<name>.tidemill-<job>-commit/1 2 3 ..      during a commit: one file of each sub-task, moved here
 //! <dir>/<name>                                       afterwards: the folder, or its single file
 //! ```
-//! A name that leaves no room for the rest is cut, with a hash of all of it (`places.rs`).
+//! A name too long for these suffixes is truncated and extended with a hash of the full name (`places.rs`).
 //!
 //! Failover regions restart some sub-tasks and not others, so a commit names the attempt of each sub-task.
 //!
-//! Why a commit may be repeated, by anybody, after a crash at any moment: the files of the named attempts are complete,
-//! and only a commit takes them away (an abort never follows the decision to commit). A part is in its attempt's folder
-//! or in the assembly, so a commit that was interrupted while it moved them is taken up where it stopped. When neither
-//! has any and the output is there, the commit has happened. Where the file system keeps extended attributes, the
-//! published output also carries the job's id (`user.tidemill.job`), and a repeated commit insists on it. Replacing a
-//! folder exchanges it with the assembly, which would be undone by a second exchange: the assembly therefore carries a
-//! mark until the old content is deleted.
+//! Any executor may repeat a commit after a crash at any point:
+//! - The named attempts' files are complete, and only a commit moves them. An abort never follows the decision to
+//!   commit.
+//! - Each part is in its attempt's folder or in the assembly (the `-commit` folder), so an interrupted commit can
+//!   resume.
+//! - If neither folder has any part and the output exists, the commit has happened.
+//! - Where extended attributes are supported, the output carries the job's id (`user.tidemill.job`). A repeated commit
+//!   verifies the id.
+//! - Overwriting a folder exchanges it with the assembly, and a second exchange would undo that. The assembly therefore
+//!   carries a mark until the old content is deleted.
 
 use std::fs::{self, File};
 use std::io;
@@ -53,7 +56,7 @@ impl StagedOutput {
     /// Opens the file of one sub-task.
     ///
     /// # Errors
-    /// The output exists and may not be replaced, or the file system refuses.
+    /// The output exists and may not be replaced, or a file system operation fails.
     pub fn open_part(
         &self,
         (job, attempt, subtask): (JobId, AttemptNumber, SubtaskIndex),
@@ -64,20 +67,20 @@ impl StagedOutput {
         let path = staging.join((subtask.0 + 1).to_string());
         let file = File::create(&path).map_err(io_error("create", &path))?;
         if let Some(old) = self.replaced() {
-            // Before there is anything to read.
+            // Set permissions before writing any data.
             old.give_to_folder(&staging);
             old.give_to_part(&path);
         }
-        // A checkpoint that names the part must find it after a loss of power.
+        // The part must survive a power loss, because a checkpoint may name it.
         sync_folder(&staging)?;
         sync_folder(&self.places()?.parent)?;
         Ok(StagedPart::new(path, file))
     }
 
-    /// Removes what earlier attempts of a sub-task staged: of a job without checkpoints, which nobody reads any more.
+    /// Removes the parts of a sub-task's earlier attempts. Only for jobs without checkpoints, which never restore them.
     ///
     /// # Errors
-    /// The file system refuses.
+    /// A file system operation fails.
     pub fn remove_earlier(&self, (job, attempt, subtask): (JobId, AttemptNumber, SubtaskIndex)) -> Result<(), Error> {
         let places = self.places()?;
         let part = (subtask.0 + 1).to_string();
@@ -85,25 +88,25 @@ impl StagedOutput {
         remove_all(earlier.collect())
     }
 
-    /// Whose permissions the output gets, if it replaces something.
+    /// Returns the permissions of the output being overwritten, if any.
     fn replaced(&self) -> Option<Permissions> {
         self.overwrite.then(|| Permissions::of(&self.path)).flatten()
     }
 
-    /// Whether the output may appear in its place.
+    /// Checks that the target path is free or may be replaced.
     fn check_place(&self) -> Result<(), Error> {
         match fs::symlink_metadata(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(io_error("look at", &self.path)(error)),
             Ok(_) if !self.overwrite => Err(Error::Exists { path: self.path.clone() }),
-            // Links were followed when the program began, so this one leads nowhere.
+            // Links were resolved at program start, so this link cannot be resolved.
             Ok(metadata) if metadata.is_symlink() => Err(io_error("write", &self.path)(Errno::LOOP.into())),
             Ok(metadata) if metadata.is_dir() => self.check_replaceable(),
             Ok(_) => Ok(()),
         }
     }
 
-    /// A folder may be replaced when it holds nothing but the parts of an earlier output.
+    /// Checks that the target folder holds only the parts of an earlier output.
     fn check_replaceable(&self) -> Result<(), Error> {
         for entry in fs::read_dir(&self.path).map_err(io_error("list", &self.path))?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
@@ -115,26 +118,25 @@ impl StagedOutput {
         Ok(())
     }
 
-    /// Claims the output for a job that only this process can run, after removing what killed ones have left of it; none: it
-    /// cannot be claimed.
+    /// Removes killed processes' leftovers, then claims the output for a job that only this process can run. Returns
+    /// `None` on failure.
     #[must_use]
     pub fn claim(&self, job: JobId) -> Option<Claim> {
         Claim::new(&self.places().ok()?, job)
     }
 
-    /// Publishes what the named attempt of each sub-task staged, and removes what other attempts did.
+    /// Publishes the part of each sub-task's named attempt, and removes the parts of other attempts.
     ///
-    /// It may be repeated, by anybody and after a crash at any moment: each step either has been done, which shows on
-    /// disk, or is done now.
+    /// Any executor may repeat the call after a crash at any point. The files on disk show which steps remain.
     ///
     /// # Errors
-    /// The output exists and may not be replaced, parts are missing, or the file system refuses.
+    /// The output exists and may not be replaced, parts are missing, or a file system operation fails.
     pub fn commit(&self, job: JobId, attempts: &[AttemptNumber]) -> Result<(), Error> {
         FailPoint::SinkCommitPre.check().map_err(io_error("publish", &self.path))?;
         let places = self.places()?;
         let mark = format!(".tidemill-{job}");
         if fs::symlink_metadata(self.path.join(&mark)).is_ok() {
-            // An exchange was interrupted: what is staged now is the old content.
+            // A commit was interrupted after the exchange, so the assembly now holds the old content.
         } else if let [attempt] = attempts {
             self.publish_file(job, &places.staging(job, *attempt).join("1"))?;
         } else {
@@ -148,7 +150,7 @@ impl StagedOutput {
     }
 
     fn publish_file(&self, job: JobId, part: &Path) -> Result<(), Error> {
-        // A folder in the part's place is the old content that an interrupted commit has exchanged with it.
+        // A folder at the part's path is the old output, exchanged by an interrupted commit.
         if !part.is_file() {
             return self.check_published(job, 0, 1);
         }
@@ -202,7 +204,7 @@ impl StagedOutput {
         }
     }
 
-    /// Nothing is staged: an earlier commit must have published it.
+    /// Verifies that an earlier commit published the output, when nothing is staged.
     fn check_published(&self, job: JobId, found: u32, wanted: u32) -> Result<(), Error> {
         let missing = || Error::MissingParts { path: self.path.clone(), found, wanted };
         fs::symlink_metadata(&self.path).map_err(|_| missing())?;
@@ -210,23 +212,23 @@ impl StagedOutput {
         match getxattr(&self.path, JOB_ATTRIBUTE, &mut value) {
             Ok(length) if value[..length] == *job.to_string().as_bytes() => Ok(()),
             Ok(_) | Err(Errno::NODATA) => Err(missing()),
-            // No extended attributes here: the absence of the staging folder must do.
+            // Without extended attributes, the absence of staged parts must suffice.
             Err(_) => Ok(()),
         }
     }
 
-    /// Removes whatever any attempt staged.
+    /// Removes the staged output of all attempts.
     ///
     /// # Errors
-    /// The file system refuses.
+    /// A file system operation fails.
     pub fn abort(&self, job: JobId) -> Result<(), Error> {
         remove_all(self.places()?.stagings(job)?)
     }
 }
 
-/// Moves each sub-task's part from its attempt's folder into the assembly; says how many are there.
+/// Moves each sub-task's part into the assembly, and returns the number of parts there.
 ///
-/// Only the named attempt's file ever comes to a part's place, so one that is there already is the right one.
+/// Only the named attempts' files are ever moved, so a part already in the assembly is correct.
 fn gather(job: JobId, places: &Places, assembly: &Path, attempts: &[AttemptNumber]) -> Result<u32, Error> {
     let mut found = 0;
     for (part, &attempt) in (1u32..).zip(attempts) {
@@ -242,7 +244,7 @@ fn gather(job: JobId, places: &Places, assembly: &Path, attempts: &[AttemptNumbe
     Ok(found)
 }
 
-/// Writes the job's id on an output; where that is not supported, nothing is lost but a check.
+/// Tags an output with the job's id. Without extended attributes, only the check on repeated commits is lost.
 fn name_job(path: &Path, job: JobId) {
     if let Err(error) = setxattr(path, JOB_ATTRIBUTE, job.to_string().as_bytes(), XattrFlags::empty()) {
         tracing::debug!(path = %path.display(), %error, "output carries no job id");
@@ -253,7 +255,7 @@ fn remove_all(folders: Vec<PathBuf>) -> Result<(), Error> {
     for folder in folders {
         let removed = match fs::symlink_metadata(&folder) {
             Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(&folder),
-            // An output that was a file is staged now, exchanged with the folder that replaced it.
+            // An old single-file output ends up here after the exchange with its replacement folder.
             Ok(_) => fs::remove_file(&folder),
             Err(error) => Err(error),
         };

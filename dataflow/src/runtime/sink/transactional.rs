@@ -1,4 +1,4 @@
-//! A sink of the user's that writes in transactions: two-phase commit with the checkpoint as coordinator.
+//! User-defined transactional sinks: two-phase commit, coordinated by checkpoints.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,38 +18,38 @@ use crate::runtime::task::{TaskContext, TaskSetup};
 use crate::state::KeptValue;
 use crate::user_error::UserError;
 
-/// Which try of which sub-task writes: what it opens carries this, so that what others left can be told from it.
+/// Identifies the writing attempt. Tag transactions with it to distinguish them from other attempts' leftovers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SinkAttempt {
     /// The job.
     pub job: JobId,
-    /// The number of the sub-task, from 0.
+    /// The sub-task's index, from 0.
     pub subtask: u32,
-    /// How many sub-tasks there are.
+    /// The number of sub-tasks.
     pub parallelism: u32,
-    /// The number of the try; a later one has a higher number.
+    /// The attempt number. Later attempts have higher numbers.
     pub attempt: u32,
 }
 
-/// Takes records out of the job in transactions, each of which becomes visible with a checkpoint: with exactly-once
-/// checkpoints, each record is visible once, through any failure.
+/// Writes records in transactions that become visible when a checkpoint completes. With exactly-once checkpoints, each
+/// record becomes visible exactly once, despite failures.
 ///
-/// A transaction is begun before the first record after a barrier, prepared at the next barrier, and committed when that
-/// checkpoint is known to be completed, by this attempt, a later one, or at the end of the job by any executor. After a
-/// failure, prepared transactions of the checkpoint that is restored are committed, and whatever else earlier attempts
-/// left is aborted. In a job that takes no checkpoints there is one transaction, committed at the end of input.
+/// A transaction begins before the first record after a barrier, and is prepared at the next barrier. It is committed
+/// once that checkpoint is complete. This attempt or a later attempt commits it; at the end of the job, any executor
+/// may. After a failure, the restored checkpoint's prepared transactions are committed, and earlier attempts' other
+/// transactions are aborted. Without checkpoints, a single transaction is committed at the end of input.
 ///
 /// # To ensure correctness
 ///
-/// - What `prepare` has returned for can be committed by another process, after any crash.
-/// - `commit` may be called again, also when the transaction was committed before, and then does nothing.
-/// - `abort_abandoned` touches only what attempts of lower numbers of the same sub-task of the same job began: a later
-///   attempt may be at work already without this one's knowledge.
+/// - Once `prepare` returns, another process must be able to commit the transaction, after any crash.
+/// - `commit` must be idempotent: it may be called again for a committed transaction.
+/// - `abort_abandoned` must touch only transactions of the same job and sub-task with lower attempt numbers. A later
+///   attempt may already be running.
 pub trait TransactionalSink<T>: Clone + Send + Sync + 'static {
-    /// By what a transaction is found again; it is kept in checkpoints.
+    /// A handle that identifies a transaction. Checkpoints store it.
     type Transaction: Data;
 
-    /// Called once in each sub-task, before anything else but `commit`.
+    /// Called once per sub-task, before any other method except `commit`.
     ///
     /// # Errors
     /// The destination cannot be used.
@@ -60,46 +60,47 @@ pub trait TransactionalSink<T>: Clone + Send + Sync + 'static {
     /// Begins a transaction.
     ///
     /// # Errors
-    /// It cannot be begun; the task fails.
+    /// The transaction cannot be started; the task fails.
     fn begin(&mut self) -> Result<Self::Transaction, UserError>;
 
-    /// Writes a record with its event time (`i64::MIN`: it has none).
+    /// Writes a record. `time` is its event time, or `i64::MIN` if it has none.
     ///
     /// # Errors
-    /// It could not be written; the task fails.
+    /// The record cannot be written; the task fails.
     fn write(&mut self, transaction: &mut Self::Transaction, record: T, time: Timestamp) -> Result<(), UserError>;
 
-    /// Makes everything written in the transaction durable, so that only `commit` is missing.
+    /// Makes the transaction's writes durable, so that only `commit` remains.
     ///
     /// # Errors
-    /// It could not be made so; the task fails.
+    /// The transaction cannot be prepared; the task fails.
     fn prepare(&mut self, transaction: &mut Self::Transaction) -> Result<(), UserError>;
 
     /// Makes a prepared transaction visible.
     ///
     /// # Errors
-    /// It could not be; the task fails, and the commit is repeated after its restart.
+    /// The transaction cannot be committed. The task fails and repeats the commit after its restart.
     fn commit(&mut self, transaction: &Self::Transaction) -> Result<(), UserError>;
 
-    /// By what an operator finds a prepared transaction at the destination: `tidemill sinks pending` shows it.
+    /// Describes a prepared transaction so that an administrator can find it at the destination. Shown by `tidemill
+    /// sinks pending`.
     fn describe(&self, _transaction: &Self::Transaction) -> String {
         String::new()
     }
 
-    /// Called after a restart, when the transactions of the restored checkpoint have been committed: takes back all that
-    /// earlier attempts of this sub-task began and did not commit.
+    /// Aborts all uncommitted transactions of this sub-task's earlier attempts. Called after a restart, once the
+    /// restored checkpoint's transactions are committed.
     ///
     /// # Errors
-    /// It could not be taken back; the task fails.
+    /// A transaction cannot be aborted; the task fails.
     fn abort_abandoned(&mut self) -> Result<(), UserError> {
         Ok(())
     }
 }
 
-/// Commits what a sub-task had prepared when it finished.
+/// Commits the prepared transactions in a sub-task's final snapshot.
 pub(crate) type Committer = Arc<dyn Fn(&KeptValue) -> Result<(), UserError> + Send + Sync>;
 
-/// The sink that writes through a user's transactions.
+/// The sink that drives a user's `TransactionalSink`.
 #[derive(Clone)]
 pub struct TransactionSink<F> {
     function: F,
@@ -107,12 +108,12 @@ pub struct TransactionSink<F> {
 }
 
 impl<F> TransactionSink<F> {
-    /// The sink of this operator.
+    /// Creates the sink for `operator`.
     pub fn new(function: F, operator: OperatorIndex) -> Self {
         Self { function, operator }
     }
 
-    /// What commits the transactions in the last snapshot of a sub-task.
+    /// Builds the committer for this sink's final snapshots.
     pub(crate) fn committer<T>(function: F) -> Committer
     where
         F: TransactionalSink<T>,
@@ -125,14 +126,13 @@ impl<F> TransactionSink<F> {
     }
 }
 
-/// The name of the state that prepared transactions are in.
+/// Name of the state that holds prepared transactions.
 pub(crate) const TRANSACTIONS: &str = "transactions";
 
-/// The name of the state that tells of them whoever does not know their type.
+/// Name of the state that describes prepared transactions for tools that lack their type.
 pub(super) const OPEN: &str = "open transactions";
 
-/// Prepared transactions in words, each with the checkpoint that it waits for; none: the end of the job. No restart needs
-/// them.
+/// Each prepared transaction's checkpoint (`None`: the end of the job) and description. Not needed for restore.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct OpenTransactions(pub(super) Vec<(Option<u64>, String)>);
 
@@ -169,7 +169,7 @@ impl<T: Data, F: TransactionalSink<T>> Sink<T> for TransactionSink<F> {
         };
         let opened = blame(&operator, || {
             function.open(attempt)?;
-            // The checkpoint is committed, and with it all that it has.
+            // The restored checkpoint is complete, so all its transactions must be committed.
             let committed = restored.into_iter().flat_map(Transactions::into_committed);
             committed.into_iter().try_for_each(|transaction| function.commit(&transaction))?;
             if attempt.attempt > 0 { function.abort_abandoned() } else { Ok(()) }
@@ -198,7 +198,8 @@ impl<T: Data, F: TransactionalSink<T>> TransactionWriter<T, F> {
         self.context.count_out(std::mem::take(&mut self.taken));
     }
 
-    /// Prepares the open transaction, for a checkpoint or for the end of the job, and leaves all that are prepared.
+    /// Prepares the open transaction for a checkpoint, or for the end of the job (`None`). Adds all prepared
+    /// transactions to the snapshot.
     fn prepare(&mut self, checkpoint: Option<u64>) -> Result<(), Stopped> {
         if let Some(mut transaction) = self.open.take() {
             let function = &mut self.function;

@@ -1,4 +1,4 @@
-//! A source of records that the program itself holds.
+//! A source for an in-memory collection.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -11,14 +11,14 @@ use crate::push::{Push, Stopped};
 use crate::record::{Data, NO_TIME, batch_capacity};
 use crate::runtime::task::TaskContext;
 
-/// Emits given records: sub-task p of P takes number p, p + P, p + 2P and so on.
+/// Emits a collection's records. Sub-task p of P emits indices p, p + P, p + 2P and so on.
 pub struct CollectionSource<T> {
-    // A lock instead of a bound: records need not be readable from two threads at once.
+    // The lock avoids a `Sync` bound on the record type.
     records: Arc<Mutex<Vec<T>>>,
 }
 
 impl<T> CollectionSource<T> {
-    /// The source of these records.
+    /// Creates a source that emits `records`.
     #[must_use]
     pub fn new(records: Vec<T>) -> Self {
         Self { records: Arc::new(Mutex::new(records)) }
@@ -33,9 +33,9 @@ impl<T> Clone for CollectionSource<T> {
 
 /// The records of one sub-task.
 pub struct CollectionReader<T> {
-    /// Which records, by their numbers.
+    /// Indices of the remaining records.
     share: Share,
-    /// They themselves, in the order of the share.
+    /// The remaining records, in the order of `share`.
     records: std::vec::IntoIter<T>,
 }
 

@@ -1,4 +1,4 @@
-//! The hidden sub-task in which a source's splits are found, and how it hands them to the readers.
+//! The hidden sub-task that discovers a source's splits and assigns them to readers.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -15,38 +15,37 @@ use crate::runtime::exchange::output::Consumers;
 use crate::runtime::task::{TakeTurns, Task, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
-/// The most splits that wait for one reader, beside those that it reads: enough that it always finds one, few enough that
-/// a slow one does not keep work from others.
+/// Most splits queued per reader, in addition to its open splits. Keeps each reader busy without letting a slow reader
+/// hoard work.
 const WAITING_SPLITS_MAX: usize = 1;
 
-/// How long the enumerator sleeps when all readers have enough, at first and at most.
+/// Initial and maximum back-off while no reader has capacity.
 const PAUSE: (Duration, Duration) = (Duration::from_micros(100), Duration::from_millis(10));
 
-/// The name of the state that says which splits were handed out.
+/// Name of the enumerator's checkpointed state.
 const POSITION: &str = "position";
 
-/// What the hidden sub-task keeps: the enumerator's state, the splits that nobody has, and whether all were found.
+/// The enumerator's state, the unassigned splits, and whether discovery is done.
 type Position<E> = (<E as SplitEnumerator>::State, Vec<<E as SplitEnumerator>::Split>, bool);
 
 /// The hidden sub-task of a source.
 ///
-/// Splits wait here, where a checkpoint finds them, until a reader has room: it takes barriers meanwhile.
+/// Splits stay in this task's checkpointed state until a reader has capacity. Checkpoints continue during the wait.
 pub(crate) struct EnumeratorTask<E: SplitEnumerator> {
     enumerator: E,
     found: VecDeque<E::Split>,
     /// Whether all splits were found.
     done: bool,
-    /// Whether the readers were told that they have all splits that there are at present.
+    /// Whether readers were told that all currently known splits are assigned.
     settled: bool,
     consumers: Consumers<E::Split>,
-    /// The reader whose turn it is.
+    /// The next reader in round-robin order.
     next: usize,
-    /// The name of the readers' operator, for whom it speaks.
+    /// Name of the readers' operator, to which failures are attributed.
     operator: Rc<str>,
     context: TaskContext,
 }
 
-/// How many sub-tasks get the splits that are found here.
 fn reader_count(context: &TaskContext) -> u32 {
     let edges = context.plan().output_edges(context.attempt().vertex.vertex, OutputPort::MAIN);
     edges.map(|edge| context.plan().consumers(edge, context.subtask()).len()).sum::<usize>().try_into().unwrap_or(1)
@@ -58,11 +57,11 @@ fn failure(context: &TaskContext, operator: &str, reason: UserError) -> Failure 
     context.failure(error.kind(), Some(operator), error.to_string())
 }
 
-/// Makes an enumerator for so many readers, with what it kept.
+/// Creates an enumerator from the reader count and any restored state.
 type MakeEnumerator<'a, E> = &'a dyn Fn(u32, Option<<E as SplitEnumerator>::State>) -> Result<E, UserError>;
 
 impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
-    /// Where the sub-task starts from.
+    /// Returns the restored position, or `None` on a fresh start.
     pub(crate) fn restored(setup: &TaskSetup) -> Result<Option<Position<E>>, Failure> {
         Ok(setup.restored_values(&setup.context().first_uid().state(POSITION))?.pop())
     }
@@ -93,7 +92,7 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
         })
     }
 
-    /// The reader with the fewest splits waiting, if it has room; of several the one whose turn it is.
+    /// Returns the reader with the fewest queued splits, if it has capacity. Breaks ties round robin.
     fn with_room(&self) -> Option<usize> {
         let count = self.consumers.count();
         let in_turn = (0..count).map(|offset| (self.next + offset) % count);
@@ -102,7 +101,7 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
         (waiting < WAITING_SPLITS_MAX).then_some(consumer)
     }
 
-    /// Hands a split to a reader that has room, if there are both.
+    /// Assigns one split to a reader. Returns false if there is no split or no capacity.
     fn hand_out(&mut self) -> Result<bool, Stopped> {
         let Some(consumer) = self.with_room() else { return Ok(false) };
         let Some(split) = self.found.pop_front() else { return Ok(false) };
@@ -112,7 +111,7 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
         Ok(true)
     }
 
-    /// Looks for splits; answers how long to wait when there are none at present.
+    /// Runs one discovery. Returns the time to wait if no splits are available yet.
     fn discover(&mut self) -> Result<Option<Duration>, Stopped> {
         let enumerator = &mut self.enumerator;
         let found = blame(&self.operator, || enumerator.discover())
@@ -138,7 +137,7 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
         }
     }
 
-    /// Waits for so long, and takes part in checkpoints meanwhile.
+    /// Waits for `time` while still handling checkpoints.
     fn wait(&mut self, time: Duration) -> Result<(), Stopped> {
         let watch = Stopwatch::start();
         loop {
@@ -187,7 +186,7 @@ impl<E: SplitEnumerator<Split: Data>> Task for EnumeratorTask<E> {
             } else if self.hand_out()? {
                 pause = PAUSE.0;
             } else {
-                // Nothing tells when a reader takes a split: channels wake their senders only when they were full.
+                // Poll, because a channel wakes its sender only if it was full.
                 self.wait(pause)?;
                 pause = (pause * 2).min(PAUSE.1);
             }

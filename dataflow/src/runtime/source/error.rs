@@ -1,4 +1,4 @@
-//! Why a source cannot go on: which source, which split, and the reason.
+//! Errors of split-based sources.
 
 use std::io;
 
@@ -8,41 +8,41 @@ use tidemill_model::execution::FailureKind;
 use crate::format::BadRecord;
 use crate::user_error::UserError;
 
-/// Why a source cannot go on.
+/// An error in discovering, opening or reading a source's splits.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Its splits cannot be found.
+    /// Split discovery failed.
     #[error("discover splits of {source_name:?}: {reason}")]
     Discover {
-        /// The source.
+        /// The source's name.
         source_name: String,
-        /// Why not.
+        /// The cause.
         reason: UserError,
     },
     /// A split cannot be opened.
     #[error("open split {split} of {source_name:?}: {reason}")]
     Open {
-        /// The source.
+        /// The source's name.
         source_name: String,
         /// The split.
         split: String,
-        /// Why not.
+        /// The cause.
         reason: UserError,
     },
-    /// A split cannot be read on.
+    /// Reading a split failed.
     #[error("read split {split} of {source_name:?}: {reason}")]
     Read {
-        /// The source.
+        /// The source's name.
         source_name: String,
-        /// The split, with how far it was read.
+        /// The split and its read position.
         split: String,
-        /// Why not.
+        /// The cause.
         reason: UserError,
     },
 }
 
 impl Error {
-    /// What sort of failure it is for a task: what would be the same again is not tried again.
+    /// Classifies the error as a task failure. Errors that would recur get a kind that is not retried.
     #[must_use]
     pub fn kind(&self) -> FailureKind {
         let (Self::Discover { reason, .. } | Self::Open { reason, .. } | Self::Read { reason, .. }) = self;

@@ -1,4 +1,4 @@
-//! The splits of text files: which files are read, and which part of each a reader gets.
+//! Splits and split enumeration for text files.
 
 mod plan;
 
@@ -20,14 +20,14 @@ use crate::runtime::any_path;
 use crate::runtime::clock::ProcessingClock;
 use crate::user_error::UserError;
 
-/// The lines of a file that begin in a range of its bytes. Of a file whose bytes are not those of its text, it is a range of
-/// the text, without end.
+/// The lines that start in a byte range of a file. For a compressed or transcoded file, the range refers to the decoded
+/// text and is open-ended.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileSplit {
     /// The file.
     #[serde(with = "any_path")]
     pub path: PathBuf,
-    /// Where the lines begin.
+    /// The byte range in which the lines start.
     pub range: Range<u64>,
 }
 
@@ -38,19 +38,19 @@ impl fmt::Debug for FileSplit {
     }
 }
 
-/// Which files are read, and for how long.
+/// The input files of a source, read once or watched.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileSplits {
-    /// Files, folders with all that is in them, and patterns.
+    /// Files, folders (read recursively) and patterns.
     pub paths: Vec<PathBuf>,
-    /// How often it is looked for files that are new; none: only what is there at the start is read.
+    /// Interval between scans for new files. `None` reads only the files present at the start.
     pub watch: Option<Duration>,
-    /// How letters are written; none: in UTF-8, if no mark says something else.
+    /// The character encoding. `None` means UTF-8, unless a byte order mark indicates otherwise.
     pub encoding: Option<&'static Encoding>,
 }
 
 impl FileSplits {
-    /// A file, or all files in a folder and its sub-folders.
+    /// Selects a file, or all files under a folder, to be read once.
     #[must_use]
     pub fn once(path: PathBuf) -> Self {
         Self { paths: vec![path], watch: None, encoding: None }
@@ -64,7 +64,7 @@ impl FileSplits {
         if self.watch.is_some() { Boundedness::Unbounded } else { Boundedness::Bounded }
     }
 
-    /// Whether all splits are parts of one file.
+    /// Returns whether all splits belong to one file.
     pub(super) fn is_one_file(&self) -> bool {
         let [path] = self.paths.as_slice() else { return false };
         self.watch.is_none() && fs::metadata(path).is_ok_and(|metadata| !metadata.is_dir())
@@ -76,28 +76,28 @@ impl FileSplits {
     }
 }
 
-/// Lists files.
+/// Discovers files and cuts them into splits.
 pub struct FileEnumerator {
     splits: FileSplits,
     readers: u32,
     manner: Manner,
     seen: FilesSeen,
-    /// What is still to be named of files that are read once; none: there was no look yet.
+    /// Remaining splits of a bounded input. `None` before the first scan.
     plan: Option<Plan>,
-    /// Whether the watched folder could not be read at the last look.
+    /// Whether the watched folder was unreadable in the last scan.
     is_away: bool,
 }
 
-/// What was named, for a restart. Its name and layout are part of stored checkpoints.
+/// The enumerator's checkpointed progress. The type's name and layout are part of stored checkpoints.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct FilesSeen {
     paths: NamedFiles,
-    /// Whether there was a look before; of files that are read once, whether all was named.
+    /// When watching: whether a scan has succeeded. Otherwise: whether all splits have been emitted.
     asked: bool,
 }
 
 impl FileEnumerator {
-    /// What is in the watched folder. One that was there before may be away for a while, as a share is that is mounted anew.
+    /// Lists the watched folder. Returns `None` if a previously readable folder is unavailable, as during a remount.
     fn look(&mut self) -> Result<Option<Vec<FoundFile>>, ListError> {
         match list(&self.splits.paths, true) {
             Ok(found) => {

@@ -1,4 +1,4 @@
-//! A source of what a function makes of consecutive numbers, at a given rate.
+//! A source that generates records from consecutive numbers, at a given rate.
 
 use std::rc::Rc;
 
@@ -11,7 +11,7 @@ use crate::push::{Push, Stopped, blame};
 use crate::record::{Control, Data, Timestamp};
 use crate::runtime::task::TaskContext;
 
-/// Emits what a function makes of the numbers of a sequence.
+/// Emits a function's result for each number of a sequence.
 #[derive(Debug, Clone)]
 pub struct GeneratorSource<F> {
     numbers: SequenceSource,
@@ -20,13 +20,13 @@ pub struct GeneratorSource<F> {
 }
 
 impl<F> GeneratorSource<F> {
-    /// The source of `function`'s records.
+    /// Creates a source that applies `function` to `numbers`.
     pub fn new(numbers: SequenceSource, function: F, operator: OperatorIndex) -> Self {
         Self { numbers, function, operator }
     }
 }
 
-/// The records of one sub-task.
+/// Generates one sub-task's records.
 pub struct Generator<R, F> {
     numbers: R,
     function: F,
@@ -61,7 +61,7 @@ impl<T, R: PlainReader<u64>, F: FnMut(u64) -> T> PlainReader<T> for Generator<R,
     }
 }
 
-/// Makes records of numbers on their way.
+/// Maps each number to a record and pushes it downstream.
 struct Generated<'a, F, N> {
     function: &'a mut F,
     operator: &'a Rc<str>,

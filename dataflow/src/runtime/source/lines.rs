@@ -1,4 +1,4 @@
-//! The lines of a file that begin in a range of its text, or the records that go over several of them.
+//! Reads the lines, or multi-line records, that start in a byte range of a file's text.
 
 use std::io::{self, Read};
 use std::ops::Range;
@@ -10,32 +10,32 @@ use memchr::{memchr, memchr_iter};
 use super::input::{self, Input};
 use crate::format::{Extent, Quoting};
 
-/// How much is read at a time: little first, since most files are small.
+/// Initial and regular read buffer size. The buffer starts small because most files are small.
 const READ_BYTES: (usize, usize) = (16 * 1024, 256 * 1024);
 
-/// The longest line: a bound on what a file without line ends can make a task hold.
+/// Maximum line length. Bounds a task's memory use on a file without line ends.
 pub const LINE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// The longest record of several lines: so far is looked for the quote that closes a field.
+/// Maximum length of a multi-line record, which limits the search for a closing quote.
 const RECORD_BYTES_MAX: usize = 1024 * 1024;
 
-/// The mark of UTF-8 with which some programs begin a file.
+/// The UTF-8 byte order mark, which some programs write at the start of a file.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// How lines are found.
+/// Options for splitting text into lines.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Manner {
     pub(super) encoding: Option<&'static Encoding>,
-    /// The longest line.
+    /// Maximum line length.
     pub(super) bytes_max: u64,
-    /// Which records may go over several lines; none: each is one.
+    /// Quoting rules for multi-line records. `None` makes each line a record.
     pub(super) quoting: Option<Quoting>,
 }
 
-/// How far lines are counted to say where one stands: a look at so much text takes a second or two.
+/// Largest offset for which a line number is computed. Scanning this much text takes a second or two.
 const COUNTED_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
-/// The number of the line, from 1, that begins at a place of a file; none: that would take long.
+/// Returns the 1-based number of the line at `position`. Returns `None` if counting would take too long or fails.
 #[cold]
 pub(super) fn line_number(path: &Path, position: u64, manner: Manner) -> Option<u64> {
     if position > COUNTED_BYTES_MAX {
@@ -46,25 +46,24 @@ pub(super) fn line_number(path: &Path, position: u64, manner: Manner) -> Option<
     lines.number
 }
 
-/// A line, or a record of several, and where it stands.
+/// A line or multi-line record, with its location.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Found<'a> {
-    /// What it has, without its end.
+    /// The content, without the line ending.
     pub(super) text: &'a [u8],
-    /// The place in the text at which it begins.
+    /// Byte offset of the line's start in the text.
     pub(super) position: u64,
-    /// The number of its line, from 1; none: reading began within the file, so nobody has counted.
+    /// The 1-based line number. `None` if reading started mid-file.
     pub(super) number: Option<u64>,
 }
 
-/// What a look for the next line found.
+/// The result of reading the next line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Line<'a> {
-    /// A line.
     Complete(Found<'a>),
-    /// The beginning of a line that is too long; its rest is left out.
+    /// The start of an overlong line. The rest is skipped.
     TooLong(Found<'a>),
-    /// There may be more later.
+    /// No complete line is available yet.
     Awaited,
     /// No further line begins in the range.
     End,
@@ -74,31 +73,31 @@ pub(super) enum Line<'a> {
 pub(super) struct Lines {
     text: Box<dyn Read + Send>,
     buffer: Vec<u8>,
-    /// Which bytes of the buffer are text that is still to come.
+    /// `buffer[begin..filled]` is the unread text.
     begin: usize,
     filled: usize,
     has_ended: bool,
-    /// Where `begin` is in the text.
+    /// Offset of `begin` in the text.
     position: u64,
-    /// The number of the next line.
+    /// The next line's number. `None` if reading started mid-file.
     number: Option<u64>,
     end: u64,
-    /// Whether the range is one of the text, not of the file: then the text may end before it.
+    /// Whether the range refers to decoded text, which may end before the range does.
     is_stream: bool,
-    /// Whether lines end with CR alone; none: that is not known yet.
+    /// Whether lines end with a lone CR. `None` until detected.
     has_old_line_ends: Option<bool>,
-    /// Whether the rest of a line that was too long comes next.
+    /// Whether the rest of an overlong line must still be skipped.
     in_long_line: bool,
     manner: Manner,
-    /// How long the mark at the begin of the text is, which belongs to the first line.
+    /// Length of a skipped byte order mark, which counts toward the first line.
     mark: usize,
-    /// What the last line took: bytes, and lines; and the mark before it.
+    /// The last record's byte count, line count and byte order mark length, for `back`.
     last: (usize, u64, usize),
 }
 
 impl Lines {
     pub(super) fn open(path: &Path, range: Range<u64>, manner: Manner) -> io::Result<Self> {
-        // A line begins at the start exactly when a line end is before it; else it belongs to the range before.
+        // Start one byte early. Unless that byte ends a line, the line in progress belongs to the previous range.
         let from = range.start.saturating_sub(1);
         let Input { text, position, is_stream, has_old_line_ends } = if range.is_empty() {
             let text = Box::new(io::empty());
@@ -128,7 +127,7 @@ impl Lines {
         Ok(lines)
     }
 
-    /// Goes on to the first line that begins at a place or behind it.
+    /// Skips to the first line that starts at or after `start`.
     pub(super) fn pass_to(&mut self, start: u64) -> io::Result<()> {
         while self.position < start {
             self.number = None;
@@ -145,23 +144,22 @@ impl Lines {
         Ok(())
     }
 
-    /// Where the next line begins.
+    /// Returns the next line's offset.
     #[inline]
     pub(super) fn position(&self) -> u64 {
         self.position
     }
 
-    /// Whether the text can only be read from its begin.
+    /// Returns whether the text can only be read from its start.
     pub(super) fn is_stream(&self) -> bool {
         self.is_stream
     }
 
-    /// The range in which further lines begin.
+    /// Returns the range in which the remaining lines start.
     pub(super) fn rest(&self) -> Range<u64> {
         self.position..self.end.max(self.position)
     }
 
-    /// The next line.
     #[inline]
     pub(super) fn next_line(&mut self) -> io::Result<Line<'_>> {
         if self.position >= self.end {
@@ -175,7 +173,8 @@ impl Lines {
             if self.in_long_line || found.unwrap_or(text.len()) >= bytes_max {
                 return self.next_unusual(bytes_max);
             }
-            // How lines end may show later, and a CR at the very end is a line end or belongs to one.
+            // Rescan bytes that may yet become line ends: a trailing CR, or everything while the line ending is
+            // unknown.
             searched = if self.has_old_line_ends.is_none() { 0 } else { text.len().saturating_sub(1) };
             match (found, self.has_ended) {
                 (Some(line), _) => {
@@ -207,7 +206,7 @@ impl Lines {
         Ok(Line::Complete(Found { text: text.strip_suffix(b"\r").unwrap_or(text), position, number }))
     }
 
-    /// Gives the last line once more, before any other.
+    /// Rewinds so that the next call returns the last line again.
     pub(super) fn back(&mut self) {
         let (bytes, lines, mark) = std::mem::take(&mut self.last);
         self.in_long_line = false;
@@ -217,7 +216,7 @@ impl Lines {
         self.number = self.number.map(|number| number - lines);
     }
 
-    /// Where the record ends that begins the text, whose first line ends here; none: more text is needed to know.
+    /// Returns the end of the next record, whose first line ends at `line`. Returns `None` if more text is needed.
     #[inline]
     fn record_end(&self, line: usize) -> Option<usize> {
         let Some(quoting) = self.manner.quoting else { return Some(line) };
@@ -233,7 +232,7 @@ impl Lines {
         }
     }
 
-    /// A line that is too long, or the line behind it.
+    /// Returns an overlong line's start, or skips its rest and returns the following line.
     #[cold]
     fn next_unusual(&mut self, bytes_max: usize) -> io::Result<Line<'_>> {
         if self.in_long_line {
@@ -258,7 +257,7 @@ impl Lines {
         Ok(Line::TooLong(Found { text: &self.buffer[begin..begin + bytes_max], position, number }))
     }
 
-    /// Goes on behind the next line end; answers whether there is one.
+    /// Skips past the next line end. Returns false if the text ends first.
     fn pass_line(&mut self) -> io::Result<bool> {
         loop {
             if let Some(end) = memchr(b'\n', &self.buffer[self.begin..self.filled]) {
@@ -294,7 +293,7 @@ impl Lines {
         self.position += u64::try_from(bytes + std::mem::take(&mut self.mark)).unwrap_or(0);
     }
 
-    /// Reads more text; answers whether there was some.
+    /// Reads more text. Returns false at the end of the text.
     #[cold]
     #[inline(never)]
     fn fill(&mut self) -> io::Result<bool> {
@@ -337,8 +336,8 @@ impl Lines {
         Ok(!self.has_ended)
     }
 
-    /// Gives a text whose lines end with CR alone the line ends of others, byte by byte. A CR before an LF stays, so a CR at
-    /// the very end waits for what comes next.
+    /// Replaces lone CRs with LFs in place, if the text uses CR line endings. CRLF is unchanged, so a trailing CR waits
+    /// for the next byte.
     fn mend_line_ends(&mut self, before: usize) {
         let text = &self.buffer[self.begin..self.filled];
         let is_old = match self.has_old_line_ends {
@@ -347,7 +346,7 @@ impl Lines {
             None if self.has_ended || text.len() >= input::SHOWS_LINE_ENDS => input::has_old_line_ends(text),
             None => return,
         };
-        // What came before this was known has not been mended.
+        // Text read before the line ending was detected is still unconverted.
         let from = if self.has_old_line_ends.is_none() { self.begin } else { before.saturating_sub(1).max(self.begin) };
         self.has_old_line_ends = Some(is_old);
         if !is_old {

@@ -1,4 +1,4 @@
-//! Which files paths mean: files, folders with all that is in them, and patterns.
+//! Expands files, folders and glob patterns into a list of files.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,7 +10,6 @@ use glob::{MatchOptions, glob_with};
 
 use super::named_files::{FoundFile, Mark};
 
-/// Why files cannot be listed.
 #[derive(Debug, thiserror::Error)]
 #[error("list {}: {source}", path.display())]
 pub(super) struct ListError {
@@ -18,8 +17,8 @@ pub(super) struct ListError {
     pub(super) source: io::Error,
 }
 
-/// The files that paths mean, in the order of the paths and sorted under each; where they come and go, one that has just
-/// gone is left out, and a pattern may have none.
+/// Lists files in the order of `paths`, sorted within each path. With `come_and_go`, skips files that vanish during the
+/// listing and allows patterns without matches.
 pub(super) fn list(paths: &[PathBuf], come_and_go: bool) -> Result<Vec<FoundFile>, ListError> {
     let mut list = List { come_and_go, files: Vec::new(), names: BTreeSet::new(), folders: BTreeSet::new() };
     for path in paths {
@@ -33,7 +32,7 @@ pub(super) fn list(paths: &[PathBuf], come_and_go: bool) -> Result<Vec<FoundFile
     Ok(list.files)
 }
 
-/// Whether a path that does not exist may be meant for others.
+/// Returns whether a path contains glob characters.
 fn is_pattern(path: &Path) -> bool {
     path.to_str().is_some_and(|path| path.contains(['*', '?', '[']))
 }
@@ -42,12 +41,12 @@ struct List {
     come_and_go: bool,
     files: Vec<FoundFile>,
     names: BTreeSet<PathBuf>,
-    /// Device and inode of each folder: one that several links lead to, or that leads to itself, is listed once.
+    /// Device and inode of each listed folder, so duplicate links and cycles are listed once.
     folders: BTreeSet<(u64, u64)>,
 }
 
 impl List {
-    /// Adds a file, or what is in a folder. A pipe or a device is read if it was named, not if it merely lies in a folder.
+    /// Adds a file, or a folder's content. Adds a pipe or device only if it was named explicitly.
     fn add(&mut self, path: &Path, is_named: bool) -> Result<(), ListError> {
         let with_path = |source| ListError { path: path.to_owned(), source };
         let metadata = fs::metadata(path).map_err(with_path)?;
@@ -81,7 +80,7 @@ impl List {
         }
     }
 
-    /// Adds what has a name of this pattern. Names that begin with `.` or `_` must be meant.
+    /// Adds a pattern's matches. A leading `.` or `_` in a name must appear literally in the pattern.
     fn add_matches(&mut self, pattern: &Path) -> Result<(), ListError> {
         let with_path = |source| ListError { path: pattern.to_owned(), source };
         let options =

@@ -1,4 +1,4 @@
-//! Where records come from.
+//! The source traits and the built-in sources.
 
 mod collection;
 mod enumerate;
@@ -43,17 +43,17 @@ use crate::push::{Push, Stopped};
 use crate::record::Data;
 use crate::runtime::task::TaskContext;
 
-/// A source whose sub-tasks know their shares by themselves: nobody enumerates splits for them.
+/// A source without a split enumerator: each sub-task computes its own share of the input.
 pub trait PlainSource: Clone + Send + Sync + 'static {
-    /// The records.
+    /// The record type.
     type Out: Data;
-    /// What one sub-task reads with.
+    /// The reader for one sub-task.
     type Reader: PlainReader<Self::Out> + 'static;
 
-    /// Opens one sub-task's share of what has not been read.
+    /// Opens one sub-task's share of the unread input.
     ///
     /// # Errors
-    /// There is nothing to read from.
+    /// The input cannot be opened.
     fn open(
         &self,
         context: &TaskContext,
@@ -61,45 +61,45 @@ pub trait PlainSource: Clone + Send + Sync + 'static {
     ) -> Result<Self::Reader, Failure>;
 }
 
-/// Where a sub-task of a plain source begins.
+/// The start position of a plain source's sub-task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Begin<P> {
-    /// With the first record.
+    /// The first record.
     New,
-    /// Where it was.
+    /// This sub-task's restored position.
     Resumed(P),
-    /// Where all former sub-tasks were, of which there were more or fewer.
+    /// The positions of all earlier sub-tasks, after a change of parallelism.
     Rescaled(Vec<P>),
 }
 
-/// How a source goes on.
+/// A reader's status after a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reading {
-    /// There is more at once.
+    /// More input is available now.
     More,
-    /// There may be more after this time.
+    /// More input may be available after this delay.
     Wait(Duration),
-    /// There is nothing more.
+    /// The input has ended.
     Ended,
 }
 
-/// One sub-task's share of a plain source.
+/// Reads one sub-task's share of a plain source.
 pub trait PlainReader<T> {
-    /// How far it has read, for checkpoints.
+    /// The read position that checkpoints store.
     type Position: Data;
 
-    /// How far it has read: a reader that is opened there emits exactly what is left.
+    /// Returns the read position. A reader opened at this position emits exactly the remaining records.
     fn position(&self) -> Self::Position;
 
-    /// Whether one that begins where it had ended has nothing more to emit; another program may have more.
+    /// Returns whether a reader restored as finished still has nothing to emit. A changed program may have more input.
     fn has_ended(&self) -> bool {
         true
     }
 
-    /// Emits some records: about as many as fill a batch, so that the task can look into its mailbox in between.
+    /// Emits about one batch of records, so that the task can poll its mailbox between calls.
     ///
     /// # To ensure correctness
-    /// It does not wait: [`Reading::Wait`] says for how long the task shall.
+    /// This method must not block. Return [`Reading::Wait`] to make the task wait.
     ///
     /// # Errors
     /// The task was stopped, or the source failed it.

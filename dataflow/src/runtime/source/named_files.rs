@@ -1,4 +1,4 @@
-//! Which files have been named, so that none is read twice: not when it is renamed, nor when its folder was away for a while.
+//! Tracks discovered files so that none is read twice, even after a rename or a folder outage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::Metadata;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::runtime::any_path;
 
-/// For how many seconds a file that is gone is remembered: so long a share may be away and come back.
+/// Retention time for a missing file's entry, which is the longest tolerated outage of a network share.
 const REMEMBERED_SECONDS: u64 = 24 * 60 * 60;
 
 /// A file that was found in a folder.
@@ -18,22 +18,22 @@ const REMEMBERED_SECONDS: u64 = 24 * 60 * 60;
 pub(super) struct FoundFile {
     pub(super) path: PathBuf,
     pub(super) mark: Mark,
-    /// Whether it has a length, as a pipe has not.
+    /// Whether this is a regular file. Pipes and devices have no length.
     pub(super) is_regular: bool,
 }
 
-/// A place in a file.
+/// A byte position in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) path: PathBuf,
     pub(super) byte: u64,
 }
 
-/// What a file is known by, whatever its name.
+/// Metadata that identifies a file independently of its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Mark {
     inode: u64,
-    /// Nanoseconds since the epoch; 0 where the file system does not know.
+    /// Nanoseconds since the Unix epoch, or 0 if the file system has no creation times.
     created: u64,
     pub(super) length: u64,
     modified: u64,
@@ -53,43 +53,43 @@ impl Mark {
         }
     }
 
-    /// What stays when a file is renamed. The number alone does not do: file systems give it to new files again.
+    /// Returns an identity that survives renames. The inode alone is not enough, because file systems reuse inodes.
     fn identity(&self) -> (u64, u64) {
         (self.inode, if self.created == 0 { self.modified } else { self.created })
     }
 
-    /// Whether a file of the same name has the same text, on another file system maybe.
+    /// Returns whether a file of the same name appears to have the same content, possibly on another file system.
     fn has_text_of(&self, other: &Self) -> bool {
         (self.length, self.modified) == (other.length, other.modified)
     }
 }
 
-/// A file that was named.
+/// An already discovered file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Seen {
-    /// None: an earlier release knew its name only.
+    /// `None` if restored from an earlier release's format, which stores only the path.
     mark: Option<Mark>,
     /// Seconds since the epoch.
     last_seen: u64,
-    /// Whether it was there at the last look.
+    /// Whether the last scan found the file.
     present: bool,
 }
 
-/// The files that were named.
+/// The files already emitted as splits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<String>", into = "Vec<String>")]
 pub(super) struct NamedFiles {
-    /// Those of a watched folder, by their paths.
+    /// A watched folder's files, by path.
     watched: BTreeMap<PathBuf, Seen>,
-    /// Of files that are read once, what is named next; none: nothing is named, or all.
+    /// Start of a bounded input's next split. `None` before the first split and after the last.
     pub(super) next: Option<Place>,
 }
 
 impl NamedFiles {
-    /// Takes what a look at the folder found; answers the files that are new.
+    /// Records a scan's result and returns the new files.
     pub(super) fn look(&mut self, found: Vec<FoundFile>, now: u64) -> Vec<FoundFile> {
         let identities: BTreeMap<_, _> = found.iter().map(|file| (&file.path, file.mark.identity())).collect();
-        // Names whose files have others now.
+        // Known files that are no longer at their recorded paths, by identity.
         let mut renamed = BTreeMap::new();
         for (path, seen) in &self.watched {
             if let Some(identity) = seen.mark.map(|mark| mark.identity())
@@ -102,7 +102,7 @@ impl NamedFiles {
         let is_new = |file: &&FoundFile| {
             let known = |seen: &Seen| {
                 let same = seen.mark.is_none_or(|mark| mark.has_text_of(&file.mark));
-                // One that was there all the time has been changed, which is no new file.
+                // A continuously present file that changed is not new.
                 same || (seen.present && !left.contains(&file.path))
             };
             !renamed.contains_key(&file.mark.identity()) && !self.watched.get(&file.path).is_some_and(known)
@@ -119,8 +119,8 @@ impl NamedFiles {
     }
 }
 
-/// Stands in checkpoints around what is known of a file beside its path, which follows: no path has it. The first release
-/// has paths alone. The place of what is named next has a number only.
+/// Delimits the metadata that precedes a path in checkpoints; no path contains NUL. The first release's format has
+/// paths only. The entry for `next` has a single number as its metadata.
 const SEPARATOR: char = '\0';
 
 impl From<NamedFiles> for Vec<String> {
@@ -153,7 +153,7 @@ impl From<Vec<String>> for NamedFiles {
                     let mark = Some(Mark { inode, created, length, modified });
                     (path.to_owned(), Seen { mark, last_seen, present: present == 1 })
                 }
-                // It was there when the checkpoint was taken.
+                // A bare path: the file was present at the checkpoint.
                 _ => (text, Seen { mark: None, last_seen: u64::MAX, present: true }),
             };
             files.watched.extend(any_path::from_text(path).map(|path| (path, seen)));
@@ -168,7 +168,7 @@ mod tests {
 
     use super::*;
 
-    /// A file by its name, number and length; it was modified at its length.
+    /// Builds a file whose modification time equals its length.
     fn file(path: &str, inode: u64, length: u64) -> FoundFile {
         let mark = Mark { inode, created: inode + 100, length, modified: length };
         FoundFile { path: path.into(), mark, is_regular: true }
@@ -178,7 +178,7 @@ mod tests {
         files.iter().filter_map(|file| file.path.to_str()).collect()
     }
 
-    /// What is new at each look, with a restart from a checkpoint before each; a look is a second after the one before.
+    /// Returns each scan's new files. Scans are one second apart, each after a checkpoint round trip.
     fn looks(looks: &[&[FoundFile]]) -> Vec<Vec<String>> {
         let mut seen = NamedFiles::default();
         let mut new = Vec::new();

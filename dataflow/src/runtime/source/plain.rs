@@ -16,7 +16,7 @@ pub struct FromSource<S> {
 }
 
 impl<S> FromSource<S> {
-    /// The stream of `source`.
+    /// Creates the stream of `source`.
     pub fn new(source: S) -> Self {
         Self { source }
     }
@@ -41,7 +41,7 @@ impl<S: PlainSource> FromSource<S> {
     }
 }
 
-/// The name of the state that says how far a source has read.
+/// Name of the state that holds the read position.
 const POSITION: &str = "position";
 
 /// A chain that begins with a source.
@@ -53,8 +53,8 @@ struct SourceTask<T, R, N> {
 }
 
 impl<T, R: PlainReader<T>, N: Push<T>> SourceTask<T, R, N> {
-    /// Leaves it for the snapshot: of a barrier, or the last one, since who goes on with another parallelism must know of
-    /// every sub-task how far it had come.
+    /// Adds the read position to the current snapshot. Final snapshots include it too, because rescaling needs every
+    /// sub-task's position.
     fn keep_position(&self) {
         self.context.keep_value(self.context.first_uid().state(POSITION), self.reader.position());
     }

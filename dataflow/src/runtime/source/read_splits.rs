@@ -1,4 +1,4 @@
-//! The sub-tasks that read splits: which split is read next, how long nobody has anything, how far event time is.
+//! The sub-task that reads splits: it schedules their readers and tracks idleness and event time.
 
 mod event_time;
 mod open_split;
@@ -54,7 +54,7 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
             waiting,
             open: VecDeque::new(),
             opened: 0,
-            // In batch mode nothing is to be late.
+            // Batch mode sends no intermediate watermarks, so no record is late.
             timed: W::ASSIGNS && context.mode() == RuntimeMode::Streaming,
             in_order: self.source.splits_are_in_order(),
             said_waiting: None,
@@ -74,25 +74,25 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
     }
 }
 
-/// The name of the state that says which splits a sub-task has, and how far it has read them.
+/// Name of the state that holds a sub-task's splits and their read positions.
 const SPLITS: &str = "splits";
 
-/// A chain that begins with the readers of splits.
+/// A chain that begins with split readers.
 struct SplitTask<S: Source, W: Times<S::Out>, N> {
     source: S,
     times: W,
     operator: Rc<str>,
     input: InputTask,
     waiting: Rc<RefCell<Waiting<S::Split>>>,
-    /// The one whose turn it is first.
+    /// Open splits in round-robin order. The front split is read next.
     open: VecDeque<OpenSplit<S::Reader, W::Split>>,
-    /// How many splits were opened so far.
+    /// Number of splits opened so far.
     opened: u64,
-    /// Whether it sends watermarks before the last record has come.
+    /// Whether to send watermarks before the end of input.
     timed: bool,
-    /// Whether no split has earlier records than those before it.
+    /// Whether splits arrive in event-time order.
     in_order: bool,
-    /// What operators that follow event time by themselves were told last: whether splits wait.
+    /// The last `SplitsWait` value sent to downstream watermark operators. `None` before the first.
     said_waiting: Option<bool>,
     next_interval: Timestamp,
     target: Target<N>,
@@ -105,8 +105,8 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         self.context.fail(self.context.failure(error.kind(), Some(&self.operator), error.to_string()))
     }
 
-    /// Takes what has come, and opens splits while there are some and there is room. All is taken also when there is none:
-    /// the enumerator speaks to everybody, and must not have to wait for one that reads a split for long.
+    /// Takes all available input, then opens queued splits up to the limit. Input is taken even at the limit, so a long
+    /// split cannot block the enumerator's broadcasts.
     fn open_splits(&mut self) -> Result<(), Stopped> {
         while self.input.try_step_early()? {
             self.on_barrier()?;
@@ -128,12 +128,13 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         Ok(())
     }
 
-    /// The split that is read next.
+    /// Takes the next queued split.
     fn pop(&self) -> Option<S::Split> {
         self.waiting.borrow_mut().pop(&self.input)
     }
 
-    /// The enumerator's barrier has come: the splits before it are here, and those after it are not.
+    /// Takes a snapshot if the enumerator's barrier has arrived. At that point, exactly the splits before the barrier
+    /// have been received.
     fn on_barrier(&mut self) -> Result<(), Stopped> {
         self.input.take_reached().map_or(Ok(()), |checkpoint| self.pass_barrier(checkpoint))
     }
@@ -180,8 +181,8 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         Ok(())
     }
 
-    /// Brings the next split that has something to the front; if none has, answers when one may. Those that are paused
-    /// are waited for without a time: the group wakes the task.
+    /// Rotates the next ready split to the front. If none is ready, returns the earliest resume time. Paused splits
+    /// have no resume time; their alignment group wakes the task.
     fn next_split(&mut self) -> Result<(), Timestamp> {
         let mut earliest = Timestamp::MAX;
         let mut now = None;
@@ -199,9 +200,9 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         Err(earliest)
     }
 
-    /// Has the first split emit some records.
+    /// Reads some records from the front split.
     fn read(&mut self) -> Result<(), Stopped> {
-        // It stays where it is meanwhile, to be found after a panic.
+        // The split stays in the queue during the read, so a panic report can name it.
         let Some(split) = self.open.front_mut() else { return Ok(()) };
         let mut out = Output {
             target: &mut self.target,
@@ -257,7 +258,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         self.context.fail(self.context.failure(FailureKind::InvalidInput, Some(&self.operator), message))
     }
 
-    /// Waits for news from the enumerator, or until a split that is open may have more.
+    /// Waits for input from the enumerator, or until an open split's resume time.
     fn wait(&mut self, until: Timestamp) -> Result<(), Stopped> {
         self.target.sides.flush()?;
         self.target.next.flush()?;
@@ -278,7 +279,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> TakeTurns for SplitTask<S, W,
         self.target.say(vec![control])
     }
 
-    /// The barrier comes from the enumerator. Once that has finished, the loop looks for triggers in each turn.
+    /// Does nothing: the barrier comes from the enumerator. After the enumerator finishes, `run` polls for triggers.
     fn on_trigger(&mut self, _checkpoint: u64) -> Result<(), Stopped> {
         Ok(())
     }
@@ -316,7 +317,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> Task for SplitTask<S, W, N> {
                 if self.open.is_empty() && self.waiting.borrow().splits.is_empty() {
                     break;
                 }
-                // No barrier comes any more from the one who found the splits.
+                // The enumerator has finished and sends no more barriers.
                 if let Some(checkpoint) = self.context.wanted_trigger() {
                     self.pass_barrier(checkpoint)?;
                 }

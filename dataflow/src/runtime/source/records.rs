@@ -1,4 +1,4 @@
-//! A source of the records in text files, a line each.
+//! A source that decodes records from the lines of text files.
 
 use std::marker::PhantomData;
 
@@ -12,19 +12,19 @@ use crate::record::Data;
 use crate::runtime::counter::Counter;
 use crate::user_error::UserError;
 
-/// What becomes of lines that are no record.
+/// The policy for lines that cannot be decoded.
 #[derive(Debug, Clone, Default)]
 pub enum BadRecords {
-    /// The first one fails the job.
+    /// Fails the job on the first bad line.
     #[default]
     Fail,
-    /// They are left out and counted.
+    /// Skips and counts bad lines.
     Skip(Counter),
-    /// They go to a side output of the source.
+    /// Sends bad lines to a side output of the source.
     Divert(OutputTag<BadRecord>),
 }
 
-/// Emits the records of files, a line each; empty lines are none.
+/// Emits one record per line of the files, skipping empty lines.
 pub struct RecordSource<T, F> {
     files: FileSplits,
     format: F,
@@ -34,7 +34,7 @@ pub struct RecordSource<T, F> {
 }
 
 impl<T, F> RecordSource<T, F> {
-    /// The records of these files; a line may have up to `bytes_max` bytes (none: 64 MiB).
+    /// Creates the source. `bytes_max` limits the line length; `None` means 64 MiB.
     pub fn new(files: FileSplits, format: F, bad: BadRecords, bytes_max: Option<u64>) -> Self {
         let bytes_max = bytes_max.unwrap_or(LINE_BYTES_MAX).clamp(1, LINE_BYTES_MAX);
         Self { files, format, bad, bytes_max, records: PhantomData }
@@ -64,7 +64,7 @@ impl<T: Data, F: LineFormat<T>> Source for RecordSource<T, F> {
     }
 
     fn open_splits_max(&self) -> usize {
-        // Every open file takes a descriptor, and all of them end.
+        // Each open file uses a descriptor. Every split ends, so reading one at a time starves none.
         1
     }
 
@@ -91,11 +91,11 @@ fn too_long(bytes_max: u64) -> BadLine {
     BadLine::new(None, format!("the line is longer than {bytes_max} bytes"))
 }
 
-/// The records of one split.
+/// Reads one split's records.
 pub struct RecordReader<T, D> {
     split: FileSplit,
     lines: Lines,
-    /// Whether the lines are those at the begin of the file, of which the decoder learns.
+    /// Whether the reader is still passing the file's first lines to the decoder, for header detection.
     learns: bool,
     decoder: D,
     bad: BadRecords,
@@ -103,7 +103,7 @@ pub struct RecordReader<T, D> {
     records: PhantomData<fn() -> T>,
 }
 
-/// What is done about a line that is no record.
+/// Applies the `BadRecords` policy to a line.
 #[cold]
 fn refuse<T, O: SourceOutput<T>>(
     (split, manner): (&FileSplit, Manner),
@@ -128,7 +128,7 @@ fn bad_record(split: &FileSplit, line: Found<'_>, number: Option<u64>, reason: B
 }
 
 impl<T: Data, D: LineDecoder<T>> RecordReader<T, D> {
-    /// Has the decoder learn from the begin of the file, and goes on to the split; answers whether that is done.
+    /// Passes the file's first lines to the decoder, then seeks to the split. Returns false if it must wait for input.
     #[cold]
     fn learn(&mut self) -> Result<bool, UserError> {
         loop {

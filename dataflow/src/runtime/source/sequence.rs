@@ -1,4 +1,4 @@
-//! A source of numbers, at a given rate or as fast as they are taken.
+//! A source of consecutive numbers, optionally rate-limited.
 
 use std::ops::Range;
 
@@ -12,34 +12,33 @@ use crate::record::NO_TIME;
 use crate::runtime::clock::Stopwatch;
 use crate::runtime::task::TaskContext;
 
-/// How many numbers are emitted at a time.
 const NUMBERS_PER_READ: u64 = 1024;
 
-/// How many are emitted between two looks whether the task has something else to do: what follows in the chain may take
-/// long for each.
+/// Numbers emitted between mailbox checks. Small, because chained operators may be slow.
 const NUMBERS_PER_LOOK: u64 = 64;
 
 /// Emits the numbers of a range: sub-task p of P takes `start + p`, `start + p + P` and so on, in order.
 #[derive(Debug, Clone)]
 pub struct SequenceSource {
     start: u64,
-    /// None: without end.
+    /// `None` for an unbounded sequence.
     end: Option<u64>,
     per_second: Option<u64>,
 }
 
 impl SequenceSource {
-    /// Numbers from `start` to before `end`, `per_second` of them among all sub-tasks.
+    /// Creates a source of `start..end`, unbounded if `end` is `None`. `per_second` limits the total rate of all
+    /// sub-tasks.
     #[must_use]
     pub fn new(start: u64, end: Option<u64>, per_second: Option<u64>) -> Self {
         Self { start, end, per_second }
     }
 }
 
-/// What a sub-task has still to emit of the numbers of a range.
+/// Returns a sub-task's remaining share of a range.
 ///
 /// # Errors
-/// Of some of the sub-tasks that there were before nobody knows how far they had come.
+/// After rescaling, the positions of some earlier sub-tasks are missing.
 pub(super) fn share(range: Range<u64>, begin: Begin<Share>, context: &TaskContext) -> Result<Share, Failure> {
     let subtask = context.subtask().0;
     let parallelism = context.parallelism();
@@ -63,7 +62,7 @@ pub(super) fn share(range: Range<u64>, begin: Begin<Share>, context: &TaskContex
 /// The numbers of one sub-task.
 pub struct SequenceReader {
     share: Share,
-    /// How many numbers this attempt has emitted: the pace counts them.
+    /// Numbers emitted by this attempt, for rate limiting.
     emitted: u64,
     pace: Option<Pace>,
     watch: Stopwatch,

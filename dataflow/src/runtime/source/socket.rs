@@ -1,4 +1,4 @@
-//! A source of the lines that a socket sends.
+//! A source that reads lines from a TCP socket.
 
 use std::io::{self, Read};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -13,21 +13,20 @@ use crate::push::{Push, Stopped};
 use crate::record::NO_TIME;
 use crate::runtime::task::TaskContext;
 
-/// How much is read at a time.
 const READ_BYTES: usize = 64 * 1024;
 
-/// How long one attempt to connect may take: the task hears nothing meanwhile.
+/// Time-out for each connection attempt, during which the task handles no mail.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How often a silent socket is looked at.
+/// Polling interval while the socket has no data.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// What happens when nobody listens, or the connection ends.
+/// The retry policy for failed or closed connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reconnect {
-    /// How often it is tried again, one after the other; none: for ever.
+    /// Maximum consecutive retries. `None` means unlimited.
     pub attempts: Option<u32>,
-    /// How long to wait before.
+    /// Delay before each retry.
     pub delay: Duration,
 }
 
@@ -41,7 +40,7 @@ pub struct SocketTextSource {
 }
 
 impl SocketTextSource {
-    /// The source of the lines of `host:port`.
+    /// Creates a source that connects to `host:port`.
     #[must_use]
     pub fn new(host: String, port: u16, reconnect: Reconnect, operator: OperatorIndex) -> Self {
         Self { host, port, reconnect, operator }
@@ -62,16 +61,16 @@ impl SocketTextSource {
     }
 }
 
-/// The connection of the sub-task that reads.
+/// One sub-task's socket reader.
 pub struct SocketReader {
     source: SocketTextSource,
     operator: Rc<str>,
-    /// Whether another sub-task reads.
+    /// Whether this sub-task is unused. Only sub-task 0 reads.
     spare: bool,
     stream: Option<TcpStream>,
-    /// How often in a row it was tried to connect again.
+    /// Consecutive retries so far.
     attempts: u32,
-    /// What has come of a line.
+    /// The current incomplete line.
     line: Vec<u8>,
     buffer: Vec<u8>,
 }
@@ -100,7 +99,7 @@ impl SocketReader {
         context.fail(context.failure(kind, Some(&self.operator), message))
     }
 
-    /// Connects again after a while, if that may be tried once more.
+    /// Schedules a reconnect. Returns `None` if no retries remain.
     fn retry(&mut self) -> Option<Reading> {
         self.stream = None;
         if self.source.reconnect.attempts.is_some_and(|attempts| self.attempts >= attempts) {
@@ -110,7 +109,7 @@ impl SocketReader {
         Some(Reading::Wait(self.source.reconnect.delay))
     }
 
-    /// The connection has ended: so has the stream, unless it comes back.
+    /// Handles a closed connection: emits any partial line, then reconnects or ends the stream.
     fn end<N: Push<String>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, Stopped> {
         if !self.line.is_empty() {
             context.count_in(1);
@@ -138,7 +137,7 @@ impl SocketReader {
     }
 }
 
-/// A line without its end.
+/// Decodes a line and strips its line ending.
 fn to_text(line: &[u8]) -> String {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
     String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(line)).into_owned()
@@ -147,7 +146,7 @@ fn to_text(line: &[u8]) -> String {
 impl PlainReader<String> for SocketReader {
     type Position = ();
 
-    /// A socket cannot be read again: what was in flight at a failure is lost.
+    /// A socket cannot be replayed, so data in flight at a failure is lost.
     fn position(&self) {}
 
     fn read<N: Push<String>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, Stopped> {

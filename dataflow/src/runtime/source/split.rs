@@ -8,38 +8,38 @@ use crate::function::OutputTag;
 use crate::record::{Data, Timestamp};
 use crate::user_error::UserError;
 
-/// Whether a source ends by itself.
+/// Whether a source's input is finite.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Boundedness {
-    /// It does: a job of such sources runs in batch mode by default.
+    /// The input is finite. A job with only bounded sources runs in batch mode by default.
     Bounded,
-    /// It does not.
+    /// The input has no end.
     Unbounded,
 }
 
-/// Where records come from: an enumerator finds the splits of the input, and each is read by one sub-task.
+/// A split-based source. An enumerator discovers the input's splits, and one sub-task reads each split.
 ///
-/// The enumerator runs in a hidden sub-task of the job. Splits go to the sub-tasks that have the fewest waiting.
+/// The enumerator runs in a hidden sub-task. Each split goes to the reader with the fewest queued splits.
 ///
 /// # To ensure correctness
 ///
-/// Every record of the input belongs to exactly one split.
+/// Every input record must belong to exactly one split.
 pub trait Source: Clone + Send + Sync + 'static {
-    /// The records.
+    /// The record type.
     type Out: Data;
-    /// A part of the input and how far it is read; its `Debug` form names it in errors.
+    /// A portion of the input, with its read position. Errors show its `Debug` form.
     type Split: Data + fmt::Debug;
     /// Finds the splits.
     type Enumerator: SplitEnumerator<Split = Self::Split> + 'static;
     /// Reads one split.
     type Reader: SplitReader<Out = Self::Out, Split = Self::Split> + 'static;
 
-    /// Whether it ends by itself.
+    /// Returns whether the input is finite.
     fn boundedness(&self) -> Boundedness;
 
-    /// How many splits a sub-task reads in turn; others wait until one has ended.
+    /// Returns the most splits that a sub-task reads round robin. Further splits wait until an open split ends.
     ///
-    /// By default those of a bounded source are read one after the other, and all of an unbounded one in turn.
+    /// The default is 1 for a bounded source and unlimited for an unbounded source.
     fn open_splits_max(&self) -> usize {
         match self.boundedness() {
             Boundedness::Bounded => 1,
@@ -47,91 +47,91 @@ pub trait Source: Clone + Send + Sync + 'static {
         }
     }
 
-    /// Whether no record of a split is earlier than the splits before it, as in the parts of one file.
+    /// Returns whether splits are in event-time order, like consecutive parts of one file.
     ///
-    /// Event time goes on while such splits wait. For others it stands still until the last one is begun, where a sub-task
-    /// reads one split after the other and [`WatermarkGenerator`](crate::function::WatermarkGenerator)s follow behind the
-    /// source.
+    /// This matters when a sub-task reads splits sequentially and
+    /// [`WatermarkGenerator`](crate::function::WatermarkGenerator)s run after the source. With ordered splits, event
+    /// time advances while splits are queued. Otherwise it is held back until the last split is opened.
     fn splits_are_in_order(&self) -> bool {
         false
     }
 
-    /// What finds the splits, for so many reading sub-tasks; after a restart, all but those that it had found when it gave
-    /// this state.
+    /// Creates the enumerator for `readers` sub-tasks. A restored enumerator must skip the splits already found in
+    /// `restored`.
     ///
     /// # Errors
-    /// There is nothing to read; the job fails.
+    /// The input is unavailable; the job fails.
     fn enumerator(
         &self,
         readers: u32,
         restored: Option<<Self::Enumerator as SplitEnumerator>::State>,
     ) -> Result<Self::Enumerator, UserError>;
 
-    /// What reads a split, from where the split says that reading has come to.
+    /// Creates a reader that starts at the split's read position.
     ///
     /// # Errors
     /// The split cannot be read; the job fails.
     fn reader(&self, split: Self::Split) -> Result<Self::Reader, UserError>;
 }
 
-/// What an enumerator found.
+/// The result of one split discovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Discovery<S> {
-    /// More splits; it is asked again at once.
+    /// New splits. The enumerator is called again without a delay.
     Splits(Vec<S>),
-    /// No more at present; it is asked again after this time.
+    /// No new splits yet. The enumerator is called again after this delay.
     Wait(Duration),
-    /// No more ever.
+    /// All splits have been discovered.
     Done,
 }
 
 /// Finds the splits of a source's input.
 pub trait SplitEnumerator {
-    /// The splits.
+    /// The split type.
     type Split;
-    /// What it must know after a restart to name every split once.
+    /// The checkpointed state needed to return each split exactly once across restarts.
     type State: Data;
 
-    /// What it has named so far, for a checkpoint.
+    /// Returns the discovery progress, for a checkpoint.
     fn state(&self) -> Self::State;
 
-    /// Looks for splits that it has not named yet.
+    /// Looks for splits not yet returned.
     ///
     /// # Errors
-    /// It cannot look; the job fails.
+    /// Discovery cannot continue; the job fails.
     fn discover(&mut self) -> Result<Discovery<Self::Split>, UserError>;
 }
 
 /// Reads one split.
 pub trait SplitReader {
-    /// The records.
+    /// The record type.
     type Out;
-    /// The split.
+    /// The split type.
     type Split;
 
-    /// Emits some records: about as many as fill a batch, so that the task can do other things in between.
+    /// Emits about one batch of records, so that the task can do other work between calls.
     ///
     /// # To ensure correctness
-    /// It does not wait: [`Reading::Wait`] says for how long the task shall.
+    /// This method must not block. Return [`Reading::Wait`] to make the task wait.
     ///
     /// # Errors
-    /// It cannot go on; the job fails.
+    /// Reading cannot continue; the job fails.
     fn read<O: SourceOutput<Self::Out>>(&mut self, out: &mut O) -> Result<Reading, UserError>;
 
-    /// The split, with how far it is read: a reader that is made of it emits exactly the records that are left.
+    /// Returns the split with its current read position. A reader created from it emits exactly the remaining records.
     fn split(&self) -> Self::Split;
 }
 
-/// Takes what a reader emits; once the task was told to stop, it forgets it.
+/// Receives a reader's records. Discards them once the task is stopping.
 pub trait SourceOutput<T> {
-    /// Emits a record without a time of its own.
+    /// Emits a record without an event time.
     fn emit(&mut self, record: T);
 
     /// Emits a record with an event time.
     fn emit_at(&mut self, record: T, time: Timestamp);
 
-    /// Whether the task has something else to do, such as to take part in a checkpoint: a reader that is asked between two
-    /// records, which may take long further down, then returns [`Reading::More`].
+    /// Returns whether the task has other work, such as a checkpoint. Downstream operators may be slow, so check
+    /// between records and return [`Reading::More`] if true.
     fn is_interrupted(&self) -> bool {
         false
     }

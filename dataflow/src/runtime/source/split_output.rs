@@ -1,4 +1,4 @@
-//! What readers of splits emit into: the chain, with event times and watermarks, and side outputs.
+//! The output of split readers: assigns event times and watermarks, and feeds the chain and side outputs.
 
 use super::{SourceOutput, SplitTimes};
 use crate::engine::split_watermarks::SplitWatermarks;
@@ -7,25 +7,25 @@ use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, NO_TIME, Timestamp};
 use crate::runtime::task::TaskContext;
 
-/// How many records are read between two looks for a barrier that is expected.
+/// Records read between checks for an expected barrier.
 const RECORDS_PER_SMALL_STEP: u64 = 16;
 
-/// Where records and control go.
+/// The destination of records and control signals.
 pub(super) struct Target<N> {
     pub(super) watermarks: SplitWatermarks,
-    /// How far event time has come in any split, as far as the source follows it.
+    /// Highest event time reached in any split, if the source tracks event time.
     pub(super) latest: Timestamp,
     pub(super) sides: SideOutputs,
     pub(super) next: N,
 }
 
 impl<N> Target<N> {
-    /// Event time has come this far in some split.
+    /// Raises `latest` to `time`.
     pub(super) fn reach(&mut self, time: Option<Timestamp>) {
         self.latest = self.latest.max(time.unwrap_or(Timestamp::MIN));
     }
 
-    /// Passes control on, to side outputs as well.
+    /// Sends control signals to the side outputs and the chain.
     pub(super) fn say<T>(&mut self, controls: Vec<Control>) -> Result<(), Stopped>
     where
         N: Push<T>,
@@ -37,14 +37,14 @@ impl<N> Target<N> {
     }
 }
 
-/// Why nothing more is taken from a reader.
+/// The reason an output stopped accepting records.
 pub(super) enum End {
     None,
     Stopped(Stopped),
     NoTime,
 }
 
-/// Takes what one call of a reader emits.
+/// The output for one `read` call.
 pub(super) struct Output<'a, N, C> {
     pub(super) target: &'a mut Target<N>,
     pub(super) number: u64,
@@ -100,7 +100,7 @@ impl<T, N: Push<T>, C: SplitTimes<T>> SourceOutput<T> for Output<'_, N, C> {
 
     #[inline]
     fn is_interrupted(&self) -> bool {
-        // While a barrier is on its way from the enumerator, reading goes on, in small steps.
+        // While the enumerator's barrier is pending, read in small steps.
         self.context.has_mail() || (self.count >= RECORDS_PER_SMALL_STEP && self.context.wanted_trigger().is_some())
     }
 

@@ -11,19 +11,18 @@ use super::{Boundedness, FileSplit, FileSplits, Reading, Source, SourceOutput, S
 use crate::runtime::counter::Counters;
 use crate::user_error::UserError;
 
-/// How many bytes of lines are emitted at a time.
 pub(super) const BYTES_PER_READ: u64 = 64 * 1024;
 
-/// For how long a task waits for a file that another program still writes.
+/// Polling interval for a pipe that has no text available.
 pub(super) const PAUSE: Duration = Duration::from_millis(5);
 
-/// The counter of lines with bytes that are no text.
+/// Name of the counter for lines with invalid UTF-8.
 pub const LINES_NOT_UTF_8: &str = "lines-not-utf-8";
 
 /// Emits the lines of files without their line ends.
 ///
-/// A line belongs to the split that it begins in. Splits are taken in the order of their files' paths; names that begin
-/// with `.` or `_` are left out. Bytes that are no UTF-8 become U+FFFD. The files must not change during the job.
+/// A line belongs to the split in which it starts. Splits are assigned in path order; names starting with `.` or `_`
+/// are skipped. Invalid UTF-8 becomes U+FFFD. The files must not change during the job.
 #[derive(Debug, Clone)]
 pub struct TextSource {
     files: FileSplits,
@@ -31,7 +30,7 @@ pub struct TextSource {
 }
 
 impl TextSource {
-    /// The source of the lines of these files.
+    /// Creates a source that reads `files`.
     #[must_use]
     pub fn new(files: FileSplits, counters: Counters) -> Self {
         Self { files, counters }
@@ -53,7 +52,7 @@ impl Source for TextSource {
     }
 
     fn open_splits_max(&self) -> usize {
-        // Every open file takes a descriptor, and all of them end.
+        // Each open file uses a descriptor. Every split ends, so reading one at a time starves none.
         1
     }
 
@@ -71,14 +70,14 @@ impl Source for TextSource {
     }
 }
 
-/// The lines of one split.
+/// Reads one split's lines.
 pub struct TextReader {
     split: FileSplit,
     lines: Lines,
     counters: Counters,
 }
 
-/// The text of a line that has bytes which are none.
+/// Counts a line with invalid UTF-8 and decodes it lossily.
 #[cold]
 fn mend(line: &[u8], counters: &Counters) -> String {
     counters.counter(LINES_NOT_UTF_8).add(1);

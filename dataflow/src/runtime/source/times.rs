@@ -1,34 +1,34 @@
-//! How the records of a source get event times: split by split, so that each has watermarks of its own.
+//! Per-split timestamp assignment and watermark generation for sources.
 
 use crate::engine::watermark_clock::WatermarkClock;
 use crate::function::WatermarkGenerator;
 use crate::record::Timestamp;
 
-/// Gives the records of each split their event times.
+/// Assigns event times to each split's records.
 pub trait Times<T>: Clone + Send + Sync + 'static {
-    /// What it remembers of one split.
+    /// The state for one split.
     type Split: SplitTimes<T> + 'static;
 
-    /// Whether it gives any times: if not, the source sends no watermarks.
+    /// Whether timestamps are assigned. If not, the source sends no watermarks.
     const ASSIGNS: bool;
 
-    /// A split begins.
+    /// Creates the state for a new split.
     fn begin(&self) -> Self::Split;
 
-    /// How often watermarks are sent, and when a split is idle.
+    /// Returns the watermark interval and idle time-out.
     fn clock(&self) -> WatermarkClock;
 }
 
-/// The event time of one split.
+/// Tracks one split's event time.
 pub trait SplitTimes<T> {
-    /// The time of a record that was emitted with `time`, and a watermark that is sent at once.
+    /// Returns the event time for a record emitted with `time`, and any watermark to send immediately.
     fn on_record(&mut self, record: &T, time: Timestamp) -> (Timestamp, Option<Timestamp>);
 
-    /// The watermark that is sent now and then.
+    /// Returns the periodic watermark, if any.
     fn on_interval(&mut self) -> Option<Timestamp>;
 }
 
-/// Leaves records the times that they were emitted with.
+/// Leaves each record's emitted timestamp unchanged.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoTimes;
 
@@ -57,7 +57,7 @@ impl<T> SplitTimes<T> for NoTimes {
     }
 }
 
-/// Times by an assigner and watermarks by a generator, of which each split has a clone.
+/// A timestamp assigner and a watermark generator, cloned for each split.
 #[derive(Debug, Clone)]
 pub struct WithTimes<F, G> {
     assigner: F,
@@ -66,7 +66,7 @@ pub struct WithTimes<F, G> {
 }
 
 impl<F, G> WithTimes<F, G> {
-    /// A split that is idle by the `clock` does not hold back others.
+    /// Creates the strategy. A split that exceeds `clock`'s idle time-out does not hold back the watermark.
     pub fn new(assigner: F, generator: G, clock: WatermarkClock) -> Self {
         Self { assigner, generator, clock }
     }

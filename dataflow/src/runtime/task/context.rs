@@ -1,4 +1,4 @@
-//! What a running sub-task knows of itself, how it learns that it must stop, and how it says why it did.
+//! A running sub-task's context: identity, mailbox, clock and stop reason.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
@@ -31,14 +31,14 @@ mod checkpoints;
 pub(crate) use checkpoints::OperatorUid;
 pub(super) use checkpoints::{COUNTERS, IN_FLIGHT};
 
-/// Why a task stopped before the end of its input.
+/// The reason a task stopped before the end of its input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum StopReason {
     Canceled,
     Failed(Failure),
 }
 
-/// What a sub-task needs from the outside; shared with every thread that it may start.
+/// The resources that the executor passes to a sub-task's thread.
 pub(crate) struct TaskEnvironment {
     pub(crate) attempt: ExecutionAttemptId,
     pub(crate) plan: Arc<Plan>,
@@ -47,17 +47,16 @@ pub(crate) struct TaskEnvironment {
     pub(crate) clock: ProcessingClock,
     pub(crate) waker: TaskWaker,
     pub(crate) async_pool: Arc<AsyncPool>,
-    /// The group that its source is in, in streaming mode.
+    /// The source's alignment group, if any. Streaming mode only.
     pub(crate) aligned: Option<AlignedSubtask>,
-    /// The key groups whose keys it has.
     pub(crate) key_groups: KeyGroupRange,
-    /// What it is told of checkpoints, and of its end.
+    /// Checkpoint and drain notifications.
     pub(crate) notices: Arc<Notices>,
-    /// None: the job takes no checkpoints.
+    /// `None` if checkpointing is disabled.
     pub(crate) checkpoints: Option<TaskCheckpoints>,
 }
 
-/// A sub-task's view of its job; a handle, cheap to clone, that stays on the sub-task's thread.
+/// A sub-task's view of its job. The handle is cheap to clone and stays on the sub-task's thread.
 #[derive(Clone)]
 pub struct TaskContext {
     inner: Rc<Inner>,
@@ -67,7 +66,7 @@ struct Inner {
     environment: TaskEnvironment,
     stop: RefCell<Option<StopReason>>,
     collected: RefCell<Vec<CollectedRecords>>,
-    /// The earliest time by the clock at which an operator of the chain wants to be called.
+    /// Earliest processing time at which an operator requested a wake-up, if any.
     wake_at: Cell<Option<Timestamp>>,
     checkpoints: checkpoints::Progress,
     /// Unset until the sub-task is set up.
@@ -87,7 +86,7 @@ impl TaskContext {
         Self { inner: Rc::new(inner) }
     }
 
-    /// The attempt that runs here.
+    /// Returns the running attempt's id.
     #[must_use]
     pub fn attempt(&self) -> ExecutionAttemptId {
         self.inner.environment.attempt
@@ -101,18 +100,18 @@ impl TaskContext {
         self.attempt().vertex.subtask
     }
 
-    /// How many sub-tasks this one's vertex has.
+    /// Returns the vertex's number of sub-tasks.
     pub(crate) fn parallelism(&self) -> u32 {
         let vertex = self.plan().graph.vertex(self.attempt().vertex.vertex);
         vertex.map_or(1, |vertex| vertex.parallelism)
     }
 
-    /// The key groups that this sub-task owns.
+    /// Returns the key groups that this sub-task owns.
     pub(crate) fn key_groups(&self) -> KeyGroupRange {
         self.inner.environment.key_groups.clone()
     }
 
-    /// Among how many key groups the keys of this vertex are distributed.
+    /// Returns the vertex's number of key groups.
     pub(crate) fn max_parallelism(&self) -> u32 {
         self.plan().max_parallelism(self.attempt().vertex.vertex)
     }
@@ -133,10 +132,10 @@ impl TaskContext {
         &self.inner.environment.mailbox
     }
 
-    /// Looks into the mailbox.
+    /// Handles one pending mail, if any, without blocking.
     ///
     /// # Errors
-    /// The task was told to stop.
+    /// The task was cancelled.
     #[inline]
     pub fn poll(&self) -> Result<(), Stopped> {
         match self.mailbox().try_recv() {
@@ -146,13 +145,12 @@ impl TaskContext {
         }
     }
 
-    /// Whether mail waits to be looked at.
     #[inline]
     pub(crate) fn has_mail(&self) -> bool {
         !self.mailbox().is_empty()
     }
 
-    /// Waits for mail, at most this long.
+    /// Waits up to `duration` for mail, and handles it.
     pub(crate) fn wait(&self, duration: Duration) -> Result<(), Stopped> {
         match self.mailbox().recv_timeout(duration) {
             Ok(mail) => self.on_mail(Ok(mail)),
@@ -161,27 +159,25 @@ impl TaskContext {
         }
     }
 
-    /// Waits for mail.
     pub(crate) fn wait_for_mail(&self) -> Result<(), Stopped> {
         self.on_mail(self.mailbox().recv())
     }
 
-    /// Wakes this task from another thread.
+    /// Returns a handle that wakes this task from another thread.
     pub(crate) fn waker(&self) -> TaskWaker {
         self.inner.environment.waker.clone()
     }
 
-    /// The threads for asynchronous calls.
     pub(crate) fn async_pool(&self) -> &AsyncPool {
         &self.inner.environment.async_pool
     }
 
-    /// The group that the watermarks of its source are kept close to.
+    /// Returns the source's watermark alignment group, if any.
     pub(crate) fn aligned(&self) -> Option<&AlignedSubtask> {
         self.inner.environment.aligned.as_ref()
     }
 
-    /// Obeys mail; an executor that is gone has cancelled everything.
+    /// Handles one mail. A closed mailbox means that the executor was dropped, which cancels the task.
     #[cold]
     pub(crate) fn on_mail(&self, mail: Result<Mail, RecvError>) -> Result<(), Stopped> {
         match mail {
@@ -195,8 +191,8 @@ impl TaskContext {
         }
     }
 
-    /// A neighbour in this process ended without finishing its output: it reports the cause itself, so this
-    /// task adds no failure of its own but waits for the cancellation that follows.
+    /// Waits for cancellation after a local neighbour ended prematurely. The neighbour reports the cause, so this task
+    /// adds no failure.
     #[cold]
     pub(crate) fn abandoned(&self) -> Stopped {
         loop {
@@ -212,13 +208,13 @@ impl TaskContext {
         self.stop(StopReason::Failed(failure))
     }
 
-    /// The failure of an operator of this sub-task.
+    /// Builds a failure attributed to this sub-task.
     #[cold]
     pub(crate) fn failure(&self, kind: FailureKind, operator: Option<&str>, message: String) -> Failure {
         Failure { kind, vertex: Some(self.attempt().vertex), operator: operator.map(str::to_owned), message }
     }
 
-    /// A channel for people: its edge by the vertices' names, and both sub-tasks.
+    /// Describes a channel for error messages, with both vertex names and sub-task indices.
     #[cold]
     pub(crate) fn describe(&self, channel: ChannelId) -> String {
         let name = |vertex| self.plan().graph.vertex(vertex).map(JobVertex::name).unwrap_or_default();
@@ -226,13 +222,12 @@ impl TaskContext {
         format!("{channel}, from {:?} #{} to {:?} #{}", name(source), channel.from, name(target), channel.to)
     }
 
-    /// The failure of a data connection.
     #[cold]
     pub(crate) fn connection_failure(&self, lost: &ConnectionLost) -> Failure {
         self.failure(FailureKind::ConnectionLost, None, lost.to_string())
     }
 
-    /// The first reason stays.
+    /// Records the stop reason. Only the first reason is retained.
     fn stop(&self, reason: StopReason) -> Stopped {
         self.inner.stop.borrow_mut().get_or_insert(reason);
         Stopped
@@ -242,13 +237,13 @@ impl TaskContext {
         self.inner.stop.borrow_mut().take()
     }
 
-    /// A source of this task emitted so many more records.
+    /// Counts records emitted by this task's source.
     #[inline]
     pub(crate) fn count_in(&self, records: u64) {
         self.inner.environment.progress.count_in(records);
     }
 
-    /// A sink of this task took so many more records.
+    /// Counts records received by this task's sink.
     #[inline]
     pub(crate) fn count_out(&self, records: u64) {
         self.inner.environment.progress.count_out(records);
@@ -262,24 +257,22 @@ impl TaskContext {
         std::mem::take(&mut self.inner.collected.borrow_mut())
     }
 
-    /// The time by the clock that this task goes by.
     pub(crate) fn processing_time(&self) -> Timestamp {
         self.inner.environment.clock.now()
     }
 
-    /// The clock that this task goes by.
     pub(crate) fn clock(&self) -> ProcessingClock {
         self.inner.environment.clock.clone()
     }
 
-    /// Has [`Control::ProcessingTime`](crate::record::Control::ProcessingTime) sent through the chain at `time` or
-    /// soon after; an operator asks again whenever it is called too early.
+    /// Schedules [`Control::ProcessingTime`](crate::record::Control::ProcessingTime) for `time` or soon after. Only the
+    /// earliest request is retained, so an operator woken too early must request again.
     pub(crate) fn wake_at(&self, time: Timestamp) {
         let earliest = self.inner.wake_at.get().map_or(time, |other| other.min(time));
         self.inner.wake_at.set(Some(earliest));
     }
 
-    /// The time by the clock, when it is late enough for an operator that asked to be called.
+    /// Clears a due wake-up and returns the current time. Returns `None` if no wake-up is due.
     #[inline]
     pub(crate) fn take_due(&self) -> Option<Timestamp> {
         let wake_at = self.inner.wake_at.get()?;
@@ -291,7 +284,7 @@ impl TaskContext {
         Some(now)
     }
 
-    /// How long the task may sleep; none: until there is input.
+    /// Returns the time until the next wake-up. `None` means that the task may sleep until input arrives.
     pub(crate) fn until_due(&self) -> Option<Duration> {
         self.inner.environment.clock.until(self.inner.wake_at.get()?)
     }

@@ -19,7 +19,7 @@ pub trait Task {
     /// The task was stopped; its context has the reason.
     fn run(&mut self) -> Result<(), Stopped>;
 
-    /// Where its source is, for people, when a record has ended it by a panic.
+    /// Describes the source's read position for a panic report. Returns `None` if it is unknown.
     fn place(&self) -> Option<String> {
         None
     }

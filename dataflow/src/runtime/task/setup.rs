@@ -1,4 +1,4 @@
-//! What a sub-task needs only while its chain is opened: restored state, channels, tables and side outputs.
+//! Resources needed only to open a sub-task's chain: restored state, channels, tables and side outputs.
 
 mod in_flight;
 mod restored;
@@ -34,7 +34,7 @@ pub struct TaskSetup {
     restored: Option<Restored>,
 }
 
-/// What the executor provides for a [`TaskSetup`].
+/// The executor's inputs to a [`TaskSetup`].
 pub(crate) struct TaskResources {
     pub(crate) wiring: Arc<Wiring>,
     pub(crate) side_outputs: Arc<[SideOutput]>,
@@ -43,19 +43,19 @@ pub(crate) struct TaskResources {
     pub(crate) restore: Option<RestoreSource>,
 }
 
-/// What a sub-task starts from, and where its files are.
+/// The snapshots to restore, and their storage.
 pub(crate) struct RestoreSource {
     pub(crate) earlier: Vec<EarlierState>,
     pub(crate) storage: JobStorage,
     pub(crate) origin: Origin,
 }
 
-/// Where records leave on one edge.
+/// The sending halves of one output edge.
 pub(crate) struct OutputEdge {
     pub(crate) halves: Vec<(ChannelId, SendingHalf)>,
-    /// Whether something behind the edge needs the records' event times.
+    /// Whether a downstream operator needs the records' event times.
     pub(crate) timed: bool,
-    /// How many key groups the consuming vertex has.
+    /// The consuming vertex's number of key groups.
     pub(crate) max_parallelism: u32,
 }
 
@@ -70,7 +70,7 @@ pub(crate) struct SideOutput {
 
 type OpenSidePort = fn(OutputPort, &TaskSetup) -> Result<Box<dyn SidePort>, Failure>;
 
-/// The sending end of a side output, whatever its record type.
+/// The type-erased sending end of a side output.
 pub(crate) trait SidePort {
     fn control(&mut self, control: Control) -> Result<(), Stopped>;
     fn flush(&mut self) -> Result<(), Stopped>;
@@ -141,7 +141,7 @@ impl TaskSetup {
         self.wiring.receiver(channel, producer).map_err(|lost| self.context.connection_failure(&lost))
     }
 
-    /// The channels to the sub-tasks that consume what leaves by this port, edge by edge.
+    /// Opens a port's output channels, grouped by edge.
     pub(crate) fn outputs(&self, port: OutputPort) -> Result<Vec<OutputEdge>, Failure> {
         let vertex = self.context.attempt().vertex.vertex;
         self.context.plan().output_edges(vertex, port).map(|index| self.output_edge(index)).collect()

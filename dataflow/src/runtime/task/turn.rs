@@ -1,4 +1,4 @@
-//! What every task's loop does between two batches: mail, processing time and notices of checkpoints.
+//! Work that every task does between batches: mail, processing time and checkpoint notifications.
 
 use super::TaskContext;
 use crate::push::Stopped;
@@ -8,7 +8,7 @@ use crate::record::{Control, Timestamp};
 pub(crate) trait TakeTurns {
     fn context(&self) -> &TaskContext;
 
-    /// Sends control down the chain.
+    /// Sends a control signal down the chain.
     fn send(&mut self, control: Control) -> Result<(), Stopped>;
 
     /// Handles the trigger of a checkpoint whose barrier has not passed this task.
@@ -22,7 +22,7 @@ pub(crate) trait TakeTurns {
         self.send(Control::ProcessingTime(now))
     }
 
-    /// Handles mail first: it wakes the other two steps.
+    /// Polls mail, time and checkpoints. Mail comes first, because a wake-up activates the other two steps.
     #[inline]
     fn take_turn(&mut self) -> Result<(), Stopped> {
         self.context().poll()?;

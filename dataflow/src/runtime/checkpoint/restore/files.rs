@@ -1,4 +1,4 @@
-//! What earlier sub-tasks had written to files, for the one that goes on with it.
+//! Restores the files that earlier sub-tasks were writing.
 
 use bytes::Bytes;
 
@@ -6,7 +6,7 @@ use super::{ContentIndex, Error, FileIndex, KeptValue, Location, Origin, Restore
 
 /// A file that an earlier sub-task was writing.
 pub(crate) struct EarlierFile<'a> {
-    /// What names it.
+    /// The state value that names the file.
     pub(crate) value: KeptValue,
     restored: &'a Restored,
     snapshot: &'a Snapshot,
@@ -15,22 +15,22 @@ pub(crate) struct EarlierFile<'a> {
 }
 
 impl EarlierFile<'_> {
-    /// Whether the job that wrote it is the one that goes on with it, and has it still.
+    /// Returns whether the restoring job wrote the file, and so still has it.
     pub(crate) fn is_of_this_job(&self) -> bool {
         self.restored.origin() == Origin::Checkpoint
     }
 
-    /// The file's text, of which a piece is in memory at a time; none: the snapshot is of the same job, which has the file.
+    /// Reads the file's text one piece at a time. Yields nothing if the snapshot relies on the job's own file.
     pub(crate) fn text(&self) -> impl Iterator<Item = Result<Bytes, Error>> {
         self.pieces.iter().map(|piece| self.restored.read(self.snapshot, self.id, *piece))
     }
 }
 
 impl Restored {
-    /// The files of a state, one from each snapshot that has it: each has one new owner.
+    /// Returns a state's file from each snapshot that this sub-task inherits. Each file has one new owner.
     ///
     /// # Errors
-    /// What names them cannot be read, or the state was of another kind.
+    /// A value that names a file cannot be read, or the state is incompatible.
     pub(crate) fn files<'a>(&'a self, id: &'a StateId, types: &[&str]) -> Result<Vec<EarlierFile<'a>>, Error> {
         let mut files = Vec::new();
         for snapshot in self.snapshots.iter().filter(|snapshot| self.owns(snapshot)) {

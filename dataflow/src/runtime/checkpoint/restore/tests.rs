@@ -1,4 +1,4 @@
-//! Which sub-task gets what of earlier ones.
+//! Tests of state redistribution and compatibility on restore.
 
 use tidemill_storage::CheckpointStorage;
 
@@ -39,7 +39,7 @@ fn each_value_of_a_sub_task_has_one_owner_with_whatever_parallelism() {
     }
 }
 
-/// A sub-task that kept a state of this shape and these types.
+/// Builds a snapshot with one state of this shape and these types.
 fn kept(shape: Option<StateShape>, types: &[&str], form: Form) -> EarlierState {
     let id = StateId { operator: "totals".to_owned(), name: "state".to_owned() };
     let state = StateIndex { id, types: owned(types), shape, form, content: ContentIndex::Keyed(Vec::new()) };
@@ -68,7 +68,7 @@ fn a_state_is_not_taken_for_what_it_never_was() {
             "restore state \"state\" of operator \"totals\": it was kept as list, the program wants map, and one cannot \
              become the other; give the new state another name, or the operator another uid"
         );
-        // As an earlier release said it.
+        // An earlier release's format, which has no shape.
         let value = || kept(None, &["value with time to live", "u8", "Sale"], form);
         assert_eq!(open(value(), &["value", "u8", "Sale"], StateKind::Value), Ok(()));
         assert!(open(value(), &["list", "u8", "Sale"], StateKind::List).unwrap_err().contains("wants list"));

@@ -1,4 +1,4 @@
-//! What snapshots of a store write, and what they point to.
+//! Tests of incremental store snapshots.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ const GROUPS: u32 = 16;
 const KEYS: u64 = 20_000;
 const PERIODIC: Occasion = Occasion::Barrier(CheckpointKind::Periodic);
 
-/// A state of a sub-task, and the folder that its checkpoints are in.
+/// A keyed state and its checkpoint folder.
 struct Bench {
     state: TestStore,
     table: KeyedTable<u64, String>,
@@ -48,7 +48,7 @@ impl Bench {
         self.table.settle().unwrap();
     }
 
-    /// Takes a snapshot; answers it, what a later one may build on, and how many bytes it wrote.
+    /// Takes a snapshot. Returns it, the base for later snapshots and the number of bytes written.
     fn snapshot(&mut self, checkpoint: u64, occasion: Occasion, base: Option<&Base>) -> (SubtaskState, Base, u64) {
         let frozen = self.table.freeze();
         self.state.store.set_aside();
@@ -65,7 +65,7 @@ impl Bench {
         (written.0, written.1, bytes)
     }
 
-    /// The entries of a snapshot as the heap, or a store, is filled with them.
+    /// Restores a snapshot's entries from its sections, as either back-end would.
     fn restored(&self, state: SubtaskState) -> BTreeMap<u64, String> {
         let restored = Restored::of_one(state, &self.storage).unwrap();
         let mut entries = BTreeMap::new();
@@ -75,7 +75,7 @@ impl Bench {
         entries
     }
 
-    /// The same, out of the files of the store.
+    /// Restores a snapshot's entries from its store files.
     fn restored_from_files(&self, state: SubtaskState) -> BTreeMap<u64, String> {
         let restored = Restored::of_one(state, &self.storage).unwrap();
         let stores = restored.stores(&KeyGroupRange::of(SubtaskIndex(0), 1, GROUPS), GROUPS);
@@ -115,7 +115,7 @@ fn a_checkpoint_writes_the_files_that_the_one_before_does_not_have() {
     let tables = |state| paths(state).into_iter().filter(|path: &&str| path.ends_with(TABLE)).collect::<BTreeSet<_>>();
     assert!(tables(&first).is_subset(&tables(&second)), "no table that was there is written again");
     assert!(tables(&second).difference(&tables(&first)).all(|path| path.starts_with("2/")));
-    // Both are whole.
+    // Both snapshots restore all keys.
     let before = bench.restored_from_files(first);
     let after = bench.restored_from_files(second);
     assert_eq!((before.len(), after.len()), (20_000, 20_000));

@@ -1,11 +1,11 @@
-//! Staged files in snapshots that may outlive them: those of savepoints, and what a sub-task leaves at the end of its input,
-//! since later savepoints consist of it. They have the text itself, which may be much.
+//! Copies staged files into snapshots that may outlive them. These are savepoints, and final snapshots, which later
+//! savepoints include. The files may be large.
 //!
-//! At the end of input the sub-task's own thread copies it, which has nothing else to do, and holds up nobody's snapshots:
+//! At the end of input, the sub-task's otherwise idle thread makes the copy, so other snapshots are not delayed:
 //!
 //! ```text
-//! sub-task   --AtEnd: its state-->                 copies the text   --Last: where the text is-->
-//! writer                          takes part for it in checkpoints,                               writes the rest
+//! sub-task   --AtEnd: final state-->               copies the text   --Last: text locations-->
+//! writer                          adds that state to checkpoints,                                 writes the rest
 //!                                 which need only the files' names
 //! ```
 
@@ -22,10 +22,10 @@ use crate::runtime::checkpoint::subtask::{self, Occasion};
 use crate::runtime::checkpoint::{Content, Error, FileText, KeptText, StatePart, text, waiting_runtime};
 
 impl SnapshotWriter {
-    /// Writes what an attempt leaves at the end of its input, as long as somebody waits for it; the caller is its thread.
+    /// Writes an attempt's final snapshot. Runs on the attempt's thread.
     ///
     /// # Errors
-    /// It cannot be written, or nobody waits any more: the attempt has to say that it has ended.
+    /// Writing fails, or `is_awaited` returns false during the copy. The attempt must then send `Message::Ended`.
     pub(crate) fn write_last(
         &self,
         attempt: ExecutionAttemptId,
@@ -47,7 +47,7 @@ impl SnapshotWriter {
 }
 
 impl Writer {
-    /// A savepoint outlives the job's files.
+    /// Copies the staged files' texts, because a savepoint outlives the job's files.
     pub(super) async fn keep_texts(
         &mut self,
         attempt: ExecutionAttemptId,
@@ -66,7 +66,7 @@ impl Writer {
         Ok(())
     }
 
-    /// An attempt has come to the end of its input.
+    /// Handles the end of an attempt's input.
     pub(super) async fn at_end(&mut self, attempt: ExecutionAttemptId, parts: Vec<StatePart>) {
         self.acknowledge_first(attempt).await;
         self.at_end.insert(attempt, parts);
@@ -75,8 +75,8 @@ impl Writer {
         }
     }
 
-    /// A sub-task at the end of its input takes part in a checkpoint while the text of its files is copied, which may take
-    /// longer than a checkpoint may. The names of the files are enough, but for a savepoint: that waits for the text.
+    /// Adds a finished sub-task to a checkpoint while its files are copied, which may outlast the checkpoint time-out.
+    /// A periodic checkpoint needs only the file names; a savepoint waits for the copy.
     pub(super) async fn take_part(&mut self, attempt: ExecutionAttemptId, checkpoint: CheckpointId) {
         let Some(Pending { wanted: Some((CheckpointKind::Periodic, expected)), states, acknowledged, .. }) =
             self.pending.get(&checkpoint)
@@ -95,7 +95,7 @@ impl Writer {
         self.at_end.insert(attempt, parts);
     }
 
-    /// The last snapshot of an attempt has a file of its own: no checkpoint may wait for its end.
+    /// Writes an attempt's final snapshot to a separate file, so no checkpoint waits for that file.
     pub(super) async fn last(
         &mut self,
         attempt: ExecutionAttemptId,
@@ -116,7 +116,7 @@ impl Writer {
 }
 
 impl StatePart {
-    /// The file that it names, if any.
+    /// Returns the staged file that this state names, if any.
     fn file(&self) -> Option<&FileText> {
         match &self.content {
             Content::File(_, file, _) => Some(file),
@@ -125,7 +125,7 @@ impl StatePart {
     }
 }
 
-/// The name of what an attempt leaves in the end.
+/// Returns the file name for an attempt's final snapshot.
 fn last_name(process: &str, attempt: ExecutionAttemptId) -> String {
     format!("{process}-{}-{}", attempt.vertex.vertex, attempt.vertex.subtask)
 }

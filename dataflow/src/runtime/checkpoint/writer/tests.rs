@@ -1,4 +1,4 @@
-//! What the writer writes when more has come than it could write.
+//! Tests of the snapshot writer with a backlog of messages.
 
 use tidemill_model::checkpoint::CheckpointSettings;
 use tidemill_model::execution::FailureKind;
@@ -11,7 +11,7 @@ use crate::record::Data;
 use crate::runtime::checkpoint::{Content, FileText};
 use crate::state::Frozen;
 
-/// One sub-task, and what it tells a writer.
+/// A sub-task and its queued messages for the writer.
 struct Subtask {
     attempt: ExecutionAttemptId,
     messages: Vec<Message>,
@@ -24,12 +24,12 @@ impl Subtask {
         Self { attempt: ExecutionAttemptId { job, vertex, attempt: AttemptNumber(0) }, messages: Vec::new() }
     }
 
-    /// A checkpoint is triggered, and its barrier comes.
+    /// Queues a checkpoint's trigger and snapshot.
     fn checkpoint(self, id: u64) -> Self {
         self.checkpoint_of(id, id)
     }
 
-    /// The same, with a state of any type.
+    /// Queues a checkpoint's trigger and a snapshot of `state`.
     fn checkpoint_of(mut self, id: u64, state: impl Data) -> Self {
         let attempt = self.attempt;
         let checkpoint = CheckpointId(id);
@@ -50,7 +50,7 @@ impl Subtask {
         self
     }
 
-    /// What became of its checkpoints when a writer has obeyed everything.
+    /// Runs a writer on all messages and returns the reported outcomes.
     fn reports(self, concurrent_max: u32) -> Vec<(u64, CheckpointOutcome)> {
         let folder = tempfile::tempdir().expect("a folder");
         let directory = folder.path().display().to_string();
@@ -69,7 +69,7 @@ impl Subtask {
         reports.iter().map(report).collect()
     }
 
-    /// The checkpoints that it has acknowledged; there are no others.
+    /// Returns the acknowledged checkpoints. Panics on any other outcome.
     fn acknowledged(self, concurrent_max: u32) -> Vec<u64> {
         let reports = self.reports(concurrent_max).into_iter();
         let acknowledged = |(id, outcome)| match outcome {
@@ -91,7 +91,7 @@ impl serde::Serialize for Formless {
 }
 
 #[test]
-fn what_nobody_waits_for_any_more_is_not_written() {
+fn superseded_checkpoints_are_not_written() {
     let subtask = || Subtask::new().checkpoint(1).checkpoint(65).checkpoint(129);
     assert_eq!(subtask().acknowledged(1), [129]);
     assert_eq!(subtask().acknowledged(2), [65, 129]);
@@ -129,7 +129,7 @@ fn a_panic_in_the_code_that_encodes_the_last_state_is_told_to_the_sub_task() {
     assert!(matches!(answer.recv(), Ok(Err(error)) if error.kind() == FailureKind::Panic));
 }
 
-/// What a sink has staged, in a file that is there or not.
+/// Builds a sink's state for a staged file, which need not exist.
 fn staged(path: &std::path::Path, length: u64) -> Vec<StatePart> {
     let file = FileText { path: path.to_owned(), length };
     vec![StatePart {
@@ -145,7 +145,7 @@ fn no_checkpoint_waits_for_the_text_that_a_sub_task_leaves_at_its_end() {
     let subtask = Subtask::new();
     let attempt = subtask.attempt;
     let trigger = |id, kind| Message::Trigger { checkpoint: CheckpointId(id), kind, attempts: vec![attempt] };
-    // Nobody reads the file: it is not there.
+    // The file does not exist, so any read would fail.
     let parts = staged("/nowhere".as_ref(), 1 << 40);
     let subtask = subtask.hears(trigger(1, CheckpointKind::Periodic)).hears(Message::AtEnd { attempt, parts });
     let subtask = subtask.hears(trigger(2, CheckpointKind::Periodic)).hears(trigger(3, CheckpointKind::Savepoint));
@@ -153,7 +153,7 @@ fn no_checkpoint_waits_for_the_text_that_a_sub_task_leaves_at_its_end() {
 }
 
 #[test]
-fn the_text_for_a_savepoint_is_copied_as_long_as_somebody_waits_for_it() {
+fn the_text_for_a_savepoint_is_copied_unless_the_savepoint_is_aborted() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("staged");
     let copies = folder.path().join("copies").display().to_string();

@@ -1,4 +1,4 @@
-//! One channel of a gate, and what of it waits for its turn.
+//! One channel of a gate, with its queue of waiting elements.
 
 use std::collections::VecDeque;
 
@@ -7,33 +7,31 @@ use crate::runtime::any_batch::{AnyBatch, StreamElement};
 use crate::runtime::network::wiring::ReceivingHalf;
 use crate::runtime::network::{ChannelId, WireElement};
 
-/// The most that waits of one channel. A producer that has no room sends less than this before its barrier, unless one of
-/// its batches becomes many.
+/// Most elements queued per channel. A blocked producer sends fewer before its barrier, unless one batch expands into
+/// many.
 const WAITING_MAX: usize = 64;
 
-/// One channel of a gate.
 pub(crate) struct InputChannel {
     pub(super) id: ChannelId,
     pub(super) half: ReceivingHalf,
-    /// What comes before anything new: it was in flight at the checkpoint that was restored, is the rest of a batch, or
-    /// was taken early.
+    /// Elements to process before new input: restored in-flight data, the rest of a split batch, and elements read
+    /// ahead.
     waiting: VecDeque<Element>,
-    /// How many of those that wait the producer has to wait for.
+    /// Number of waiting elements that count against the channel's capacity.
     ///
-    /// Invariant: they are the last ones.
+    /// Invariant: they are the last elements of `waiting`.
     held: usize,
 }
 
 impl InputChannel {
-    /// A channel on which these elements come before all others.
+    /// Creates a channel that delivers `restored` first.
     pub(crate) fn new(id: ChannelId, half: ReceivingHalf, restored: Vec<WireElement>) -> Self {
-        // A producer in another process does not know of them: the credits are for what it sends itself.
+        // A remote producer's credits cover only the elements that it sends, so restored elements hold none.
         let held = if let ReceivingHalf::Local(_) = half { restored.len() } else { 0 };
         (0..held).for_each(|_| half.hold());
         Self { id, half, waiting: restored.into_iter().map(Element::Encoded).collect(), held }
     }
 
-    /// The element whose turn it is, if it waits.
     pub(super) fn pop_waiting(&mut self) -> Option<Element> {
         let element = self.waiting.pop_front()?;
         if self.waiting.len() < self.held {
@@ -43,7 +41,7 @@ impl InputChannel {
         Some(element)
     }
 
-    /// An element that has come, if nothing waits.
+    /// Takes a new element without blocking. Call only when the waiting queue is empty.
     pub(super) fn try_take(&self, turn: Turn) -> Option<Taken> {
         let taken = self.half.try_take();
         if let Some(Ok(element)) = &taken {
@@ -52,24 +50,24 @@ impl InputChannel {
         taken
     }
 
-    /// The rest of a batch comes next.
+    /// Puts the rest of a split batch at the front of the queue.
     pub(super) fn push_rest(&mut self, rest: Box<dyn AnyBatch>) {
         self.waiting.push_front(Element::Local(StreamElement::Batch(rest)));
     }
 
-    /// An element that was taken early waits for its turn.
+    /// Queues an element that was read ahead.
     pub(super) fn push_early(&mut self, element: Element) {
         self.half.hold();
         self.held += 1;
         self.waiting.push_back(element);
     }
 
-    /// Whether more may be taken early.
+    /// Returns whether the gate may read further ahead.
     pub(super) fn has_room(&self) -> bool {
         self.waiting.len() < WAITING_MAX
     }
 
-    /// Keeps those that wait for which `keep` says so.
+    /// Removes the waiting elements that `keep` rejects, and frees their capacity.
     pub(super) fn retain(&mut self, mut keep: impl FnMut(&Element) -> bool) {
         let late = self.waiting.len() - self.held;
         let mut number = 0;

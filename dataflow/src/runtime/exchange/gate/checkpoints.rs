@@ -1,5 +1,4 @@
-//! What a sub-task with an input does about checkpoints, beside aligning barriers: what it starts from, what it is told,
-//! and when its snapshot overtakes.
+//! An input task's checkpoint handling apart from barrier alignment: restore, notifications and unaligned snapshots.
 
 use super::element::Element;
 use super::overtaking::Overtaking;
@@ -9,7 +8,7 @@ use crate::record::{Control, END_OF_TIME};
 use crate::runtime::task::{TakeTurns, TaskContext};
 
 impl InputGate {
-    /// Leaves it for the snapshot of a barrier that is about to pass.
+    /// Adds the highest event time to the snapshot of the barrier about to pass.
     #[cold]
     pub(super) fn keep_time(&self) {
         if let Some(latest) = self.alignment.latest() {
@@ -19,8 +18,8 @@ impl InputGate {
 }
 
 impl InputTask {
-    /// Waits until all inputs say again that they have ended, as they had before the checkpoint that this sub-task starts
-    /// from. Behind a savepoint there may be other inputs: with the first element that has more to say, the task goes on.
+    /// Waits for all inputs of a task restored as finished to end again. Returns false on the first other element,
+    /// which it processes: after a savepoint, the inputs may differ.
     pub(super) fn has_nothing_more(&mut self) -> Result<bool, Stopped> {
         while !self.ended() {
             let Some((channel, taken)) = self.gate.next(Turn::Come)? else { continue };
@@ -40,7 +39,7 @@ impl InputTask {
         Ok(true)
     }
 
-    /// Takes the snapshot of a checkpoint whose barriers have not all come in time.
+    /// Takes an unaligned snapshot if the barriers have not all arrived in time.
     #[cold]
     pub(super) fn overtake_if_late(&mut self) -> Result<(), Stopped> {
         let context = self.gate.context.clone();

@@ -1,4 +1,4 @@
-//! What comes on an input channel, in the form in which it came.
+//! Elements of an input channel, local or encoded.
 
 use crossbeam_channel::{RecvError, Select, SelectedOperation, TryRecvError};
 
@@ -7,37 +7,36 @@ use crate::runtime::any_batch::StreamElement;
 use crate::runtime::network::wiring::ReceivingHalf;
 use crate::runtime::network::{ConnectionLost, WireElement};
 
-/// An element from this process, or encoded from another one or from a checkpoint.
+/// An element from this process, or an encoded element from another process or a checkpoint.
 pub(super) enum Element {
     Local(StreamElement),
     Encoded(WireElement),
 }
 
-/// Why nothing comes any more from a channel that has not ended.
+/// The reason a channel closed before the end of input.
 pub(super) enum Lost {
-    /// Its producer, in this process, is gone.
+    /// The local producer was dropped.
     Abandoned,
-    /// The connection has ended.
+    /// The connection was closed.
     Closed,
     /// The connection was lost.
     Connection(ConnectionLost),
 }
 
-/// An element, or why there is none.
 pub(super) type Taken = Result<Element, Lost>;
 
-/// When an element is taken.
+/// Whether an element is taken for processing or read ahead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Turn {
-    /// Its turn has come: there is room for another one.
+    /// Taken for processing, which frees its channel capacity.
     Come,
-    /// Before its turn, since control may be behind it. A batch keeps its place in the channel until it is
+    /// Read ahead to reach later control signals. A batch counts against the channel's capacity until it is
     /// [released](ReceivingHalf::unhold).
     Early,
 }
 
 impl Element {
-    /// The control that it is; none: it is a batch.
+    /// Returns the control signal, or `None` for a batch.
     pub(super) fn control(&self) -> Option<Control> {
         match self {
             Self::Local(StreamElement::Batch(_)) | Self::Encoded(WireElement::Batch(_)) => None,
@@ -50,7 +49,7 @@ impl Element {
         }
     }
 
-    /// A batch, maybe in several parts, or a watermark, to be kept.
+    /// Encodes a batch or watermark for a snapshot. A batch may yield several parts; other signals yield nothing.
     pub(super) fn kept(&self) -> Result<Vec<WireElement>, Error> {
         Ok(match self {
             Self::Local(StreamElement::Batch(batch)) => batch.encode()?.into_iter().map(WireElement::Batch).collect(),
@@ -64,9 +63,9 @@ impl Element {
     }
 }
 
-/// Taking does not make room: that the turn of an element has come is said apart, since some are taken early.
+/// Taking an element and freeing its capacity are separate steps, because some elements are read ahead.
 impl ReceivingHalf {
-    /// Has what comes on the channel end a wait.
+    /// Adds the channel to `select`.
     pub(super) fn watch<'a>(&'a self, select: &mut Select<'a>) {
         match self {
             Self::Local(receiver) => select.recv(&receiver.elements),
@@ -74,7 +73,7 @@ impl ReceivingHalf {
         };
     }
 
-    /// Takes what ended the wait.
+    /// Completes the selected receive operation.
     pub(super) fn take(&self, ready: SelectedOperation<'_>) -> Taken {
         match self {
             Self::Local(receiver) => local(ready.recv(&receiver.elements)),
@@ -82,7 +81,7 @@ impl ReceivingHalf {
         }
     }
 
-    /// Takes what is there already.
+    /// Takes an available element without blocking.
     pub(super) fn try_take(&self) -> Option<Taken> {
         match self {
             Self::Local(receiver) => match receiver.elements.try_recv() {
@@ -98,7 +97,7 @@ impl ReceivingHalf {
         }
     }
 
-    /// An element was taken.
+    /// Holds or frees a taken element's capacity, depending on `turn`.
     pub(super) fn taken(&self, element: &Element, turn: Turn) {
         match turn {
             Turn::Early if element.control().is_none() => self.hold(),
@@ -106,7 +105,7 @@ impl ReceivingHalf {
         }
     }
 
-    /// The turn of an element has come that was not held.
+    /// Frees the capacity of an element that was not held.
     pub(super) fn release(&self) {
         match self {
             Self::Local(receiver) => receiver.took(),
@@ -114,14 +113,14 @@ impl ReceivingHalf {
         }
     }
 
-    /// An element that was taken waits for its turn.
+    /// Keeps counting a taken element against the channel's capacity.
     pub(super) fn hold(&self) {
         if let Self::Local(receiver) = self {
             receiver.hold();
         }
     }
 
-    /// The turn of an element has come that was held.
+    /// Frees the capacity of a held element.
     pub(super) fn unhold(&self) {
         match self {
             Self::Local(receiver) => receiver.unhold(),
@@ -129,7 +128,7 @@ impl ReceivingHalf {
         }
     }
 
-    /// Lets the sender send one element more, if it has no room; everything that had come was taken.
+    /// Lets a blocked sender send one more element. Call only after taking all received elements.
     pub(super) fn allow_more(&self) {
         match self {
             Self::Local(receiver) => receiver.allow_more(),

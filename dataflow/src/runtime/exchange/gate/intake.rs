@@ -1,4 +1,4 @@
-//! What a gate leads its elements into: here the type of the records is known again.
+//! The adapter from a type-erased gate to its typed operator chain.
 
 use std::marker::PhantomData;
 
@@ -6,18 +6,17 @@ use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, Error, decode_batch};
 use crate::runtime::any_batch::AnyBatch;
 
-/// Takes the elements of a gate, whatever its records are.
+/// A consumer of a gate's elements, independent of the record type.
 pub(crate) trait Intake {
-    /// Takes a batch of the gate's records and leaves it empty, for reuse.
+    /// Processes a batch and leaves it empty for reuse.
     fn batch(&mut self, batch: &mut dyn AnyBatch) -> Result<(), Stopped>;
 
-    /// A batch out of its wire form.
+    /// Decodes a batch from its wire form.
     fn decode(&self, bytes: &[u8]) -> Result<Box<dyn AnyBatch>, Error>;
 
-    /// Takes control.
     fn control(&mut self, control: Control) -> Result<(), Stopped>;
 
-    /// The task has run out of input for the moment.
+    /// Flushes the chain when no input is available.
     fn flush(&mut self) -> Result<(), Stopped>;
 }
 

@@ -1,4 +1,4 @@
-//! A snapshot that was taken before all barriers had come, until what was in flight is known.
+//! An unaligned snapshot that is still collecting in-flight data.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +10,15 @@ use crate::runtime::checkpoint::{Content, StatePart};
 use crate::runtime::network::ChannelId;
 use crate::runtime::task::TaskContext;
 
-/// The most that is kept of what is in flight to one sub-task. Channels hold less; it grows beyond them only while a
-/// producer goes on sending and does not come to its own snapshot.
+/// Limit on one sub-task's in-flight data. Channels hold less; the data exceeds their capacity only while a producer
+/// keeps sending without reaching its snapshot.
 const IN_FLIGHT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// What operators left at an early snapshot, and what has come since before the barriers.
+/// The operators' state in an unaligned snapshot, and the in-flight data received since.
 pub(super) struct Overtaking {
     checkpoint: u64,
     parts: Vec<StatePart>,
-    /// By edge.
+    /// In-flight data by edge.
     in_flight: BTreeMap<u32, InFlight>,
 }
 
@@ -31,10 +31,10 @@ impl Overtaking {
         self.checkpoint
     }
 
-    /// Keeps an element that is in flight.
+    /// Copies an in-flight element into the snapshot.
     ///
     /// # Errors
-    /// It cannot be kept; why, in words.
+    /// Encoding fails or the size limit is exceeded. The error is the reason for declining.
     pub(super) fn keep(&mut self, channel: ChannelId, element: &Element) -> Result<(), String> {
         for kept in element.kept().map_err(|error| error.to_string())? {
             self.in_flight.entry(channel.edge).or_default().push(channel, kept).map_err(|error| error.to_string())?;
@@ -45,7 +45,7 @@ impl Overtaking {
         Ok(())
     }
 
-    /// All barriers have come: leaves the snapshot to be written.
+    /// Submits the snapshot to the writer, after all barriers have arrived.
     pub(super) fn leave(self, record_type: &str, context: &TaskContext) {
         let Self { checkpoint, mut parts, in_flight } = self;
         for (edge, in_flight) in in_flight {

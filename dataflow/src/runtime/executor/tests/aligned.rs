@@ -1,4 +1,4 @@
-//! Sources of one group: cancelling one that waits, and freeing one whose group is gone.
+//! Tests of watermark alignment: cancelling a paused source, and resuming when the slow source ends.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::user_error::UserError;
 const DRIFT: i64 = 100;
 const BATCH: i64 = 10;
 
-/// Times from 1 on up to a last one, after which it is silent.
+/// A source that emits timestamps from 1 to `last`, then stays silent.
 #[derive(Debug, Clone)]
 struct Ticks {
     split: Option<i64>,
@@ -71,7 +71,7 @@ impl SplitReader for Ticks {
     }
 }
 
-/// One source that falls silent at time 1, and one without end.
+/// Builds an aligned source that stalls at time 1, and another that never stops.
 fn slow_and_fast() -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     for (name, last) in [("Slow", 1), ("Fast", i64::MAX)] {
@@ -86,7 +86,7 @@ fn slow_and_fast() -> Flow {
     builder.build(RuntimeMode::Automatic).unwrap()
 }
 
-/// The attempt of a source's readers.
+/// Returns the reader attempt of the named source.
 fn readers(flow: &Flow, deployment: &JobDeployment, name: &str) -> ExecutionAttemptId {
     let vertex = flow.graph().vertices.iter().find(|vertex| vertex.operators[0].name == name).unwrap().id;
     *deployment.start.iter().find(|attempt| attempt.vertex.vertex == vertex).unwrap()
@@ -107,7 +107,7 @@ fn wait_for_records(executor: &Executor, enough: impl Fn(u64) -> bool) {
     }
 }
 
-/// What both have emitted when the fast one waits: its watermark is the first more than the drift ahead of the other's.
+/// Total records emitted when the fast source pauses, at its first watermark more than `DRIFT` ahead.
 const RECORDS: u64 = 1 + 110;
 
 #[test]

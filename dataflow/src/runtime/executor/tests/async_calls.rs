@@ -1,4 +1,4 @@
-//! Asynchronous calls in a task that has nothing else to wake it, and in one that is stopped.
+//! Tests of asynchronous calls in an otherwise idle task and in a cancelled task.
 
 use std::future::pending;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,10 +13,10 @@ use crate::push::Push;
 use crate::runtime::source::{Begin, PlainReader, PlainSource, Reading};
 use crate::user_error::UserError;
 
-/// Longer than any test may take: a hang is a failure, not a pass.
+/// Longer than any test may take, so a missed wake-up fails the test.
 const LONG: Duration = Duration::from_secs(100_000);
 
-/// Emits one record, and then nothing for as long as the test may take.
+/// A source that emits one record, then waits for the rest of the test.
 #[derive(Clone)]
 struct OneRecord {
     emitted: bool,
@@ -45,7 +45,7 @@ impl PlainReader<u64> for OneRecord {
     }
 }
 
-/// A call that ends when it is told to, one way or the other; behind the source, or behind an exchange.
+/// Builds a flow that calls `function` asynchronously, in the source's chain or after an exchange.
 fn flow_with<A>(
     exchanged: bool,
     options: AsyncOptions,
@@ -114,7 +114,7 @@ fn a_result_comes_out_when_nothing_else_happens() {
     }
 }
 
-/// Numbers without end into calls that never end.
+/// Builds a flow that feeds an unbounded sequence into calls that never complete.
 fn stuck(begun: Arc<AtomicU64>, dropped: Arc<AtomicU64>) -> Flow {
     struct CountDrop(Arc<AtomicU64>);
 

@@ -1,4 +1,4 @@
-//! Without alignment, what comes behind a barrier before the other barriers are here is in the snapshot, and comes again.
+//! Tests of at-least-once mode: records that follow an early barrier enter the snapshot and are also replayed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,10 +12,10 @@ use tidemill_model::job::RuntimeMode;
 use super::checkpoints::{command, finish};
 use super::*;
 
-/// How many numbers there are. Two sub-tasks take turns: one has the even ones, the other the odd ones.
+/// Total records. One sub-task emits the even numbers, the other the odd numbers.
 const COUNT: u64 = 200_000;
 
-/// The even number at which its sub-task waits until a checkpoint is wanted.
+/// The even number at which its sub-task waits for the checkpoint trigger.
 const BEFORE: u64 = 2_000;
 
 fn until(condition: impl Fn() -> bool) {
@@ -24,14 +24,14 @@ fn until(condition: impl Fn() -> bool) {
     }
 }
 
-/// Where the sources wait, and how far the count has come.
+/// Synchronization points for the sources, and the count's progress.
 #[derive(Clone, Default)]
 struct Gates {
-    /// How many sub-tasks have come to a gate.
+    /// Number of sub-tasks that have reached a gate.
     waiting: Arc<AtomicUsize>,
-    /// A checkpoint is wanted.
+    /// Set once the checkpoint is triggered.
     wanted: Arc<AtomicBool>,
-    /// All even numbers are counted: behind their barrier, and before that of the odd ones.
+    /// Set once all even numbers are counted: after the even source's barrier, and before the odd source's.
     counted: Arc<AtomicBool>,
     even: Arc<AtomicU64>,
 }
@@ -48,7 +48,7 @@ impl Gates {
     }
 }
 
-/// Numbers, counted by whether they are odd; each count goes into rolling parts.
+/// Builds a flow that counts numbers by parity and writes each count to rolling parts.
 fn counts(output: &Path, gates: &Gates) -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     let source = builder.add_vertex(2);
@@ -97,7 +97,7 @@ fn next_snapshot(events: &Receiver<ExecutorEvent>, id: CheckpointId) -> (Executi
     }
 }
 
-/// The last count of the numbers that are odd or not.
+/// Returns the highest published count for each parity.
 fn last_counts(output: &Path) -> BTreeMap<u64, u64> {
     let mut counts = BTreeMap::new();
     for part in fs::read_dir(output).unwrap() {
@@ -131,11 +131,11 @@ fn without_alignment_what_came_behind_the_first_barrier_counts_twice_and_nothing
     let checkpoint = CheckpointId(1);
     let states = {
         let (mut executor, events, deployment) = start(0, None);
-        // Both sources are in the midst of their numbers: neither has its barrier before the first.
+        // Wait until both sources have started, so neither emits its barrier before its first record.
         until(|| gates.waiting.load(Ordering::Acquire) == 2);
         executor.checkpoint(&command(CheckpointAction::Trigger(CheckpointKind::Periodic), checkpoint.0, &deployment));
         gates.wanted.store(true, Ordering::Release);
-        // A source looks for mail more often than there are numbers: the barrier comes long before the last one.
+        // A source polls its mailbox often enough that the barrier comes long before the last number.
         until(|| gates.even.load(Ordering::Acquire) == COUNT / 2);
         gates.counted.store(true, Ordering::Release);
         deployment.start.iter().map(|_| next_snapshot(&events, checkpoint)).collect()

@@ -1,4 +1,4 @@
-//! Tasks that read their mail while they wait for room in their output.
+//! Tests of tasks that handle mail while blocked on output.
 
 use std::time::Duration;
 
@@ -13,11 +13,10 @@ use crate::record::{Control, Timestamp};
 use crate::runtime::sink::Sink;
 use crate::user_error::UserError;
 
-/// Longer than anything here takes.
+/// Time-out that no passing test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A flow's end that, when it is flushed for the first time, allows a call to end, and reads the mail about it: as does
-/// an exchange that waits for room.
+/// A sink whose first flush lets a call complete, then consumes the wake-up mail, as a blocked exchange would.
 #[derive(Clone)]
 struct ReadsMail(Arc<tokio::sync::Semaphore>);
 
@@ -54,7 +53,7 @@ impl Push<u64> for MailReader {
     }
 }
 
-/// Waits for the first end.
+/// Waits for the next terminal state. Returns `None` on time-out.
 fn first_end(events: &Receiver<ExecutorEvent>) -> Option<TerminalState> {
     loop {
         let ExecutorEvent::Attempt { report, .. } = events.recv_timeout(PATIENCE).ok()? else { continue };
@@ -95,7 +94,7 @@ fn a_call_that_ends_while_its_task_waits_for_room_is_not_waited_for_for_ever() {
     }
 }
 
-/// Emits far more to a side output than its channel holds, and says when it is done with it.
+/// A function that emits far more to a side output than its channel holds.
 #[derive(Clone)]
 struct Floods(OutputTag<u64>);
 
@@ -113,7 +112,7 @@ impl ProcessFunction<u64> for Floods {
     }
 }
 
-/// A flow with a flood whose reader says that it has begun, and then is stuck until `release` is dropped.
+/// Builds a flow that floods a side output. The reader signals `begun`, then blocks until `release` disconnects.
 fn flooded(begun: Sender<()>, release: Receiver<()>) -> Flow {
     let tag = OutputTag::new("flood");
     let mut builder = FlowBuilder::new(Counters::default());

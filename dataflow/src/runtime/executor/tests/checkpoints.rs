@@ -1,4 +1,4 @@
-//! Checkpoints of a whole flow in one process: taken while it runs, and gone on from in another attempt.
+//! Tests that checkpoint a running flow in one process and restore it in a later attempt.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,17 +20,17 @@ use crate::runtime::source::{FileSplits, NoTimes, TextSource};
 
 const PARALLELISM: u32 = 2;
 
-/// What takes so long, until it is released, that no attempt comes to the end.
+/// The operator that is slowed until released, so that no attempt finishes early.
 #[derive(Clone, Copy, PartialEq)]
 enum Slow {
-    /// The operator behind the source: channels are empty.
+    /// The operator after the source: channels are empty.
     Source,
     /// The operator before the sink: channels are full.
     Sink,
 }
 
 impl Slow {
-    /// How long it takes. A sink is given longer: however soon its checkpoints are, what is before it must not end.
+    /// Returns the spins per record. The sink spins longer, so upstream tasks cannot finish during its checkpoints.
     fn spins(self) -> u32 {
         match self {
             Self::Source => 5_000,
@@ -42,14 +42,13 @@ impl Slow {
         let released = Arc::clone(released);
         move || {
             if self == wanted && !released.load(Ordering::Relaxed) {
-                // Work, so that the job takes its time.
                 (0..wanted.spins()).for_each(|_| std::hint::spin_loop());
             }
         }
     }
 }
 
-/// Lines of files, counted by their first letter; each count goes into rolling parts.
+/// Builds a flow that counts lines by first letter and writes each count to rolling parts.
 fn counts(input: &Path, output: &Path, slow: Slow, released: &Arc<AtomicBool>) -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     let source = TextSource::new(FileSplits::once(input.to_owned()), Counters::default());
@@ -83,16 +82,16 @@ fn counts(input: &Path, output: &Path, slow: Slow, released: &Arc<AtomicBool>) -
     builder.build(RuntimeMode::Streaming).unwrap()
 }
 
-/// What becomes of a checkpoint that every attempt has acknowledged.
+/// The outcome of a fully acknowledged checkpoint.
 #[derive(Clone, Copy)]
 enum Fate {
-    /// It is completed, and sinks commit it.
+    /// Completed and notified: sinks commit.
     Known,
-    /// It is given up: what sinks prepared for it waits for the next one.
+    /// Aborted: prepared output waits for the next checkpoint.
     Aborted,
-    /// It is completed, and nobody hears of it: the next attempt commits it.
+    /// Completed without notification: the next attempt commits.
     Completed,
-    /// Nobody completes it: what sinks prepared for it is taken back.
+    /// Never completed: prepared output is rolled back.
     Lost,
 }
 
@@ -126,7 +125,7 @@ impl Job {
         (executor, events, deployment)
     }
 
-    /// How often it starts again.
+    /// Returns the number of restarts to perform.
     fn restarts(&self) -> u32 {
         if self.unaligned_after.is_some() { 3 } else { 6 }
     }
@@ -208,7 +207,7 @@ fn without_failure() -> Vec<String> {
     job.published()
 }
 
-/// Whether each line is there at least as often as without failures.
+/// Returns whether each line appears at least as often as in `expected`. Both lists must be sorted.
 fn nothing_is_lost(published: &[String], expected: &[String]) -> bool {
     let mut published = published.iter();
     expected.iter().all(|line| published.any(|other| other == line))
@@ -229,7 +228,7 @@ fn what_is_restored_goes_on_exactly_where_the_checkpoint_was() {
 fn what_was_in_flight_at_an_unaligned_checkpoint_comes_again() {
     let expected = without_failure();
     known_bug::put_back();
-    // At once, and when some barriers have come.
+    // Switch to unaligned immediately, and after some barriers have arrived.
     for after in [Duration::ZERO, Duration::from_millis(20)] {
         let job = job(CheckpointingMode::ExactlyOnce, Some(after));
         let outcome = with_failures(&job);
@@ -243,7 +242,7 @@ fn what_was_in_flight_at_an_unaligned_checkpoint_comes_again() {
 #[test]
 fn state_on_disk_goes_on_exactly_where_the_checkpoint_was() {
     let expected = without_failure();
-    // Aligned, and with what was in flight.
+    // Aligned, then unaligned.
     for unaligned_after in [None, Some(Duration::ZERO)] {
         let job = job(CheckpointingMode::ExactlyOnce, unaligned_after);
         let job = Job { backend: StateBackend::RocksDb { slot_memory_bytes: None }, ..job };
@@ -277,22 +276,21 @@ fn with_at_least_once_nothing_is_lost() {
     let job = job(CheckpointingMode::AtLeastOnce, None);
     let Outcome { published, restarts, .. } = with_failures(&job);
     assert_eq!(restarts, job.restarts(), "no attempt came to the end before the last one");
-    // Each count was reached, however often.
+    // Each count must appear; duplicates are allowed.
     let mut expected = without_failure();
     expected.dedup();
     assert!(nothing_is_lost(&published, &expected), "every count is in the output");
 }
 
-/// What became of a job that was restored several times.
+/// The result of a job that was restored several times.
 struct Outcome {
     published: Vec<String>,
-    /// How often it was restored.
     restarts: u32,
-    /// How often a sub-task was restored to which something had been in flight.
+    /// Number of snapshots with in-flight data, over all completed checkpoints.
     in_flight: usize,
 }
 
-/// How many of the snapshots have something that was in flight.
+/// Counts the snapshots that contain in-flight data.
 fn in_flight(job: &Job, states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> usize {
     let storage = CheckpointStorage::open(&job.folder.path().join("checkpoints").display().to_string()).unwrap();
     let storage = storage.job(super::job());

@@ -1,4 +1,4 @@
-//! Event time goes on after a failure: what was late is late.
+//! Tests that event time survives a failure, so late records stay late.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -16,13 +16,13 @@ use crate::push::Push;
 use crate::record::{Control, Timestamp};
 use crate::runtime::source::{Begin, PlainReader, PlainSource, Reading};
 
-/// The times of the records. The window of the first is over with the second.
+/// The records' timestamps. The second record closes the first record's window.
 const TIMES: [Timestamp; 4] = [500, 2_500, 600, 3_500];
 
-/// How many come before the failure.
+/// Number of records before the failure.
 const BEFORE: usize = 2;
 
-/// Emits the records, those after the failure when it is released; a watermark follows on each.
+/// A source that emits `TIMES`, each followed by a watermark. It pauses after `BEFORE` records until released.
 #[derive(Clone)]
 struct Times {
     next: usize,
@@ -62,14 +62,14 @@ impl PlainReader<Timestamp> for Times {
     }
 }
 
-/// The beginnings of the windows that fire.
+/// Builds a flow that appends each fired window's start to `fired`.
 fn windows(released: &Arc<AtomicBool>, fired: &Arc<Mutex<Vec<Timestamp>>>) -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     let source = builder.add_vertex(1);
     let operator = builder.add_operator(source, "Source", Vec::new());
     builder.mark_assigns_time(operator);
     let times = FromSource::new(Times { next: 0, released: Arc::clone(released) });
-    // Nothing is left of the first window's key when it has fired.
+    // The first window has its own key, which holds no state after the window fires.
     let key = ComputedKey::new(|time: &Timestamp| u8::from(*time >= 1_000));
     let keyed = builder.add_vertex(1);
     builder.exchange_hashed(source, times, key.clone(), keyed);

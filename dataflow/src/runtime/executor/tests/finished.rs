@@ -1,4 +1,4 @@
-//! A sub-task that had come to its end before a savepoint stays at its end, unless there is more for it now.
+//! Tests that a sub-task finished before a savepoint stays finished, unless it receives new input.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -19,10 +19,10 @@ use crate::record::NO_TIME;
 use crate::runtime::source::{Begin, PlainReader, PlainSource, Reading};
 use crate::user_error::UserError;
 
-/// How many numbers the second sub-task has.
+/// Number of records that the second sub-task emits.
 const NUMBERS: u64 = 10;
 
-/// The first sub-task has nothing and ends at once, the second one emits some numbers when it is released.
+/// A source whose first sub-task ends immediately. The second emits `NUMBERS` records once released.
 #[derive(Clone)]
 struct Waiting {
     left: u64,
@@ -56,7 +56,7 @@ impl PlainReader<u64> for Waiting {
     }
 }
 
-/// Counts records, and its ends.
+/// Counts records and calls to `finish`.
 #[derive(Clone, Default)]
 struct Count {
     records: Arc<AtomicU64>,
@@ -77,7 +77,7 @@ impl ProcessFunction<u64> for Count {
     }
 }
 
-/// Whether the function is in one chain with the source.
+/// Whether the function is chained to the source.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Chained {
     Yes,
@@ -109,7 +109,7 @@ fn end<P: Pipe<Out = u64>>(builder: &mut FlowBuilder, vertex: VertexIndex, numbe
     builder.end_in_sink(vertex, counted, DiscardSink);
 }
 
-/// Runs a job until its first sub-task has finished, takes a savepoint, and goes on from it with another job to the end.
+/// Takes a savepoint after a job's first sub-task finishes, then runs a second job from it to completion.
 fn gone_on_with(chained: Chained) -> Count {
     let folder = tempfile::tempdir().unwrap();
     let settings = settings(folder.path());

@@ -1,4 +1,4 @@
-//! Who is held up is not idle: records that wait meanwhile are not late.
+//! Tests that a blocked stream is not marked idle, so its waiting records do not become late.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use std::time::Duration;
@@ -22,11 +22,11 @@ use crate::runtime::source::{
 };
 use crate::user_error::UserError;
 
-/// After how long without a record a stream is idle, and for how long it is held up.
+/// The idle time-out, which `HELD_UP_MS` exceeds.
 const IDLE: Duration = Duration::from_secs(10);
 const HELD_UP_MS: i64 = 12_000;
 
-/// What came to a sink that says what time it is by the clock, and may take long to flush.
+/// A sink that records its input count, idleness and processing time. Each flush advances the clock by `flush_ms`.
 #[derive(Clone, Default)]
 struct Seen {
     records: Arc<AtomicU64>,
@@ -55,7 +55,7 @@ impl Sink<u64> for Seen {
 impl Push<u64> for SeenWriter {
     fn push(&mut self, _record: u64, _time: Timestamp) -> Result<(), Stopped> {
         self.0.records.fetch_add(1, Ordering::AcqRel);
-        // Until the next look at the clock.
+        // Advance to the next watermark interval.
         self.take_long(200);
         Ok(())
     }
@@ -74,7 +74,7 @@ impl Push<u64> for SeenWriter {
     }
 }
 
-/// A source that is what its sub-tasks read with.
+/// A source that gives each sub-task a clone of one reader.
 #[derive(Clone)]
 struct Plain<R>(R);
 
@@ -87,7 +87,7 @@ impl<R: PlainReader<u64> + Clone + Send + Sync + 'static> PlainSource for Plain<
     }
 }
 
-/// Has a record at every second look.
+/// A reader that emits a record on every second call.
 #[derive(Clone)]
 struct NowAndThen(u64);
 
@@ -141,8 +141,8 @@ fn a_stream_whose_consumer_takes_long_is_not_idle() {
     assert_eq!((seen.records.load(Ordering::Acquire), seen.idle.load(Ordering::Acquire)), (5, false));
 }
 
-/// The first sub-task has a record before the barrier and one behind it; the other one comes to no barrier until it is
-/// released, and has nothing.
+/// A reader whose first sub-task emits one record before the barrier and one after. The second sub-task emits nothing
+/// and blocks, without a barrier, until released.
 #[derive(Clone, Default)]
 struct BeforeAndBehind {
     emitted: u64,
@@ -204,7 +204,7 @@ fn a_stream_whose_records_wait_for_a_barrier_is_not_idle() {
     source.triggered.store(true, Ordering::Release);
     // The second record waits for the barrier of the other sub-task.
     assert!(matches!(ends(&events, 1)[..], [TerminalState::Finished { .. }]));
-    // Whoever is called for the second time has run out of input in between.
+    // Advance time twice: between the two callbacks, the task must have run out of input.
     for time in [HELD_UP_MS, HELD_UP_MS + 1_000] {
         clock.store(time, Ordering::Release);
         executor.checkpoint(&command(CheckpointAction::Abort, 0, &deployment));
@@ -217,10 +217,10 @@ fn a_stream_whose_records_wait_for_a_barrier_is_not_idle() {
     assert_eq!((seen.records.load(Ordering::Acquire), seen.idle.load(Ordering::Acquire)), (2, false));
 }
 
-/// Splits whose records begin at these times.
+/// Each split's start time.
 const SPLITS: [Timestamp; 4] = [0, 1_000_000, 1_000_000, 1_000_000];
 
-/// Splits that are read in turn, until enough records have come behind a watermark.
+/// A source whose splits are read round robin until enough records have followed a watermark.
 #[derive(Clone, Default)]
 struct InTurn {
     split: Timestamp,
@@ -281,7 +281,7 @@ impl SplitReader for InTurn {
     }
 }
 
-/// A watermark with each record: its time.
+/// Emits each record's timestamp as a watermark.
 #[derive(Clone)]
 struct Punctuated;
 
@@ -295,7 +295,7 @@ impl WatermarkGenerator<Timestamp> for Punctuated {
     }
 }
 
-/// Takes four seconds for a record, and counts those that come behind a watermark, and those that are late.
+/// A function that takes four seconds per record. It counts late records, and records after the first watermark.
 #[derive(Clone, Default)]
 struct Slow {
     clock: Arc<AtomicI64>,

@@ -1,4 +1,4 @@
-//! Records that are so large that a batch of them does not fit into a frame, on their way to another process.
+//! Tests of exchanging records so large that a batch exceeds one frame.
 
 use std::net::TcpListener;
 
@@ -12,7 +12,7 @@ use crate::runtime::network::{Handshake, Identity, TcpNetwork, message};
 
 const MIB: usize = 1024 * 1024;
 
-/// So many strings of so many bytes, from one vertex to another.
+/// Builds a flow that sends `count` strings of `bytes` bytes between two vertices.
 fn strings(count: u64, bytes: usize) -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     let source = builder.add_vertex(1);
@@ -27,7 +27,7 @@ fn strings(count: u64, bytes: usize) -> Flow {
     builder.build(RuntimeMode::Streaming).unwrap()
 }
 
-/// Runs the two vertices in an executor each; answers how many records came to the sink.
+/// Runs each vertex in its own executor and returns the sink's record count.
 fn run(flow: Flow) -> Result<u64, Failure> {
     let ids = [1, 2].map(|number| format!("{number:032x}").parse::<TaskManagerId>().unwrap());
     let ports = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
@@ -89,7 +89,7 @@ fn few_large_records_wait_for_a_consumer_in_the_same_process() {
     deployment.start.truncate(1);
     let (mut executor, events) = executor(flow);
     executor.deploy(&deployment);
-    // The count stands still once there is no room.
+    // The count stops growing once the channel is full.
     let mut before = u64::MAX;
     while before == 0 || executor.watch().get().records_in != before {
         before = executor.watch().get().records_in;
@@ -97,6 +97,6 @@ fn few_large_records_wait_for_a_consumer_in_the_same_process() {
     }
     executor.cancel(&deployment.start);
     assert_eq!(ends(&events, 1), [TerminalState::Canceled]);
-    // A megabyte in each place of the queue, one in hand, and what the source counts at a time.
+    // Allow one megabyte per queue entry, one for the open batch, and the source's counting granularity.
     assert!(before < 5_000, "{before} records of 10 KiB wait");
 }

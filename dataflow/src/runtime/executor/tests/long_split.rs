@@ -1,4 +1,4 @@
-//! A sub-task that reads one split for long keeps no splits from others, however many are found meanwhile.
+//! Tests that a sub-task busy with a long split does not keep new splits from other readers.
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use crate::runtime::source::{
 };
 use crate::user_error::UserError;
 
-/// Many more than there is room for on the way to a reader, control included.
+/// Far more splits than a reader's channel holds, including control signals.
 const ENOUGH: u64 = 200;
 
-/// A split without end, and after it empty ones, of which there is none at present after each.
+/// A source with one endless split followed by empty splits. Discovery pauses after each split.
 #[derive(Clone, Default)]
 struct Arriving {
     discoveries: u64,

@@ -1,4 +1,4 @@
-//! What sinks on files have written when a job is suspended, for another job that goes on from the savepoint.
+//! Tests that a job restored from a savepoint inherits the suspended job's staged files.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,13 +21,13 @@ use crate::runtime::source::{
 };
 use crate::user_error::UserError;
 
-/// How many numbers each split has.
+/// Numbers per split.
 const SPLIT: u64 = 1000;
 
-/// The number at which its reader waits until it is released: one split is read to its end, the other one is not.
+/// The number at which the reader waits until released. One split is then finished and the other half read.
 const GATE: u64 = SPLIT + SPLIT / 2;
 
-/// So long that what one sub-task writes is more than is read again at a time.
+/// Long enough that one sub-task's output is restored in several pieces.
 const LINE_BYTES: usize = 5000;
 
 /// Two splits of numbers.
@@ -96,7 +96,7 @@ impl SplitReader for GatedReader {
     }
 }
 
-/// Gated numbers into files.
+/// Builds a flow that writes the source's numbers to files.
 fn numbers(source: Gated, path: &Path, parallelism: u32) -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     let (vertex, _, numbers) = add_source(&mut builder, ("Source", Vec::new()), parallelism, source, NoTimes);
@@ -108,7 +108,7 @@ fn numbers(source: Gated, path: &Path, parallelism: u32) -> Flow {
     builder.build(RuntimeMode::Streaming).unwrap()
 }
 
-/// All numbers in a file, or in those of a folder, in order.
+/// Returns the sorted numbers in a file, or in a folder's files.
 fn published(path: &Path) -> Vec<u64> {
     let files = match fs::read_dir(path) {
         Ok(entries) => entries.map(|entry| entry.unwrap().path()).collect(),
@@ -150,7 +150,7 @@ pub(super) fn copy(
     SavepointRestore { path, unclaimed: UnclaimedState::Refuse }
 }
 
-/// Runs a job until one split is read and the other one is not, and stops it there with a checkpoint.
+/// Runs a job up to `GATE`, takes a checkpoint and cancels the job.
 fn interrupt(folder: &Path, parallelism: u32, kind: CheckpointKind) -> (Executor, RestoreFrom) {
     let flow = numbers(Gated::default(), &folder.join("out"), parallelism);
     let deployment = deployment(&flow, AttemptNumber(0));
@@ -160,7 +160,7 @@ fn interrupt(folder: &Path, parallelism: u32, kind: CheckpointKind) -> (Executor
     while executor.watch().get().records_out < GATE {
         std::thread::yield_now();
     }
-    // All but the sub-task that waits.
+    // Wait for all sub-tasks to finish, except the one at the gate.
     let mut finished = BTreeMap::new();
     while finished.len() + 1 < deployment.start.len() {
         let ExecutorEvent::Attempt { report, .. } = events.recv().unwrap() else { continue };
@@ -175,7 +175,7 @@ fn interrupt(folder: &Path, parallelism: u32, kind: CheckpointKind) -> (Executor
     (executor, RestoreFrom { checkpoint: CheckpointId(1), states })
 }
 
-/// Suspends a job; what it leaves is the savepoint.
+/// Suspends a job, leaving only its savepoint.
 fn suspend(folder: &Path, parallelism: u32, kind: CheckpointKind) -> SavepointRestore {
     let (executor, checkpoint) = interrupt(folder, parallelism, kind);
     executor.finalize(&Finalization::Abort { checkpoint: Some(checkpoint.clone()), keeps_staged: false }).unwrap();
@@ -184,7 +184,7 @@ fn suspend(folder: &Path, parallelism: u32, kind: CheckpointKind) -> SavepointRe
     savepoint
 }
 
-/// Another job that starts from a savepoint.
+/// Starts a new job from a savepoint.
 fn resume(
     folder: &Path,
     parallelism: u32,
@@ -215,7 +215,7 @@ fn a_suspended_job_goes_on_with_what_it_had_staged_in_any_number_of_sub_tasks() 
     }
 }
 
-/// Why the first sub-task of a job failed.
+/// Waits for the first sub-task failure.
 fn failure(events: &Receiver<ExecutorEvent>) -> Failure {
     let failed = |end| match end {
         TerminalState::Failed(failure) => Some(failure),

@@ -1,4 +1,4 @@
-//! Event time stands still while a split waits to be read, whatever is known of those behind it.
+//! Tests that event time does not advance while a split is queued, even if no further splits are expected.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -19,10 +19,10 @@ use crate::runtime::source::{
 };
 use crate::user_error::UserError;
 
-/// The times of the two splits, each of which has one record. The second waits until the first has ended.
+/// The timestamp of each split's only record. The second split waits until the first has ended.
 const TIMES: [Timestamp; 2] = [1000, 5];
 
-/// A source that reads one split at a time, each until it may end.
+/// A source that reads one split at a time. Splits end only once released.
 #[derive(Clone, Default)]
 struct OneByOne {
     discoveries: Arc<AtomicU64>,
@@ -89,7 +89,7 @@ impl SplitReader for OneRecord {
     }
 }
 
-/// The watermark that follows a record is its time.
+/// Emits each record's timestamp as a watermark.
 #[derive(Clone)]
 struct Ascending;
 
@@ -103,7 +103,7 @@ impl WatermarkGenerator<Timestamp> for Ascending {
     }
 }
 
-/// Notes each record that comes behind a watermark which says that it does not.
+/// Collects late records.
 #[derive(Clone, Default)]
 struct Late(Arc<Mutex<Vec<Timestamp>>>);
 
@@ -148,7 +148,7 @@ fn a_checkpoint_makes_no_record_late_whose_split_waits() {
     let (executor, events) = executor(flow);
     let mut executor = executor.with_checkpoints(Some(&settings));
     executor.deploy(&deployment);
-    // By the third time, the reader was told that there are no more splits at present, and the barrier comes behind that.
+    // By the third discovery, the reader has been told that no splits are pending. The barrier follows that signal.
     wait_for(&source.discoveries, 3);
     let mut finished = BTreeMap::new();
     executor.checkpoint(&command(CheckpointAction::Trigger(CheckpointKind::Periodic), 1, &deployment));

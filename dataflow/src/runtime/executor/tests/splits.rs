@@ -1,4 +1,4 @@
-//! Splits stay where all readers can have them, however often checkpoints look for barriers behind those that wait.
+//! Tests that reading ahead for barriers does not pull extra splits from the enumerator.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -19,13 +19,13 @@ const SPLITS: u64 = 100;
 
 const READERS: u32 = 2;
 
-/// Many: the enumerator looks for room every few milliseconds only.
+/// Large, because the enumerator checks for capacity only every few milliseconds.
 const CHECKPOINTS: u64 = 1000;
 
-/// What one reader has: a split that it reads, and one that waits for it.
+/// Splits per reader: one being read and one queued.
 const IN_HAND: u64 = 2;
 
-/// Splits that are found one by one, when the one before is gone; each is read when it may be.
+/// A source that discovers each split after the previous one is assigned. Readers wait until released.
 #[derive(Clone, Default)]
 struct Held {
     found: Arc<AtomicU64>,
@@ -107,7 +107,7 @@ fn checkpoints_bring_a_reader_no_more_splits_than_it_has_room_for() {
         executor.checkpoint(&command(CheckpointAction::Trigger(CheckpointKind::Periodic), checkpoint, &deployment));
         acknowledged(&events, &deployment, checkpoint, &mut finished);
     }
-    // And one that nobody has room for.
+    // The enumerator holds one more split, for which no reader has capacity.
     let most = u64::from(READERS) * IN_HAND + 1;
     let found = source.found.load(Ordering::Acquire);
     assert!(found <= most, "{found} splits left the enumerator, readers have room for {most}");

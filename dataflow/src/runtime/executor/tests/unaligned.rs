@@ -1,4 +1,4 @@
-//! Checkpoints of a job whose sink is stuck, so that its channels are full.
+//! Tests of checkpoints under backpressure from a blocked sink.
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -17,19 +17,18 @@ use crate::runtime::checkpoint::Restored;
 use crate::runtime::network::WireElement;
 use crate::runtime::sink::Sink;
 
-/// How many producers there are.
 const PRODUCERS: u32 = 2;
 
-/// How many records are on their way before a checkpoint is wanted: half of what channels hold.
+/// Records in flight before the checkpoint is triggered: half the channels' capacity.
 const UNDER_WAY: u64 = PRODUCERS as u64 * 8 * 1024;
 
-/// A sink that is stuck, as soon as so many are on their way to it, until it is released, and says how many records it had
-/// at each barrier.
+/// A sink that blocks once `UNDER_WAY` records are in flight, until released. It reports its record count at each
+/// barrier.
 #[derive(Clone)]
 struct Stuck {
-    /// How many producers have emitted.
+    /// Records emitted by all producers.
     emitted: Arc<AtomicU64>,
-    /// How many records it had when it got stuck; 0: it is not.
+    /// The sink's record count when it blocked, or 0 before that.
     stuck_at: Arc<AtomicU64>,
     released: Receiver<()>,
     at_barrier: Sender<u64>,
@@ -54,7 +53,7 @@ impl Push<u64> for StuckWriter {
         let Stuck { emitted, stuck_at, released, .. } = &self.sink;
         if emitted.load(Ordering::Relaxed) >= self.count + UNDER_WAY && stuck_at.load(Ordering::Relaxed) == 0 {
             stuck_at.store(self.count, Ordering::Relaxed);
-            // An error is the release.
+            // The test releases the sink by dropping the sender.
             let _ = released.recv();
         }
         Ok(())
@@ -91,7 +90,7 @@ fn stuck(sink: Stuck) -> Flow {
     builder.build(RuntimeMode::Streaming).unwrap()
 }
 
-/// How many records were in flight on all channels.
+/// Counts a snapshot's in-flight records on all channels.
 fn records_in_flight(restored: &Restored) -> usize {
     let ids: Vec<StateId> = restored.states().filter(|id| id.name.starts_with("in flight from")).cloned().collect();
     let values = ids.iter().flat_map(|id| restored.values_of_any_type(id).unwrap());
@@ -103,13 +102,13 @@ fn records_in_flight(restored: &Restored) -> usize {
     elements.map(|(_, element)| count(element)).sum()
 }
 
-/// What a checkpoint has that was triggered when records were on their way to a sink that was stuck.
+/// Record counts of a checkpoint triggered while the sink was blocked.
 struct Taken {
-    /// How many records producers had emitted when it was triggered.
+    /// Records emitted before the trigger.
     emitted: u64,
-    /// How many the sink had taken when it got stuck.
+    /// Records received by the sink when it blocked.
     stuck_at: u64,
-    /// How many the sink had taken at its snapshot.
+    /// Records received by the sink at its snapshot.
     at_barrier: u64,
     in_flight: usize,
 }
@@ -163,7 +162,7 @@ fn checkpoint_of_full_channels(kind: CheckpointKind, unaligned_after: Option<Dur
 fn an_aligned_checkpoint_waits_until_all_that_was_under_way_is_processed() {
     let periodic = CheckpointKind::Periodic;
     let savepoint = CheckpointKind::Savepoint;
-    // An early snapshot would be allowed, but not so soon; and never of a savepoint.
+    // Snapshots stay aligned until the time-out expires. Savepoints always stay aligned.
     let late = Some(Duration::from_secs(100_000));
     for (kind, unaligned_after) in [(periodic, None), (periodic, late), (savepoint, Some(Duration::ZERO))] {
         let taken = checkpoint_of_full_channels(kind, unaligned_after);
@@ -175,7 +174,7 @@ fn an_aligned_checkpoint_waits_until_all_that_was_under_way_is_processed() {
 #[test]
 fn an_unaligned_checkpoint_waits_for_nothing_that_is_under_way() {
     let taken = checkpoint_of_full_channels(CheckpointKind::Periodic, Some(Duration::ZERO));
-    // The sink ends the piece that it is stuck in, and one batch before it has read its mail.
+    // The sink finishes its current piece, and one more batch, before it reads its mail.
     let before = taken.at_barrier - taken.stuck_at;
     assert!(before < UNDER_WAY / 4, "{before} records had to be processed before");
     let kept = taken.at_barrier + u64::try_from(taken.in_flight).unwrap();

@@ -1,4 +1,4 @@
-//! How long a dialler waits for its peer.
+//! Tests of the dialler's retries and time limit.
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::runtime::network::link::Link;
 use crate::runtime::network::tcp::{Error, dial};
 use crate::runtime::network::{Identity, message};
 
-/// What a dialler without any patience comes to, whose peer gives these answers and then none.
+/// Dials with a zero time limit. The peer sends `answers`, then stops listening.
 fn dialled(answers: Vec<Answer>) -> Result<(), Error> {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let addresses = ["127.0.0.1:1".to_owned(), listener.local_addr().expect("bound").to_string()];
@@ -41,6 +41,6 @@ fn a_peer_that_says_not_yet_is_waited_for_however_long_its_program_takes() {
 
 #[test]
 fn a_peer_that_is_gone_is_given_up() {
-    let error = dialled(vec![Answer::NotYet]).expect_err("nobody answers");
+    let error = dialled(vec![Answer::NotYet]).expect_err("the peer stopped listening");
     assert!(matches!(error, Error::GaveUp { .. }), "{error}");
 }

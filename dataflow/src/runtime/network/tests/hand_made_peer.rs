@@ -1,4 +1,4 @@
-//! What an executor answers to a peer that speaks the protocol by hand, rightly and wrongly.
+//! Tests of an executor against a scripted peer that sends valid and invalid protocol messages.
 
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
@@ -14,7 +14,7 @@ use crate::engine::frame::Frame;
 use crate::runtime::network::handshake::MAX_HANDSHAKE_BYTES;
 use crate::runtime::network::{Handshake, Network, RemoteReceiver, TcpNetwork, WireElement, message};
 
-/// A peer of executor 1 that speaks the protocol by hand, as executor 0.
+/// A scripted executor 0, connecting to a real executor 1.
 struct HandMadePeer {
     network: Arc<TcpNetwork>,
     listener: TcpListener,

@@ -1,4 +1,4 @@
-//! The names of the fields of records, which stand above them in a file.
+//! Derives a CSV header from a record, and checks later records against it.
 
 use std::fmt::Write;
 
@@ -6,12 +6,11 @@ use serde::Serialize;
 
 use super::fields::{Error, Fields, Row};
 
-/// Where a field is in its record: the names of what it is in, then its own, with dots between them. What has no name goes
-/// by its number, from 1, and a record that is no more than a value by `value`.
+/// A field's dotted path within its record. Unnamed elements are numbered from 1, and a scalar record is named `value`.
 #[derive(Debug, Clone, Default)]
 struct Place {
     name: String,
-    /// Of each thing with parts that is open: how long its own name is, and how many parts have begun.
+    /// For each open compound value: the length of its path, and the number of elements started.
     open: Vec<(usize, usize)>,
 }
 
@@ -40,11 +39,11 @@ impl Place {
     }
 }
 
-/// The names of the fields of a record, by which later ones are checked.
+/// The header's column names, against which each record is checked.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Columns {
     pub(super) names: Vec<String>,
-    /// How many fields of the present record have come.
+    /// Fields seen so far in the current record.
     count: usize,
     place: Place,
 }
@@ -74,7 +73,7 @@ impl Columns {
         self.place.close();
     }
 
-    /// Whether the next field belongs below the next name.
+    /// Checks that the next field matches the next column.
     pub(super) fn check_field(&mut self) -> Result<(), Error> {
         let found = self.place.name();
         let wanted = self.names.get(self.count);
@@ -101,7 +100,7 @@ fn other(found: Option<&str>, wanted: Option<&String>) -> Error {
     ))
 }
 
-/// Takes the names of the first record.
+/// Collects column names from the first record.
 struct Naming(Columns);
 
 impl Row for Naming {

@@ -1,11 +1,11 @@
-//! The fields of a record in the order of its serde form: each primitive is one.
+//! A serializer that flattens a record into one field per primitive value.
 
 use std::fmt;
 
 use serde::Serialize;
 use serde::ser::{self, Serializer};
 
-/// Why a record has no such row.
+/// An error in converting a record to a row.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Error(pub(super) String);
@@ -16,27 +16,27 @@ impl ser::Error for Error {
     }
 }
 
-/// Takes the fields of a record, and what they are parts of.
+/// Receives a record's fields and their nesting.
 pub(super) trait Row {
-    /// A field of text.
+    /// Adds a text field.
     fn text(&mut self, text: &[u8]) -> Result<(), Error>;
 
-    /// A field of another type, or of none.
+    /// Adds a number, a boolean or an empty field.
     fn value(&mut self, value: &[u8]) -> Result<(), Error>;
 
-    /// Something with parts begins.
+    /// Starts a compound value.
     #[inline]
     fn open(&mut self) {}
 
-    /// Its next part begins; those of lists and tuples have no name.
+    /// Starts the compound value's next element. List and tuple elements have no name.
     #[inline]
     fn part(&mut self, _name: Option<&str>) {}
 
-    /// Its last part has ended.
+    /// Ends a compound value.
     #[inline]
     fn close(&mut self) {}
 
-    /// Whether the key of a map names its value; else it is a field of its own.
+    /// Returns whether map keys become column names instead of fields.
     fn names_keys(&self) -> bool {
         false
     }
@@ -65,7 +65,7 @@ impl<R: Row> Fields<R> {
         self.0.value(&digits[start..])
     }
 
-    /// The same with the machine's own division.
+    /// Formats like `number`, but with native 64-bit division.
     #[inline]
     fn unsigned(&mut self, mut number: u64) -> Result<(), Error> {
         let mut digits = [0u8; 20];
@@ -81,7 +81,7 @@ impl<R: Row> Fields<R> {
         self.0.value(&digits[start..])
     }
 
-    /// A variant with parts: its name is a field before them.
+    /// Starts an enum variant with data, writing its name as the first field.
     fn variant(&mut self, name: &str) -> Result<(), Error> {
         self.0.text(name.as_bytes())?;
         self.0.open();
@@ -275,7 +275,7 @@ impl<R: Row> ser::SerializeMap for &mut Fields<R> {
     }
 }
 
-/// The key of a map as the name of its value.
+/// Renders a map key as a column name.
 struct Name(Vec<u8>);
 
 impl Row for Name {

@@ -1,4 +1,4 @@
-//! Records as rows that spreadsheets and `read_csv` read: fields are quoted where they need it.
+//! Writes CSV for spreadsheets and `read_csv`, quoting fields where needed.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -8,36 +8,36 @@ use super::fields::{Error, Fields, Row};
 use crate::codec;
 use crate::format::Format;
 
-/// Some readers take it away at the beginning of a line.
+/// Quoted because some readers strip it from the start of a line.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// A first line of this and a delimiter is no record.
+/// Readers treat a first line with this prefix as a delimiter declaration.
 const DELIMITER_LINE: &str = "sep=";
 
-/// What begins a formula in spreadsheets, or is left out before one.
+/// Characters that start a spreadsheet formula, or are skipped before one.
 const FORMULA: [char; 6] = ['=', '+', '-', '@', '\t', '\r'];
 
-/// How rows are written.
+/// CSV output options.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CsvStyle {
-    /// Stands between two fields.
+    /// The field separator.
     pub delimiter: char,
-    /// Whether each file begins with the names of the fields.
+    /// Whether each file starts with a header row.
     pub header: bool,
-    /// Whether text that a spreadsheet would run gets a `'` before it.
+    /// Whether to prefix `'` to text that a spreadsheet would evaluate as a formula.
     pub formulas_as_text: bool,
 }
 
-/// Writes the rows of one file after the other.
+/// A CSV format with quoting and optional headers, reusable for consecutive files.
 #[derive(Debug, Clone)]
 pub struct CsvRows {
     style: CsvStyle,
-    /// With a header: what it has, once a record has come.
+    /// The header's columns. `None` without a header, or before it is built.
     columns: Option<Columns>,
 }
 
 impl CsvRows {
-    /// Rows in this style.
+    /// Creates the format.
     #[must_use]
     pub fn new(style: CsvStyle) -> Self {
         Self { style, columns: None }
@@ -58,7 +58,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> for CsvRows {
         if !self.style.header {
             return Ok(text);
         }
-        // Fields of a file without records are those that a record would have.
+        // For an empty file, derive the columns from an example record.
         let columns = match first {
             Some(first) => Columns::of(first),
             None => codec::example::<T>().map_or_else(|| Ok(Columns::default()), |record| Columns::of(&record)),
@@ -84,7 +84,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> for CsvRows {
     }
 }
 
-/// Ends the row that began at `start`: readers leave out an empty line.
+/// Ends the row that began at `start`. An empty row is quoted, because readers skip empty lines.
 fn end(text: &mut Vec<u8>, start: usize) {
     if text.len() == start {
         text.extend_from_slice(b"\"\"");
@@ -192,7 +192,7 @@ mod tests {
     const PLAIN: CsvStyle = CsvStyle { delimiter: ',', header: false, formulas_as_text: false };
     const HEADER: CsvStyle = CsvStyle { header: true, ..PLAIN };
 
-    /// A file of these records, or why there is none.
+    /// Formats the records as a whole file.
     fn file<T: Serialize + DeserializeOwned>(style: CsvStyle, records: &[T]) -> Result<String, String> {
         let mut rows = CsvRows::new(style);
         let mut text = rows.heading(records.first())?;

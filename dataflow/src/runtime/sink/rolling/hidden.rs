@@ -1,4 +1,4 @@
-//! What jobs hide in a rolling output's folder while they run.
+//! Ownership and cleanup of the hidden files in a rolling output's folder.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use super::RollingOutput;
 use crate::runtime::sink::owner::Hidden;
 use crate::runtime::sink::staged::Error;
 
-/// How the file begins that says which process a job belongs to.
+/// Name prefix of a job's lock file.
 const OWNER: &str = ".owner.tidemill-";
 
 impl Hidden for RollingOutput {

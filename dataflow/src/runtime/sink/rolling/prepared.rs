@@ -1,10 +1,11 @@
-//! How prepared parts appear, and how their folder is told from another one.
+//! Publishes prepared parts, and verifies that the local folder is the one they were written to.
 //!
-//! A part that has lost its hidden name was published, wherever a consumer has taken it since. But on a machine where the
-//! folder is not shared, or not mounted, it has no hidden name either. So the job marks its folder while it runs:
+//! A missing hidden file normally means that the part was published, even if a consumer has since moved it. The file is
+//! also missing where the folder is not shared or not mounted. A running job marks its folder to distinguish the two
+//! cases:
 //!
 //! ```text
-//! <folder>/.folder.tidemill-<job>-<output>    says which attempt of which sub-task was the first here
+//! <folder>/.folder.tidemill-<job>-<output>    contains the sub-task and attempt that created the mark
 //! ```
 
 use std::fs::{self, File};
@@ -23,46 +24,46 @@ use crate::runtime::any_path;
 use crate::runtime::sink::durable::{rename, sync_file, sync_folder};
 use crate::runtime::sink::staged::Error;
 
-/// A part that is complete and hidden, as anybody may publish it.
+/// A complete, hidden part that any executor can publish.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PreparedPart {
-    /// A job that starts from a savepoint may write elsewhere.
+    /// Stored because a job restored from a savepoint may write to another folder.
     #[serde(with = "any_path")]
     pub(super) folder: PathBuf,
     pub(super) hidden: String,
     pub(super) name: String,
-    /// What the folder's mark says.
+    /// Content of the folder's mark.
     #[serde(default)]
     pub(super) mark: String,
 }
 
-/// When parts are published.
+/// The point at which parts are published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Occasion {
-    /// While their job runs: with a checkpoint, or by a sub-task that starts from it.
+    /// While the job runs: on checkpoint completion or on restore.
     Running,
-    /// At the end of the job, perhaps not for the first time.
+    /// During finalization, which may be repeated.
     End,
 }
 
 impl PreparedPart {
-    /// Where it appears if nobody else's file is there.
+    /// Returns the part's published path, assuming that its name is free.
     pub(super) fn place(&self) -> PathBuf {
         self.folder.join(&self.name)
     }
 }
 
 impl RollingOutput {
-    /// Has prepared parts appear, each under its name or, if somebody else's file has that, with a further number; those
-    /// that have already stay as they are, so that anybody may repeat it.
+    /// Publishes prepared parts, appending a number if a name is taken. Skips parts that are already published, so any
+    /// executor may repeat the call.
     ///
     /// # Errors
-    /// The parts are not in the folder that is here, or the file system refuses.
+    /// The parts were written to a different folder, or a file system operation fails.
     pub(crate) fn publish(&self, job: JobId, parts: &[PreparedPart], occasion: Occasion) -> Result<(), Error> {
         FailPoint::SinkCommitPre.hit();
         parts.iter().try_for_each(|part| self.publish_part(job, part, occasion))?;
         let synced = match parts.first().map(|part| (&part.folder, sync_folder(&part.folder))) {
-            // Taken away with all that was in it.
+            // The whole folder was moved or removed.
             Some((_, Err(error))) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Some((folder, synced)) => synced.map_err(io_error("sync", folder)),
             None => Ok(()),
@@ -85,34 +86,34 @@ impl RollingOutput {
         Ok(())
     }
 
-    /// A part has no hidden name here: it was published if this is its folder.
+    /// Checks a part whose hidden file is missing. The part counts as published if this is its folder.
     fn check_published(&self, job: JobId, part: &PreparedPart, occasion: Occasion) -> Result<(), Error> {
         let path = part.place();
         let is_here = fs::symlink_metadata(&path).is_ok();
         let of_this_job = part.hidden.contains(&self.infix(job));
         let published = match self.read_mark(job)? {
-            // The job of the savepoint published it, and took its mark away at its end.
+            // The savepoint's job published the part and removed its mark when it ended.
             _ if !of_this_job => true,
             Some(mark) => mark == part.mark,
-            // The mark goes last: the end of the job is repeated, unless the folder was never here.
+            // Finalization removes the mark last. Either it is being repeated, or the folder was never here.
             None => occasion == Occasion::End && is_here,
         };
         if !published {
             return Err(Error::OtherFolder { path });
         }
         if !is_here {
-            tracing::warn!(path = %path.display(), "a part that was published is not here any more: somebody has taken it away");
+            tracing::warn!(path = %path.display(), "a published part was moved or deleted");
         }
         Ok(())
     }
 
-    /// The name of the file that tells the folder of a job from others of the same path.
+    /// Returns the name of the mark, which distinguishes a job's folder from other folders at the same path.
     pub(super) fn mark_name(&self, job: JobId) -> String {
         format!(".folder.tidemill-{job}-{}", self.output.0)
     }
 
-    /// What the folder's mark says, which `attempt` makes if there is none. It is on the disk with the first part, whose
-    /// name is synced in the same folder.
+    /// Reads the folder's mark, creating it with the content `attempt` if absent. The folder sync for the first part
+    /// makes the mark's name durable.
     pub(super) fn mark(&self, job: JobId, attempt: &str) -> Result<String, Error> {
         if let Some(mark) = self.read_mark(job)? {
             return Ok(mark);

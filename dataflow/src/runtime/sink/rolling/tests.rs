@@ -1,4 +1,4 @@
-//! When parts appear, what is left of them, and in which order they get on the disk.
+//! Tests of part publication, cleanup and sync order.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ fn all_names(folder: &Path) -> Vec<String> {
     names
 }
 
-/// Without the marks that jobs with checkpoints leave in a folder while they run.
+/// Lists file names, excluding folder marks.
 fn names(folder: &Path) -> Vec<String> {
     all_names(folder).into_iter().filter(|name| !name.starts_with(".folder.")).collect()
 }
@@ -30,7 +30,7 @@ fn output(folder: &Path, interval: Duration) -> RollingOutput {
     RollingOutput { output: OutputIndex(0), folder: folder.to_owned(), bytes: 4, interval }
 }
 
-/// As the end of a job does it.
+/// Publishes the state's parts as finalization does.
 fn commit(output: &RollingOutput, job: JobId, state: &PartsState) -> Result<(), Error> {
     state.prepared.iter().try_for_each(|parts| output.publish(job, parts, Occasion::End))
 }
@@ -69,15 +69,15 @@ fn a_later_attempt_goes_on_with_the_numbers_and_clears_what_was_left() {
     first.write(b"whole\n", 0).unwrap();
     first.write(b"x\n", 0).unwrap();
     drop(first);
-    fs::write(folder.path().join(".part-3-9.of-somebody-else"), "").unwrap();
+    fs::write(folder.path().join(".part-3-9.of-another-writer"), "").unwrap();
     let mut second = parts(&output, 1);
-    assert_eq!(names(folder.path()), [".part-3-9.of-somebody-else", "part-3-0"]);
-    fs::write(folder.path().join("part-3-1"), "of somebody else").unwrap();
+    assert_eq!(names(folder.path()), [".part-3-9.of-another-writer", "part-3-0"]);
+    fs::write(folder.path().join("part-3-1"), "of another writer").unwrap();
     second.write(b"again\n", 0).unwrap();
     assert_eq!(fs::read(folder.path().join("part-3-2")).unwrap(), b"again\n");
     second.write(b"y\n", 0).unwrap();
     output.remove_unfinished("0190f3a1b2c37d4e8f00112233445566".parse().unwrap()).unwrap();
-    assert_eq!(names(folder.path()), [".part-3-9.of-somebody-else", "part-3-0", "part-3-1", "part-3-2"]);
+    assert_eq!(names(folder.path()), [".part-3-9.of-another-writer", "part-3-0", "part-3-1", "part-3-2"]);
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn with_checkpoints_a_part_appears_with_the_one_it_waits_for_and_what_no_checkpo
     let mut second = open(1, vec![second_checkpoint.clone()]);
     assert_eq!(visible(), ["one\n", "two\n", "2"]);
     assert_eq!(names(folder.path()).len(), 3);
-    // Whoever committed may do so again.
+    // Commits are idempotent.
     commit(&output, job, &second_checkpoint).unwrap();
     second.write(b"3", 0).unwrap();
     second.prepare(None).unwrap();
@@ -116,7 +116,7 @@ fn with_checkpoints_a_part_appears_with_the_one_it_waits_for_and_what_no_checkpo
     assert_eq!(visible(), ["one\n", "two\n", "2", "3"]);
 }
 
-/// One of this job's sub-tasks has written a part into this folder; what its checkpoint 1 has of it.
+/// Writes and prepares one part. Returns the writer and its state at checkpoint 1.
 fn prepare(output: &RollingOutput, job: JobId, subtask: u32) -> (RollingParts, PartsState) {
     let id = (job, AttemptNumber(0), SubtaskIndex(subtask));
     let mut parts = RollingParts::open_transactional(output, id, Vec::new()).unwrap();
@@ -127,13 +127,13 @@ fn prepare(output: &RollingOutput, job: JobId, subtask: u32) -> (RollingParts, P
 }
 
 #[test]
-fn published_parts_that_somebody_took_away_are_missed_by_nobody() {
+fn removing_published_parts_fails_no_commit_or_restore() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(&folder.path().join("out"), Duration::from_secs(10));
     let (mut first, checkpoint) = prepare(&output, job(1), 3);
     first.commit(1).unwrap();
     fs::remove_file(output.folder.join("part-3-0")).unwrap();
-    // Whoever commits the job's last checkpoint, and whoever starts from it.
+    // Both finalization and restore tolerate the missing part.
     commit(&output, job(1), &checkpoint).unwrap();
     let restored = vec![checkpoint.clone()];
     let mut second =
@@ -144,7 +144,7 @@ fn published_parts_that_somebody_took_away_are_missed_by_nobody() {
     assert_eq!(names(&output.folder), ["part-3-1"]);
     output.remove_unfinished(job(1)).unwrap();
     assert_eq!(all_names(&output.folder), ["part-3-1"]);
-    // A job that starts from a savepoint of the one that has ended, even when the folder has gone, too.
+    // Restoring from the finished job's savepoint works even without the folder.
     fs::remove_dir_all(&output.folder).unwrap();
     RollingParts::open_transactional(&output, (job(2), AttemptNumber(0), SubtaskIndex(3)), vec![checkpoint]).unwrap();
 }
@@ -154,7 +154,7 @@ fn parts_that_are_on_another_machine_are_not_taken_for_published_ones() {
     let machines = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let [first, second, without] =
         machines.each_ref().map(|machine| output(&machine.path().join("out"), Duration::from_secs(10)));
-    // The path is one; what it leads to differs.
+    // Simulate one path that leads to a different folder on each machine.
     let seen_from = |output: &RollingOutput, state: &PartsState| {
         let mut state = state.clone();
         let parts = state.prepared.take_committed(u64::MAX).concat();
@@ -194,7 +194,7 @@ fn the_end_of_a_job_may_be_repeated_when_nothing_hidden_is_left() {
 }
 
 #[test]
-fn what_several_jobs_write_into_one_folder_appears_whole_whoever_commits_it_how_often() {
+fn jobs_that_share_a_folder_publish_each_part_once_despite_repeated_commits() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), Duration::from_secs(10));
     let open = |number| {
@@ -229,7 +229,7 @@ fn sinks_of_one_job_that_share_a_folder_leave_each_others_parts_alone() {
         parts.prepare(Some(1)).unwrap();
     }
     let [first, second] = sinks.map(|parts| parts.state().unwrap());
-    // A restart of the first one, and its end, before anything of the second one is committed.
+    // Restart and finalize the first sink before the second commits anything.
     open(&outputs[0], 1, vec![first]);
     outputs[0].remove_unfinished(job(1)).unwrap();
     commit(&outputs[1], job(1), &second).unwrap();

@@ -1,4 +1,4 @@
-//! What goes wrong with output in files.
+//! Errors of file outputs.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use rustix::io::Errno;
 use tidemill_model::execution::FailureKind;
 
-/// What went wrong with an output.
+/// An error in writing, restoring or publishing a file output.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Something is in the output's place.
+    /// The output path already exists.
     #[error("write {path}: it exists already; remove it, choose another path, or ask for overwrite()")]
     Exists {
-        /// The place.
+        /// The output path.
         path: PathBuf,
     },
     /// Overwriting would delete files that no sink wrote.
@@ -20,7 +20,7 @@ pub enum Error {
         "overwrite {path}: it holds {entry:?}, which is no part of an earlier output; remove it yourself if you mean it"
     )]
     ForeignContent {
-        /// The place.
+        /// The output path.
         path: PathBuf,
         /// The name of a foreign entry.
         entry: String,
@@ -31,7 +31,7 @@ pub enum Error {
         /// The path.
         path: PathBuf,
     },
-    /// The file is gone that a checkpoint names.
+    /// A file that a checkpoint names no longer exists.
     #[error(
         "restore {path}: it is gone, and the checkpoint has only its name; staged files go with their job, and must be on a \
          file system that all task managers share: start from a savepoint that was taken while the job ran, or give the sink \
@@ -41,7 +41,7 @@ pub enum Error {
         /// An earlier attempt's file.
         path: PathBuf,
     },
-    /// The file is not here that a checkpoint of the same job names, which is on the disk as long as the job is there.
+    /// A file that the job's own checkpoint names is not visible here. Such files exist for as long as the job does.
     #[error(
         "restore {path}: it is not here; staged files must be on a file system that all task managers share, and that is \
          mounted on each"
@@ -50,17 +50,17 @@ pub enum Error {
         /// An earlier attempt's file.
         path: PathBuf,
     },
-    /// What a checkpoint says was written is not there.
+    /// A file is shorter than its checkpointed length.
     #[error(
         "restore {path}: it is shorter than the {length} bytes that the checkpoint has of it; it was damaged since"
     )]
     ShortPart {
         /// An earlier attempt's file.
         path: PathBuf,
-        /// How many bytes it should have.
+        /// The checkpointed length in bytes.
         length: u64,
     },
-    /// What was restored does not begin with the header of the records that would follow.
+    /// The restored text does not start with the program's current header.
     #[error(
         "restore {path}: it has another header than the program gives it now, or none; start the program with the fields and \
          header() that it had, or give the sink another uid to begin its output anew"
@@ -69,47 +69,47 @@ pub enum Error {
         /// The part.
         path: PathBuf,
     },
-    /// A part was written to another folder than the one that is here.
+    /// A part was written to a different folder than this machine has at that path.
     #[error(
-        "publish {path}: this is not the folder that the part was written to, or somebody has removed that folder; it must be \
+        "publish {path}: this is not the folder that the part was written to, or that folder was removed; it must be \
          on a file system that all task managers share, and that is mounted on each"
     )]
     OtherFolder {
-        /// Where the part should appear.
+        /// The part's intended path.
         path: PathBuf,
     },
-    /// Parts of the output are not here.
+    /// Some parts are not visible on this machine.
     #[error(
         "publish {path}: {found} of {wanted} parts are here; the path must be on a file system that all task managers share"
     )]
     MissingParts {
-        /// The place.
+        /// The output path.
         path: PathBuf,
-        /// How many parts there are.
+        /// Number of parts found.
         found: u32,
-        /// How many there should be.
+        /// Number of parts expected.
         wanted: u32,
     },
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("{action} {path}: {source}{}", advice(source))]
     Io {
-        /// What was attempted.
+        /// The operation.
         action: &'static str,
-        /// On what.
+        /// The affected path.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         source: io::Error,
     },
 }
 
 impl Error {
-    /// What sort of failure it is for a task.
+    /// Classifies the error as a task failure.
     #[must_use]
     pub fn kind(&self) -> FailureKind {
         match self {
             Self::Exists { .. } | Self::ForeignContent { .. } | Self::NoFileName { .. } => FailureKind::InvalidInput,
             Self::GonePart { .. } | Self::ShortPart { .. } | Self::OtherHeading { .. } => FailureKind::Restore,
-            // Another machine may have them.
+            // Another machine may have the files.
             Self::AbsentPart { .. } | Self::OtherFolder { .. } | Self::MissingParts { .. } => FailureKind::Io,
             Self::Io { source, .. } => {
                 use io::ErrorKind::{
@@ -130,8 +130,8 @@ impl Error {
         }
     }
 
-    /// What a task fails with, and what its user can do. A job without checkpoints would write the same again and fill a full
-    /// disk anew.
+    /// Returns the task's failure kind and a message with advice. A full disk is fatal without checkpoints, because a
+    /// restart would fill it again.
     pub(in crate::runtime::sink) fn into_failure(self, takes_checkpoints: bool) -> (FailureKind, String) {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
         let is_full = matches!(&self, Self::Io { source, .. } if matches!(source.kind(), StorageFull | QuotaExceeded));
@@ -152,7 +152,7 @@ fn is_loop(error: &io::Error) -> bool {
     Errno::from_io_error(error) == Some(Errno::LOOP)
 }
 
-/// What to do when no other try will help.
+/// Returns advice for errors that a retry cannot fix.
 fn advice(error: &io::Error) -> &'static str {
     let is = |kind: io::ErrorKind| error.kind() == kind;
     if is(io::ErrorKind::InvalidFilename) {

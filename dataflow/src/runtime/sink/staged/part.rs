@@ -1,4 +1,4 @@
-//! The staged file of one sub-task, and how a later attempt goes on with it.
+//! Writes one sub-task's staged file, and restores it in a later attempt.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
@@ -10,13 +10,13 @@ use super::error::{Error, io_error};
 use crate::runtime::any_path;
 use crate::runtime::sink::durable;
 
-/// How much of a part is durable, for a checkpoint.
+/// A part's durable prefix, as recorded in a checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StagedPosition {
     /// The part, in the folder of the attempt that wrote it.
     #[serde(with = "any_path")]
     pub part: PathBuf,
-    /// How many bytes.
+    /// The durable length in bytes.
     pub length: u64,
 }
 
@@ -26,23 +26,23 @@ pub struct StagedPart {
     path: PathBuf,
     file: File,
     length: u64,
-    /// Whether it begins with a line that is no record.
+    /// Whether the first line is a heading.
     pub(in crate::runtime::sink) has_heading: bool,
 }
 
 impl StagedPart {
-    /// A part without text.
+    /// Wraps an empty file.
     pub(super) fn new(path: PathBuf, file: File) -> Self {
         Self { path, file, length: 0, has_heading: false }
     }
 
-    /// Where it is.
+    /// Returns the file's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Has it begin with this, unless it goes on from text that does.
+    /// Writes the heading, or checks that the restored text starts with it.
     pub(in crate::runtime::sink) fn begin(&mut self, heading: &[u8]) -> Result<(), Error> {
         if self.length == 0 {
             return self.write(heading);
@@ -54,7 +54,7 @@ impl StagedPart {
         if begin == heading { Ok(()) } else { Err(Error::OtherHeading { path: self.path.clone() }) }
     }
 
-    /// What a part that is appended to this one has to add: the heading is here once.
+    /// Returns a filter for appending another part without repeating the heading.
     pub(in crate::runtime::sink) fn further_text(&self) -> FurtherText {
         FurtherText { is_in_heading: self.has_heading && self.length > 0, is_quoted: false }
     }
@@ -62,18 +62,18 @@ impl StagedPart {
     /// Appends text.
     ///
     /// # Errors
-    /// The file system refuses.
+    /// The write fails.
     pub fn write(&mut self, text: &[u8]) -> Result<(), Error> {
         self.file.write_all(text).map_err(io_error("write", &self.path))?;
         self.length += u64::try_from(text.len()).unwrap_or(u64::MAX);
         Ok(())
     }
 
-    /// Appends what an earlier attempt had written up to a checkpoint. It is copied: that attempt may still run somewhere
-    /// and go on writing.
+    /// Appends an earlier attempt's text up to its checkpointed position. The text is copied because that attempt may
+    /// still be writing.
     ///
     /// # Errors
-    /// The earlier attempt's file is gone or too short, or the file system refuses.
+    /// The earlier attempt's file is missing or too short, or a file system operation fails.
     pub fn copy(&mut self, StagedPosition { part, length }: &StagedPosition) -> Result<(), Error> {
         if *length == 0 {
             return Ok(());
@@ -96,29 +96,29 @@ impl StagedPart {
         Ok(())
     }
 
-    /// Has what was written on the disk.
+    /// Syncs the written text to disk.
     ///
     /// # Errors
-    /// The file system refuses.
+    /// The sync fails.
     pub fn sync(&self) -> Result<(), Error> {
         durable::sync_file(&self.file, &self.path).map_err(io_error("write", &self.path))
     }
 
-    /// How far it is.
+    /// Returns the current write position.
     #[must_use]
     pub fn position(&self) -> StagedPosition {
         StagedPosition { part: self.path.clone(), length: self.length }
     }
 }
 
-/// Leaves out the first line of a text that comes in pieces. A line end within quotes ends no line.
+/// Skips the first line of a text that arrives in pieces. Quoted newlines do not end the line.
 pub(in crate::runtime::sink) struct FurtherText {
     is_in_heading: bool,
     is_quoted: bool,
 }
 
 impl FurtherText {
-    /// What is left of the next piece.
+    /// Returns the next piece without any heading bytes.
     pub(in crate::runtime::sink) fn of<'a>(&mut self, piece: &'a [u8]) -> &'a [u8] {
         for (index, byte) in piece.iter().enumerate() {
             match byte {
@@ -131,7 +131,7 @@ impl FurtherText {
         &[]
     }
 
-    /// How much of a file is left out.
+    /// Returns the number of bytes to skip at the start of `file`.
     fn heading_length(&mut self, file: &File) -> io::Result<u64> {
         let mut file = BufReader::new(file);
         let mut length = 0;

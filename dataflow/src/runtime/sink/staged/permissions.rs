@@ -1,10 +1,10 @@
-//! The permissions that an output takes over from what it replaces.
+//! The permissions that an output inherits from the file or folder it replaces.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 
-/// All that may be set for a folder, and for a file: nothing there is a program.
+/// Mode bits that folders may inherit. Files inherit fewer, because output is never executable.
 const OF_FOLDERS: u32 = 0o7777;
 const OF_FILES: u32 = 0o666;
 
@@ -13,7 +13,7 @@ const OWNER_WRITES: u32 = 0o200;
 const OF_OWNER: u32 = 0o700;
 const OF_GROUP: u32 = 0o070;
 
-/// Who may do what with an output.
+/// An output's modes and ownership.
 pub(super) struct Permissions {
     folder: u32,
     file: u32,
@@ -22,17 +22,17 @@ pub(super) struct Permissions {
 }
 
 impl Permissions {
-    /// Those of what is at this path; none: nothing is.
+    /// Reads the permissions at `path`. Returns `None` if the path does not exist.
     pub(super) fn of(path: &Path) -> Option<Self> {
         let there = fs::metadata(path).ok()?;
-        // The parts of an output were made alike.
+        // All parts of an output have the same permissions.
         let part = there.is_dir().then(|| fs::metadata(path.join("1")).ok()).flatten();
         Some(Self::new(&there, part.as_ref()))
     }
 
     fn new(there: &Metadata, part: Option<&Metadata>) -> Self {
         let mode = there.mode();
-        // Who may read a file may enter the folder that takes its place, and the other way round.
+        // A file's read permission maps to a folder's search permission, and vice versa.
         let enters = (mode & READ) >> 2;
         let (folder, file) = if there.is_dir() {
             let may_enter = (mode & 0o111) * 0o7;
@@ -43,25 +43,25 @@ impl Permissions {
         Self { folder, file: file | OWNER_WRITES, owner: there.uid(), group: there.gid() }
     }
 
-    /// Has a folder have them; its owner can always work in it.
+    /// Applies the permissions to a folder. The owner always gets full access.
     pub(super) fn give_to_folder(&self, folder: &Path) {
         self.give(folder, self.folder | OF_OWNER);
     }
 
-    /// Has a part have them.
+    /// Applies the permissions to a part.
     pub(super) fn give_to_part(&self, part: &Path) {
         self.give(part, self.file);
     }
 
     fn give(&self, path: &Path, mode: u32) {
         let is_of_group = fs::metadata(path).is_ok_and(|there| there.gid() == self.group);
-        // What one group might do is not for another.
+        // Never grant the old group's permissions to a different group.
         let mode = if is_of_group || chown(path, None, Some(self.group)).is_ok() { mode } else { mode & !OF_GROUP };
         if let Err(error) = fs::set_permissions(path, fs::Permissions::from_mode(mode)) {
-            // Where files have none of their own, such as on a disk of a camera.
+            // Some file systems, such as FAT, have no per-file permissions.
             tracing::debug!(path = %path.display(), %error, "output keeps the permissions of a new one");
         }
-        // Only the superuser can; else the output is the job's, as a new one would be.
+        // Only the superuser can change the owner. Otherwise the job's user owns the output, as with new output.
         let _ = chown(path, Some(self.owner), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Where an output is staged, and what place a path names.
+//! Staging paths and symbolic link resolution for outputs.
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -12,29 +12,29 @@ use super::error::{Error, io_error};
 use super::remove_all;
 use crate::runtime::sink::owner::Hidden;
 
-/// The longest name that leaves room for what is around it: file systems take 255 bytes.
+/// Longest output name that fits the 255-byte file name limit together with the staging prefix and suffix.
 const NAME_BYTES_MAX: usize = 205;
 
-/// How much of a longer name is kept for people, before its hash.
+/// Bytes of an overlong name kept before its hash, for readability.
 const SHORT_NAME_BYTES: usize = 180;
 
-/// What stands where an attempt has its number.
+/// The lock file's suffix, in place of an attempt number.
 const OWNER: &str = "owner";
 
-/// As many links are followed as the kernel follows.
+/// Limit on followed links, equal to the kernel's.
 const LINKS_MAX: usize = 40;
 
-/// How many folders of a path may be missing: links can lead into each other for ever.
+/// Limit on a path's missing ancestors, which stops link cycles.
 const FOLDERS_MAX: usize = 256;
 
-/// The names that an output uses.
+/// An output's staging paths.
 pub(super) struct Places {
     pub(super) parent: PathBuf,
     name: String,
 }
 
 impl Places {
-    /// None: the path has no file name.
+    /// Returns `None` if the path has no file name.
     pub(super) fn of(path: &Path) -> Option<Self> {
         let name = staged_name(path.file_name()?);
         let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -49,12 +49,12 @@ impl Places {
         format!(".{}.tidemill-{job}-", self.name)
     }
 
-    /// Where the parts of the attempts that count are brought together.
+    /// Returns the folder in which a commit gathers the parts to publish.
     pub(super) fn assembly(&self, job: JobId) -> PathBuf {
         self.parent.join(format!("{}commit", self.staging_prefix(job)))
     }
 
-    /// Whatever is staged of a job: each attempt's folder, and the assembly.
+    /// Lists all of a job's staging paths, including attempt folders and the assembly.
     pub(super) fn stagings(&self, job: JobId) -> Result<Vec<PathBuf>, Error> {
         let entries = match fs::read_dir(&self.parent) {
             Ok(entries) => entries,
@@ -93,7 +93,7 @@ impl Hidden for Places {
     }
 }
 
-/// The name itself, or one that is short enough, is text, and stands for no other.
+/// Returns `name` if it is short UTF-8. Otherwise returns a truncated name made unique by a hash.
 fn staged_name(name: &OsStr) -> String {
     if let Some(name) = name.to_str().filter(|name| name.len() <= NAME_BYTES_MAX) {
         return name.to_owned();
@@ -107,12 +107,12 @@ fn staged_name(name: &OsStr) -> String {
     format!("{name}-{:016x}", bytes.hash().0)
 }
 
-/// What a path names: where it is a link, what that leads to, which need not be there. Of a link that leads nowhere, itself.
+/// Follows links in the last component to a target that need not exist. Returns `path` itself for a link cycle.
 pub(crate) fn written_through(path: &Path) -> PathBuf {
     let mut place = path.to_owned();
     for _ in 0..LINKS_MAX {
         match fs::read_link(&place) {
-            // An absolute target takes the place of all.
+            // `join` replaces the whole path if the target is absolute.
             Ok(target) => place = place.parent().unwrap_or(Path::new("")).join(target).components().collect(),
             Err(_) => return place,
         }
@@ -120,7 +120,7 @@ pub(crate) fn written_through(path: &Path) -> PathBuf {
     path.to_owned()
 }
 
-/// The path without links, as far as it is there.
+/// Resolves all links in the existing part of a path.
 pub(crate) fn resolve_links(path: &Path) -> PathBuf {
     resolve(&path.components().collect::<PathBuf>(), FOLDERS_MAX)
 }

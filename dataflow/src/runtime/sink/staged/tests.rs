@@ -1,4 +1,4 @@
-//! What staging and publishing leave on disk, also when they are interrupted or repeated.
+//! Tests of staging and publishing, including interrupted and repeated commits.
 
 use expect_test::expect;
 use tidemill_model::execution::FailureKind;
@@ -24,7 +24,7 @@ fn stage(output: &StagedOutput, job: JobId, attempt: AttemptNumber, parts: &[&st
     }
 }
 
-/// Every file under a folder with its text, but for the folder's own path.
+/// Lists every file under a folder as `relative/path=text`.
 fn tree(folder: &Path) -> Vec<String> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap()) {
@@ -81,7 +81,7 @@ fn overwriting_replaces_files_and_folders_by_either_and_may_be_repeated() {
 fn a_commit_that_was_interrupted_after_its_exchange_does_not_undo_it() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), true);
-    // What is on disk between the exchange and the removal of the old content: folder by folder.
+    // A folder replaces a folder: the state after the exchange, before the old content is removed.
     let assembly = output.places().unwrap().assembly(job(2));
     fs::create_dir_all(&assembly).unwrap();
     fs::write(assembly.join("1"), "old").unwrap();
@@ -92,7 +92,7 @@ fn a_commit_that_was_interrupted_after_its_exchange_does_not_undo_it() {
     output.commit(job(2), &[FIRST, FIRST]).unwrap();
     assert_eq!(tree(folder.path()), ["out/1=new", "out/2=new"]);
 
-    // Folder by file.
+    // A file replaces a folder.
     fs::remove_dir_all(&output.path).unwrap();
     fs::write(&output.path, "new").unwrap();
     name_job(&output.path, job(3));
@@ -119,11 +119,11 @@ fn a_commit_publishes_the_named_attempt_of_each_sub_task_and_drops_all_others() 
     }
 }
 
-/// What a crash leaves between two steps of the commit of parts 1 and 2, of attempts 1 and 0.
+/// One commit step performed before a simulated crash. Part 1 comes from attempt 1, and part 2 from attempt 0.
 type Interruption = fn(&StagedOutput, &Places);
 
 #[test]
-fn a_commit_that_was_interrupted_anywhere_is_taken_up_by_whoever_repeats_it() {
+fn a_commit_that_was_interrupted_anywhere_is_completed_by_a_retry() {
     let assemble = |places: &Places, part: &str, attempt: AttemptNumber| {
         fs::create_dir_all(places.assembly(job(1))).unwrap();
         fs::rename(places.staging(job(1), attempt).join(part), places.assembly(job(1)).join(part)).unwrap();
@@ -197,12 +197,12 @@ fn an_output_that_appears_during_the_job_is_not_replaced() {
         let folder = tempfile::tempdir().unwrap();
         let output = output(folder.path(), false);
         stage(&output, job(1), FIRST, parts);
-        fs::write(&output.path, "somebody else's").unwrap();
+        fs::write(&output.path, "foreign content").unwrap();
         let error = output.commit(job(1), &vec![FIRST; parts.len()]).unwrap_err();
         assert!(matches!(error, Error::Exists { .. }), "{error}");
         assert_eq!(error.kind(), FailureKind::InvalidInput);
         output.abort(job(1)).unwrap();
-        assert_eq!(tree(folder.path()), ["out=somebody else's"]);
+        assert_eq!(tree(folder.path()), ["out=foreign content"]);
     }
 }
 
@@ -313,7 +313,7 @@ fn what_an_ended_process_has_staged_goes_when_its_output_is_written_again() {
     let output = output(folder.path(), false);
     let owner = |job: JobId| output.places().unwrap().owner(job);
     let system = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
-    // Of a process that has ended, of one elsewhere, and of a cluster.
+    // Leftovers of an exited process, of another machine, and of a cluster job.
     for (number, owned_on) in [(1, Some(system.as_str())), (2, Some("another system")), (3, None)] {
         stage(&output, job(number), FIRST, &["left"]);
         owned_on.iter().for_each(|system| fs::write(owner(job(number)), system).unwrap());

@@ -1,8 +1,8 @@
-//! Into which splits files are cut that are read once.
+//! Cuts the files of a bounded input into splits.
 //!
-//! Lines end where they seem to, so a file of lines is cut anywhere, and each reader goes on to the first line that begins in
-//! its part. A record with quotes may go over several lines, and only who has read the file up to there knows whether a line
-//! begins one. So the file is read ahead here, which takes far less than making values of it, and cut between two records.
+//! A file of plain lines can be cut anywhere: each reader skips to the first line start in its range. A quoted record
+//! may span lines, so only a scan from the start can find record boundaries. The plan scans such files, which is much
+//! cheaper than parsing them, and cuts between records.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,16 +13,16 @@ use crate::runtime::source::input;
 use crate::runtime::source::lines::{Line, Lines, Manner};
 use crate::runtime::source::named_files::{FoundFile, Place};
 
-/// The splits that are still to be named.
+/// The splits not yet emitted.
 pub(super) struct Plan {
     splits: VecDeque<FileSplit>,
     manner: Manner,
-    /// The file that is being cut, up to the next split.
+    /// A scanner for the file being cut, positioned at the next split.
     ahead: Option<Lines>,
 }
 
 impl Plan {
-    /// The splits of files for so many readers, from a place on.
+    /// Plans splits for `readers` readers, resuming at `from` if given.
     pub(super) fn new(files: Vec<FoundFile>, readers: u32, manner: Manner, from: Option<Place>) -> io::Result<Self> {
         let lengths: Vec<u64> = files.iter().map(|file| file.mark.length).collect();
         let mut ranges = split::ranges(&lengths, readers).into_iter().peekable();
@@ -32,7 +32,7 @@ impl Plan {
             let is_cut = match own.as_slice() {
                 [] if file.is_regular && !input::has_hidden_text(&file.path)? => continue,
                 [] => false,
-                // A small one shows what it is when it is read.
+                // The reader detects the form of a single-split file.
                 [_] => true,
                 [..] => input::is_plain(&file.path, manner.encoding)?,
             };
@@ -57,7 +57,7 @@ impl Plan {
         Ok(Self { splits, manner, ahead: None })
     }
 
-    /// The next splits: all up to a file that has to be read ahead, or the next part of that.
+    /// Returns all splits before the next file that needs scanning, or else that file's next split.
     pub(super) fn next(&mut self) -> io::Result<Vec<FileSplit>> {
         let mut next = Vec::new();
         while let Some(split) = self.splits.pop_front() {
@@ -76,7 +76,7 @@ impl Plan {
         Ok(next)
     }
 
-    /// Ends a split with its last record, and has the next one begin there.
+    /// Extends a split to the end of its last record, and starts the next split there.
     fn cut(&mut self, mut split: FileSplit) -> io::Result<FileSplit> {
         let mut ahead = match self.ahead.take() {
             Some(ahead) => ahead,
@@ -95,7 +95,7 @@ impl Plan {
         Ok(split)
     }
 
-    /// Where the next split begins.
+    /// Returns the next split's start, or `None` if no splits remain.
     pub(super) fn place(&self) -> Option<Place> {
         self.splits.front().map(|split| Place { path: split.path.clone(), byte: split.range.start })
     }
@@ -116,7 +116,7 @@ mod tests {
         Plan::new(list(&[path.to_owned()], false).unwrap(), 4, QUOTED, from).unwrap()
     }
 
-    /// All splits, a list for each time that some are named.
+    /// Returns the remaining splits, grouped by call to `next`.
     fn rest(mut plan: Plan) -> Vec<Vec<FileSplit>> {
         let next = || plan.place().map(|_| plan.next().unwrap());
         std::iter::from_fn(next).collect()

@@ -1,4 +1,4 @@
-//! What a file's first bytes say of the others.
+//! Detects a file's compression or encoding from its first bytes.
 
 use std::io;
 
@@ -7,26 +7,26 @@ use super::packed::Packing;
 /// The form of a text on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
-    /// UTF-8, or what a program takes for it.
+    /// No known signature; treated as UTF-8 by default.
     Plain,
-    /// UTF-16, as a mark says.
+    /// UTF-16 with a byte order mark.
     Utf16,
     Packed(Packing),
 }
 
-/// The first bytes of each form that is read.
+/// Signatures of the supported forms.
 const FORMS: [(&[u8], Form); 7] = [
     (b"\xff\xfe", Form::Utf16),
     (b"\xfe\xff", Form::Utf16),
     (b"\x1f\x8b", Form::Packed(Packing::Gzip)),
     (b"\x28\xb5\x2f\xfd", Form::Packed(Packing::Zstd)),
     (b"\xfd7zXZ\0", Form::Packed(Packing::Xz)),
-    // Behind the first three letters, which a text may begin with, are the block size and the mark of a block, or of the end.
+    // Plain text may start with "BZh", so `is_bzip2` also checks the block or end marker after the block size.
     (b"BZh", Form::Packed(Packing::Bzip2)),
     (b"\x50\x2a\x4d\x18", Form::Packed(Packing::Zstd)),
 ];
 
-/// The first bytes of what has no lines of text, and what to do about it.
+/// Signatures of unsupported binary formats, with advice for the user.
 const REFUSED: [(&[u8], &str); 8] = [
     (b"PK\x03\x04", "a zip archive or a spreadsheet: unpack it, or save it as CSV"),
     (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "a document of an old office program: save it as CSV or text"),
@@ -38,14 +38,14 @@ const REFUSED: [(&[u8], &str); 8] = [
     (b"SQLite format 3\0", "an SQLite database: export its tables as CSV"),
 ];
 
-/// Where a tar archive says what it is.
+/// Offset and signature of a tar archive.
 const TAR: (usize, &[u8]) = (257, b"ustar");
 
 impl Form {
-    /// The form of bytes that begin so.
+    /// Detects the form from a file's first bytes.
     ///
     /// # Errors
-    /// They are no text in any form.
+    /// The bytes belong to an unsupported binary format.
     pub(super) fn of(head: &[u8]) -> io::Result<Self> {
         let refusal = REFUSED.iter().find(|(mark, _)| head.starts_with(mark)).map(|(_, what)| *what);
         let is_tar = head.get(TAR.0..).is_some_and(|mark| mark.starts_with(TAR.1)) && head.contains(&0);
@@ -66,7 +66,7 @@ fn is_bzip2(head: &[u8]) -> bool {
     head.get(4..).is_some_and(|behind| marks.iter().any(|mark| behind.starts_with(mark)))
 }
 
-/// Whether more bytes could show that these begin some form.
+/// Returns whether `head` is an incomplete signature, so that detection needs more bytes.
 pub(super) fn begins_form(head: &[u8]) -> bool {
     let marks = FORMS.iter().map(|(mark, _)| *mark).chain(REFUSED.iter().map(|(mark, _)| *mark));
     let is_open = marks.into_iter().any(|mark| head.len() < mark.len() && mark.starts_with(head));

@@ -1,4 +1,4 @@
-//! The text of a file as UTF-8, whatever form it has on disk: plain, compressed, in another encoding, or a pipe.
+//! Reads plain files, compressed files, other encodings and pipes as UTF-8 text.
 
 mod form;
 mod packed;
@@ -16,30 +16,30 @@ use self::form::{Form, begins_form};
 use self::packed::unpack;
 use self::transcoder::Transcoder;
 
-/// How much of a file's begin is looked at.
+/// Number of leading bytes inspected to detect the form.
 const HEAD_BYTES: usize = 4096;
 
-/// The encoding that goes by this name.
+/// Looks up an encoding by name. Returns `None` for an unknown name.
 #[must_use]
 pub fn encoding(name: &str) -> Option<&'static Encoding> {
     Encoding::for_label(name.as_bytes())
 }
 
-/// The text of a file from some place on.
+/// An open file's text, starting at `position`.
 pub(super) struct Input {
     pub(super) text: Box<dyn Read + Send>,
-    /// Where in the text it begins: where it was asked to, or at 0 if the text can only be had from its begin.
+    /// Offset of `text`: the requested offset, or 0 if the input cannot seek.
     pub(super) position: u64,
-    /// Whether places are those of the text, not of the file, whose length says nothing of it.
+    /// Whether offsets refer to decoded text, whose length is unrelated to the file's.
     pub(super) is_stream: bool,
-    /// Whether lines end with a lone CR; none: the text will show it.
+    /// Whether lines end with a lone CR. `None` until enough text has been read.
     pub(super) has_old_line_ends: Option<bool>,
 }
 
-/// Opens a file whose text is wanted from a place on.
+/// Opens a file's text, seeking to `from` if possible.
 ///
 /// # Errors
-/// It cannot be read, or has no text.
+/// The file cannot be read, or is not text.
 pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>, from: u64) -> io::Result<Input> {
     let encoding = encoding.filter(|encoding| *encoding != UTF_8);
     if !fs::metadata(path)?.is_file() {
@@ -59,12 +59,12 @@ pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>, from: u64) 
     Ok(Input { text: decode(file, encoding)?, position: 0, is_stream: true, has_old_line_ends: None })
 }
 
-/// Whether the bytes of a file are those of its text, so that it can be read from any place on.
+/// Returns whether a file needs no decoding, and so can be read from any offset.
 pub(super) fn is_plain(path: &Path, encoding: Option<&'static Encoding>) -> io::Result<bool> {
     Ok(encoding.is_none_or(|encoding| encoding == UTF_8) && Form::of(&head(&File::open(path)?)?)? == Form::Plain)
 }
 
-/// Whether a file that says it has no bytes has some, as those of `/proc` do.
+/// Returns whether a file with a reported length of 0 has content, as files in `/proc` do.
 pub(super) fn has_hidden_text(path: &Path) -> io::Result<bool> {
     Ok(File::open(path)?.read(&mut [0])? > 0)
 }
@@ -84,15 +84,15 @@ fn head(file: &File) -> io::Result<Vec<u8>> {
     Ok(head)
 }
 
-/// Whether a text that begins so ends its lines with CR alone, as programs on old Macs did and spreadsheets still offer.
+/// Returns whether the lines in `head` end with a lone CR, as in classic Mac OS and some spreadsheet exports.
 pub(super) fn has_old_line_ends(head: &[u8]) -> bool {
     memchr::memchr2(b'\r', b'\n', head).is_some_and(|first| head[first] == b'\r' && !head[first..].contains(&b'\n'))
 }
 
-/// How much of a text shows how its lines end.
+/// Bytes of text needed to detect the line ending.
 pub(super) const SHOWS_LINE_ENDS: usize = HEAD_BYTES;
 
-/// The text that bytes stand for: unpacked, and in UTF-8.
+/// Decompresses `bytes` and transcodes them to UTF-8.
 fn decode(bytes: impl Read + Send + 'static, encoding: Option<&'static Encoding>) -> io::Result<Box<dyn Read + Send>> {
     let (form, bytes) = look(bytes)?;
     let (form, bytes): (_, Box<dyn Read + Send>) = match form {
@@ -107,16 +107,16 @@ fn decode(bytes: impl Read + Send + 'static, encoding: Option<&'static Encoding>
         (Form::Packed(_), _) => {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "it was compressed twice: unpack it once"));
         }
-        // A mark in the text says more than whoever chose the encoding.
+        // A byte order mark overrides the configured encoding.
         (Form::Plain | Form::Utf16, encoding) => Box::new(Transcoder::new(bytes, encoding.unwrap_or(UTF_8))),
     })
 }
 
-/// What form bytes have, and all of them.
+/// Detects the form. The returned reader still yields all bytes.
 fn look<R: Read>(mut bytes: R) -> io::Result<(Form, impl Read + use<R>)> {
     let mut head = vec![0; HEAD_BYTES];
     let mut length = 0;
-    // A pipe gives few bytes at a time, and maybe no more for long: no more are awaited than it takes to know.
+    // A pipe may deliver a few bytes and then stall, so wait only for the bytes that detection needs.
     while length == 0 || begins_form(&head[..length]) {
         match bytes.read(&mut head[length..]) {
             Ok(0) => break,

@@ -1,4 +1,4 @@
-//! Compressed files: what was packed, with all parts that one file may have.
+//! Decompresses files, including files of several concatenated streams.
 
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -8,7 +8,7 @@ use lzma_rust2::XzReader;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
-/// What a file was compressed with.
+/// A compression format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Packing {
     Gzip,
@@ -28,10 +28,10 @@ impl Packing {
     }
 }
 
-/// How much of a packed file is read at a time.
+/// Read buffer size for compressed data.
 const READ_BYTES: usize = 64 * 1024;
 
-/// What was packed.
+/// Returns a decompressing reader.
 pub(super) fn unpack(bytes: impl Read + Send + 'static, packing: Packing) -> impl Read + Send {
     let bytes = BufReader::with_capacity(READ_BYTES, bytes);
     let content: Box<dyn Read + Send> = match packing {
@@ -43,7 +43,7 @@ pub(super) fn unpack(bytes: impl Read + Send + 'static, packing: Packing) -> imp
     Unpacked { content, packing }
 }
 
-/// Says of errors what they mean to whoever has the file.
+/// A reader that rewords decompression errors for the user.
 struct Unpacked {
     content: Box<dyn Read + Send>,
     packing: Packing,
@@ -61,7 +61,7 @@ impl Read for Unpacked {
     }
 }
 
-/// The frames of a zstd file, one after the other.
+/// Decodes a zstd file's frames in sequence.
 struct Frames<R> {
     bytes: R,
     frame: FrameDecoder,
@@ -70,7 +70,7 @@ struct Frames<R> {
 }
 
 impl<R: BufRead> Frames<R> {
-    /// Begins the next frame; answers whether there is one.
+    /// Starts the next frame. Returns false at the end of the file.
     fn begin(&mut self) -> io::Result<bool> {
         while !self.bytes.fill_buf()?.is_empty() {
             match self.frame.reset(&mut self.bytes) {

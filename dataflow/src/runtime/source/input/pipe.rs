@@ -1,5 +1,4 @@
-//! Files that are none: pipes, terminals, what another program writes meanwhile. A thread waits for them, so that the task
-//! need not.
+//! Reads pipes, terminals and other special files on a separate thread, so that the task never blocks on them.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -13,20 +12,21 @@ use encoding_rs::Encoding;
 
 use crate::runtime::spawn::{TaskKind, spawn};
 
-/// How much is read at a time, and how often before anybody takes it.
+/// Bytes per read. At most `PIECES_MAX` pieces are queued for the task.
 const PIECE_BYTES: usize = 64 * 1024;
 const PIECES_MAX: usize = 4;
 
-/// Why a job that began to read a pipe cannot do so again.
+/// The error message for reopening a partly consumed pipe.
 pub(super) const GONE: &str =
     "it is a pipe, and what was read of it is gone: start the program again, or give it a file";
 
-/// Device and inode of each pipe that was opened: a second reader, after a failure, would get the rest and take it for all.
+/// Device and inode of each opened pipe. After a failure, a second reader would mistake the remainder for the whole
+/// input.
 static OPENED: Mutex<BTreeSet<(u64, u64)>> = Mutex::new(BTreeSet::new());
 
-/// The text that comes out of a pipe. `WouldBlock`: there is none at present.
+/// A non-blocking reader of a pipe's text. Returns `WouldBlock` when no text is available.
 pub(super) struct Pipe {
-    /// The last one is empty.
+    /// An empty piece marks the end.
     pieces: Receiver<io::Result<Vec<u8>>>,
     piece: io::Cursor<Vec<u8>>,
     has_ended: bool,
@@ -37,7 +37,7 @@ pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>) -> io::Resu
     if metadata.is_dir() {
         return Err(io::Error::new(io::ErrorKind::IsADirectory, "it is a folder"));
     }
-    // Devices such as a terminal give something new to each reader.
+    // Devices such as terminals give each reader new input, so they may be reopened.
     let is_once = metadata.file_type().is_fifo() || metadata.file_type().is_socket();
     let mut opened = OPENED.lock().unwrap_or_else(PoisonError::into_inner);
     if is_once && !opened.insert((metadata.dev(), metadata.ino())) {
@@ -48,7 +48,7 @@ pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>) -> io::Resu
     let path = path.to_owned();
     spawn(TaskKind::Connection, &name, move || {
         let read = File::open(path).and_then(|file| super::decode(file, encoding)).and_then(|text| pass(text, &sender));
-        // Nobody listens when the task has ended.
+        // Sending fails only if the task has ended.
         read.err().map(|error| sender.send(Err(error)));
     })?;
     Ok(Pipe { pieces, piece: io::Cursor::default(), has_ended: false })

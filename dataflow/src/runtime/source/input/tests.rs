@@ -1,4 +1,4 @@
-//! The same text out of every form that people have it in.
+//! Tests that every supported input form yields the same text.
 
 use std::io::Write;
 
@@ -8,7 +8,7 @@ use super::*;
 
 const TEXT: &str = "Der M\u{fc}ller mahlt\nzwei\n";
 
-/// The text of a file with these bytes.
+/// Writes `bytes` to a file and reads back its decoded text.
 fn read(bytes: &[u8], encoding: Option<&'static Encoding>) -> io::Result<Vec<u8>> {
     let folder = tempfile::tempdir()?;
     let path = folder.path().join("text");
@@ -86,7 +86,7 @@ fn every_packing_is_known_by_its_first_bytes_and_may_have_several_parts() {
     let mut xz = lzma_rust2::XzWriter::new(Vec::new(), lzma_rust2::XzOptions::with_preset(1)).unwrap();
     xz.write_all(text.as_bytes()).unwrap();
     let zstd = ruzstd::encoding::compress_to_vec(text.as_bytes(), ruzstd::encoding::CompressionLevel::Fastest);
-    // A frame that decoders pass over; pzstd begins files with one.
+    // A skippable frame, which pzstd writes at the start of a file.
     let skipped = [b"\x50\x2a\x4d\x18\x03\0\0\0abc".as_slice(), &zstd].concat();
     for packed in [gzip(text.as_bytes()), bzip2.finish().unwrap(), xz.finish().unwrap(), zstd, skipped] {
         assert!(packed.len() < text.len());

@@ -1,21 +1,20 @@
-//! Text in other encodings as UTF-8.
+//! Transcodes other encodings to UTF-8.
 
 use std::io::{self, Read};
 
 use encoding_rs::{Decoder, DecoderResult, Encoding};
 
-/// How many bytes are read at a time.
 const READ_BYTES: usize = 16 * 1024;
 
-/// Stands for what is no text in its encoding. It is no UTF-8 either, so whoever reads the text treats it as he treats that.
+/// Replaces malformed input. The byte is invalid in UTF-8, so readers handle it like any other invalid UTF-8.
 const NO_TEXT: u8 = 0xff;
 
-/// Reads text in some encoding as UTF-8; a mark at its begin overrules the encoding.
+/// A reader that transcodes to UTF-8. A byte order mark overrides the given encoding.
 pub(super) struct Transcoder<R> {
     bytes: R,
     decoder: Decoder,
     raw: Vec<u8>,
-    /// Which bytes of `raw` are not decoded yet.
+    /// `raw[begin..end]` is not yet decoded.
     begin: usize,
     end: usize,
     has_ended: bool,
@@ -31,7 +30,7 @@ impl<R> Transcoder<R> {
 
 impl<R: Read> Read for Transcoder<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        // The decoder writes nothing where it might not have room for one more character.
+        // The decoder makes no progress without space for a full character.
         let Some((spare, room)) = into.split_last_mut().filter(|(_, room)| room.len() >= 4) else {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "there is no room for a character"));
         };
@@ -48,7 +47,7 @@ impl<R: Read> Read for Transcoder<R> {
                 DecoderResult::InputEmpty => self.is_done = self.has_ended,
                 DecoderResult::OutputFull => {}
                 DecoderResult::Malformed(..) => {
-                    // There is always room for it.
+                    // `spare` guarantees space for this byte.
                     *room.get_mut(written).unwrap_or(spare) = NO_TEXT;
                     return Ok(written + 1);
                 }

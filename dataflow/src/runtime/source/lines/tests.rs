@@ -1,4 +1,4 @@
-//! Lines wherever a file is cut, and however they end.
+//! Tests of line reading with every cut position and line ending.
 
 use super::*;
 use std::fs;
@@ -69,7 +69,7 @@ fn a_record_may_have_line_ends_in_quotes_and_one_that_is_not_closed_spoils_no_ot
     let mut lines = Lines::open(&path, 0..31, manner).unwrap();
     lines.next_line().unwrap();
     assert!(matches!(lines.next_line().unwrap(), Line::Complete(line) if line.number == Some(3)));
-    // Nobody looks for the closing quote for ever.
+    // The search for a closing quote is bounded.
     let long = format!("\"{}\nend\n", "x\n".repeat(100));
     fs::write(&path, &long).unwrap();
     assert_eq!(all(&path, 0..long.len() as u64, manner).len(), 102);

@@ -1,4 +1,4 @@
-//! How far event time is in the splits that a sub-task reads, and what those downstream are told of it.
+//! Tracks event time per split and sends the resulting watermarks downstream.
 
 use super::SplitTask;
 use super::open_split::OpenSplit;
@@ -6,16 +6,16 @@ use crate::push::{Push, Stopped};
 use crate::record::{Control, END_OF_TIME, Timestamp};
 use crate::runtime::source::{Source, Times};
 
-/// The name of the state that says how far event time has come.
+/// Name of the state that holds the highest event time reached.
 pub(super) const LATEST_TIME: &str = "$latest-time";
 
 impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
-    /// Whether operators behind it can follow event time split by split: what they get is of one after the other.
+    /// Returns whether splits are read sequentially, which lets downstream operators track event time per split.
     pub(super) fn reads_one_by_one(&self) -> bool {
         self.source.open_splits_max() <= 1
     }
 
-    /// Tells them whether splits wait, when that has changed.
+    /// Tells downstream operators whether splits are waiting, if that has changed.
     pub(super) fn say_waiting(&mut self) -> Result<(), Stopped> {
         let wait = !self.in_order && !self.waiting.borrow().is_settled();
         if !self.reads_one_by_one() || self.said_waiting.replace(wait) == Some(wait) {
@@ -24,7 +24,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         self.target.next.control(Control::SplitsWait(wait))
     }
 
-    /// Nothing more comes from a split.
+    /// Applies a finished split's last watermark and stops tracking the split.
     pub(super) fn close_split(&mut self, mut split: OpenSplit<S::Reader, W::Split>) -> Result<(), Stopped> {
         split.ask(&self.operator);
         self.target.reach(split.unsaid);
@@ -36,12 +36,12 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         Ok(())
     }
 
-    /// Tells the group of a split's source how far the split has come.
+    /// Reports a split's watermark to the source's alignment group.
     pub(super) fn align(&self, split: &mut OpenSplit<S::Reader, W::Split>, seen: bool) {
         if split.member.is_none() {
             return;
         }
-        // Asked here as well: at intervals alone, a split could be far ahead before anybody noticed.
+        // Poll after every read, because a split could run far ahead within one interval.
         split.ask(&self.operator);
         let Some(member) = &split.member else { return };
         if seen {
@@ -50,12 +50,12 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         member.report(self.target.watermarks.of(split.number).max(split.unsaid.unwrap_or(Timestamp::MIN)));
     }
 
-    /// Sends the watermarks that are due, and notices splits from which nothing has come for long.
+    /// Sends periodic watermarks and detects idle splits.
     pub(super) fn on_interval(&mut self, now: Timestamp) -> Result<(), Stopped> {
         let idle_after_ms = self.times.clock().idle_after_ms();
         self.next_interval = now.saturating_add(self.times.clock().interval_ms());
         for split in &mut self.open {
-            // Nor is one idle that is not let read.
+            // A paused split is not idle.
             if std::mem::take(&mut split.seen) || split.is_paused() {
                 split.last_record = now;
             }
@@ -76,7 +76,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         Ok(())
     }
 
-    /// Leaves for the snapshot how far event time has come, where the source follows it.
+    /// Adds the highest event time to the snapshot, if the source assigns timestamps.
     pub(super) fn keep_time(&mut self) {
         if W::ASSIGNS {
             self.ask_all();
@@ -91,7 +91,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         }
     }
 
-    /// No record follows.
+    /// Sends the final watermarks and the end of input.
     pub(super) fn say_end(&mut self) -> Result<(), Stopped> {
         self.ask_all();
         let last = self.target.watermarks.end(self.target.latest);

@@ -1,4 +1,4 @@
-//! What a sub-task knows of a split that it reads.
+//! A sub-task's state for one open split.
 
 use std::rc::Rc;
 
@@ -12,23 +12,23 @@ pub(super) struct OpenSplit<R, C> {
     pub(super) number: u64,
     pub(super) reader: R,
     pub(super) times: C,
-    /// When it said that it may have more; none: it has.
+    /// Time of the next read. `None` means now.
     pub(super) resume_at: Option<Timestamp>,
-    /// Whether a record came since the last look at the clock.
+    /// Whether the split emitted a record in the current watermark interval.
     pub(super) seen: bool,
-    /// When the clock was looked at and a record had come.
+    /// Processing time of the last watermark interval with activity.
     pub(super) last_record: Timestamp,
-    /// Until when it is known to have had nothing: it was read in vain then, or says so. Of the time for which it waits for
-    /// its turn nobody knows.
+    /// Time until which the split is known to have no records, from an empty read or a requested wait. Time spent
+    /// waiting for its turn does not count.
     pub(super) silent_until: Timestamp,
-    /// What it is in the group that its source is in.
+    /// Membership in the source's alignment group, if any.
     pub(super) member: Option<GroupMember>,
-    /// A watermark that the group knows and downstream does not yet.
+    /// A polled watermark not yet sent downstream, which the alignment group may already have.
     pub(super) unsaid: Option<Timestamp>,
 }
 
 impl<R, C> OpenSplit<R, C> {
-    /// Asks how far event time has come in it.
+    /// Polls the split's watermark into `unsaid`.
     pub(super) fn ask<T>(&mut self, operator: &Rc<str>)
     where
         C: SplitTimes<T>,
@@ -37,7 +37,7 @@ impl<R, C> OpenSplit<R, C> {
         self.unsaid = self.unsaid.max(blame(operator, || times.on_interval()));
     }
 
-    /// Whether it has to wait for others of its group.
+    /// Returns whether watermark alignment has paused the split.
     pub(super) fn is_paused(&self) -> bool {
         self.member.as_ref().is_some_and(GroupMember::is_paused)
     }

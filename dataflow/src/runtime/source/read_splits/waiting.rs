@@ -1,4 +1,4 @@
-//! The splits that were handed to a sub-task and are not read yet.
+//! The queue of a sub-task's assigned, unopened splits.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -8,31 +8,31 @@ use crate::push::{Push, Stopped};
 use crate::record::{Control, Timestamp};
 use crate::runtime::exchange::gate::InputTask;
 
-/// Splits that were handed to this sub-task, and whether more are on their way.
+/// Queued splits, and whether more are expected.
 pub(super) struct Waiting<S> {
     pub(super) splits: VecDeque<S>,
-    /// How many of them came over the exchange, each in a batch of its own. They keep their places there until they are
-    /// read: so the enumerator knows of them, and hands further ones to others.
+    /// Number of queued splits that came over the exchange, one per batch. They hold channel capacity until opened, so
+    /// the enumerator assigns further splits to other readers.
     ///
-    /// Invariant: they are the last ones.
+    /// Invariant: they are the last elements of `splits`.
     held: usize,
-    /// What the enumerator said last: whether all splits that there are at present have come.
+    /// Whether the enumerator last reported that all currently known splits are assigned.
     complete: bool,
 }
 
 impl<S> Waiting<S> {
-    /// These wait from the start.
+    /// Creates a queue with the restored splits.
     pub(super) fn new(splits: VecDeque<S>) -> Self {
         Self { splits, held: 0, complete: false }
     }
 
-    /// Whether every split that there is at present has come and was taken from here. That no more come may be known
-    /// while some wait; nobody knows how far back those begin.
+    /// Returns whether all currently known splits have arrived and been opened. A split still in the queue may start at
+    /// any event time.
     pub(super) fn is_settled(&self) -> bool {
         self.complete && self.splits.is_empty()
     }
 
-    /// The split whose turn it is.
+    /// Takes the next split and frees any channel capacity that it holds.
     pub(super) fn pop(&mut self, input: &InputTask) -> Option<S> {
         let split = self.splits.pop_front()?;
         if self.splits.len() < self.held {
@@ -43,7 +43,7 @@ impl<S> Waiting<S> {
     }
 }
 
-/// They are shared between the input that brings them and the task that reads them.
+/// The queue is shared between the input gate and the reading task.
 impl<S> Push<S> for Rc<RefCell<Waiting<S>>> {
     fn push(&mut self, split: S, _time: Timestamp) -> Result<(), Stopped> {
         let mut waiting = self.borrow_mut();

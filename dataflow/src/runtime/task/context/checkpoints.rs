@@ -1,4 +1,4 @@
-//! What a sub-task keeps in checkpoints and starts from, and what it is told of them.
+//! A sub-task's checkpoint operations: reading notifications, collecting state and submitting snapshots.
 
 use std::cell::{Cell, RefCell};
 
@@ -14,14 +14,14 @@ use crate::record::{Data, Timestamp};
 use crate::runtime::checkpoint::{Content, Error, FileText, Message, Notices, StatePart, TaskCheckpoints};
 use crate::state::{Frozen, FrozenState, StateBackend};
 
-/// The name of the state that says what a sub-task has counted, in the operator that begins its chain. Another job counts
-/// anew.
+/// Name of the state that holds a sub-task's counters, in its chain's first operator. A job started from a savepoint
+/// does not restore it.
 pub(in crate::runtime::task) const COUNTERS: &str = "$counters";
 
-/// How the names of states begin that are what was in flight on an edge.
+/// Name prefix of the states that hold an edge's in-flight data.
 pub(in crate::runtime::task) const IN_FLIGHT: &str = "in flight from ";
 
-/// By what an operator's state is found again: its uid.
+/// An operator's uid, which identifies its state on restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OperatorUid(String);
 
@@ -31,23 +31,23 @@ impl OperatorUid {
     }
 }
 
-/// How far a sub-task is with the checkpoints that it has been told of.
+/// A sub-task's checkpoint progress.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// Whether there may be something new.
+    /// Whether there may be unread notifications.
     looked_for: Cell<bool>,
-    /// The newest whose barrier went through the chain.
+    /// Latest checkpoint whose barrier passed through the chain.
     passed: Cell<u64>,
-    /// The newest whose completion was acted upon.
+    /// Latest checkpoint whose completion was handled.
     confirmed: Cell<u64>,
-    /// Whether the sub-task had finished before the checkpoint that it starts from.
+    /// Whether the sub-task had finished before the restored checkpoint.
     had_finished: Cell<bool>,
-    /// What operators have left since the last barrier.
+    /// State that operators have added since the last snapshot.
     parts: RefCell<Vec<StatePart>>,
 }
 
 impl Progress {
-    /// There may be something new.
+    /// Flags that there may be unread notifications.
     pub(super) fn look(&self) {
         self.looked_for.set(true);
     }
@@ -62,46 +62,44 @@ impl TaskContext {
         &self.inner.environment.notices
     }
 
-    /// Whether sources are to end as if they had no more input.
+    /// Returns whether sources should finish as if their input had ended.
     pub(crate) fn is_draining(&self) -> bool {
         self.notices().draining()
     }
 
-    /// Whether operators are to leave their state at barriers.
+    /// Returns whether operators must snapshot their state at barriers.
     pub(crate) fn takes_checkpoints(&self) -> bool {
         self.checkpoints().is_some()
     }
 
-    /// How often records are reflected in state; marks of tests are aligned, too.
+    /// Returns the mode. Without checkpointing it is exactly-once, so barriers injected by tests are aligned too.
     pub(crate) fn checkpointing_mode(&self) -> CheckpointingMode {
         self.checkpoints().map_or(CheckpointingMode::ExactlyOnce, |checkpoints| checkpoints.checkpointing.settings.mode)
     }
 
-    /// The uid of an operator.
     pub(crate) fn operator_uid(&self, operator: OperatorIndex) -> OperatorUid {
         OperatorUid(self.plan().operator_uid(operator).to_owned())
     }
 
-    /// The uid of the operator that begins this sub-task's chain.
+    /// Returns the uid of the chain's first operator.
     pub(crate) fn first_uid(&self) -> OperatorUid {
         let vertex = self.plan().graph.vertex(self.attempt().vertex.vertex);
         let first = vertex.and_then(|vertex| vertex.operators.first());
         OperatorUid(first.map(|operator| operator.uid.clone()).unwrap_or_default())
     }
 
-    /// Whether there may be news of checkpoints; asks once.
+    /// Returns and clears the flag for unread notifications.
     #[inline]
     pub(crate) fn has_checkpoint_news(&self) -> bool {
         self.inner.checkpoints.looked_for.replace(false)
     }
 
-    /// A checkpoint whose barrier this task, which begins the flow, is to send now.
+    /// Returns the latest triggered checkpoint, unless it was aborted or its barrier has passed this task.
     pub(crate) fn wanted_trigger(&self) -> Option<u64> {
         let wanted = self.notices().wanted();
         (wanted > self.inner.checkpoints.passed.get()).then_some(wanted)
     }
 
-    /// Whether snapshots may overtake barriers.
     pub(crate) fn takes_unaligned_checkpoints(&self) -> bool {
         self.checkpoints().is_some_and(|checkpoints| checkpoints.checkpointing.settings.unaligned_after.is_some())
     }
@@ -110,22 +108,22 @@ impl TaskContext {
     pub(crate) fn overtaking_time(&self, checkpoint: u64) -> Option<Timestamp> {
         let after = self.checkpoints()?.checkpointing.settings.unaligned_after?;
         let after = Timestamp::try_from(after.as_millis()).unwrap_or(Timestamp::MAX);
-        // What is in flight belongs to channels, and another job may have others: savepoints have none.
+        // Savepoints are always aligned: in-flight data is tied to channels, which another job may not have.
         (!self.notices().is_savepoint(checkpoint)).then(|| self.processing_time().saturating_add(after))
     }
 
-    /// The newest checkpoint that was completed since this was last asked: sinks are to commit.
+    /// Returns the latest checkpoint completed since the last call, which sinks must commit.
     pub(crate) fn take_completed(&self) -> Option<u64> {
         let completed = self.notices().completed();
         (completed > self.inner.checkpoints.confirmed.replace(completed)).then_some(completed)
     }
 
-    /// The newest checkpoint that came to nothing; 0: none.
+    /// Returns the latest aborted checkpoint, or 0 if there is none.
     pub(crate) fn aborted(&self) -> u64 {
         self.notices().aborted()
     }
 
-    /// Every operator of the chain has acted upon the completion.
+    /// Reports that every operator in the chain has handled the checkpoint's completion.
     pub(crate) fn confirm(&self, checkpoint: u64) {
         if let Some(checkpoints) = self.checkpoints() {
             checkpoints.report(CheckpointReport {
@@ -136,7 +134,7 @@ impl TaskContext {
         }
     }
 
-    /// Leaves a state by key for the snapshot of the barrier that is passing.
+    /// Adds a keyed state to the current barrier's snapshot.
     pub(crate) fn keep_keyed(
         &self,
         id: StateId,
@@ -146,13 +144,13 @@ impl TaskContext {
         self.keep(StatePart { id, types: owned(types), shape: shape.cloned(), content: Content::Keyed(frozen) });
     }
 
-    /// Leaves a value of the whole sub-task for the snapshot of the barrier that is passing, or for its last one.
+    /// Adds a non-keyed value to the current barrier's snapshot, or to the final snapshot.
     pub(crate) fn keep_value<T: Data>(&self, id: StateId, value: T) {
         let content = Content::Value(Box::new(Frozen(value)));
         self.keep(StatePart { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
     }
 
-    /// Leaves a value that names a file of the job, and what the file begins with, for the same.
+    /// Adds a value that names a file of the job, and that file's prefix, to the current snapshot.
     pub(crate) fn keep_file<T: Data>(&self, id: StateId, value: T, text: FileText) {
         let content = Content::File(Box::new(Frozen(value)), text, None);
         self.keep(StatePart { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
@@ -164,13 +162,13 @@ impl TaskContext {
         }
     }
 
-    /// The barrier went through the whole chain: what the operators left is written beside the task.
+    /// Submits the snapshot for background writing, after the barrier has passed through the whole chain.
     pub(crate) fn barrier_passed(&self, checkpoint: u64) {
         let parts = self.begin_snapshot(checkpoint);
         self.leave_snapshot(checkpoint, parts);
     }
 
-    /// Leaves what the sub-task has counted, behind what its operators have left.
+    /// Adds the sub-task's counters to the snapshot, after the operators' state.
     fn keep_counters(&self) {
         if self.takes_checkpoints() {
             let counted = self.plan().counters.so_far(self.attempt());
@@ -180,7 +178,8 @@ impl TaskContext {
         }
     }
 
-    /// The barrier went through the whole chain: what the operators left, for [`leave_snapshot`](Self::leave_snapshot).
+    /// Takes the operators' state for [`leave_snapshot`](Self::leave_snapshot), after the barrier has passed through
+    /// the whole chain.
     pub(crate) fn begin_snapshot(&self, checkpoint: u64) -> Vec<StatePart> {
         self.inner.checkpoints.passed.set(checkpoint);
         self.keep_counters();
@@ -190,7 +189,7 @@ impl TaskContext {
         self.inner.checkpoints.parts.take()
     }
 
-    /// Has a snapshot written beside the task.
+    /// Submits a snapshot to the writer. Declines the checkpoint if the writer's queue is full.
     pub(crate) fn leave_snapshot(&self, checkpoint: u64, parts: Vec<StatePart>) {
         let Some(checkpoints) = self.checkpoints() else { return };
         let message = Message::Snapshot { attempt: self.attempt(), checkpoint: CheckpointId(checkpoint), parts };
@@ -199,7 +198,7 @@ impl TaskContext {
         }
     }
 
-    /// There is no snapshot for this checkpoint.
+    /// Reports that this sub-task cannot provide a snapshot for the checkpoint.
     pub(crate) fn decline(&self, checkpoint: u64, reason: String) {
         if let Some(checkpoints) = self.checkpoints() {
             checkpoints.report(CheckpointReport {
@@ -210,7 +209,7 @@ impl TaskContext {
         }
     }
 
-    /// What the operators left at the end of input, durable: it is the sub-task's part of every later checkpoint.
+    /// Durably writes the final snapshot, which represents this sub-task in every later checkpoint.
     pub(crate) fn last_snapshot(&self) -> Result<SubtaskState, Stopped> {
         let Some(checkpoints) = self.checkpoints() else { return Ok(SubtaskState::default()) };
         self.keep_counters();
@@ -219,15 +218,15 @@ impl TaskContext {
         state.map_err(|error| self.fail(self.failure(error.kind(), None, format!("leave the last snapshot: {error}"))))
     }
 
-    /// The sub-task has ended otherwise than by finishing.
+    /// Tells the writer that the sub-task failed or was cancelled.
     pub(crate) fn leave_checkpoints(&self) {
         if let Some(checkpoints) = self.checkpoints() {
             checkpoints.writer.tell_waiting(Message::Ended(self.attempt()));
         }
     }
 
-    /// The name of what is in flight on an edge to this sub-task: it says where the edge comes from, which outlives
-    /// changes of the program elsewhere.
+    /// Returns the state id for an input edge's in-flight data. The id names the edge's origin, so it survives
+    /// unrelated program changes.
     pub(crate) fn in_flight_state(&self, edge: u32) -> StateId {
         let plan = self.plan();
         let origin = |index: u32| (plan.edge(index).source, plan.port(index));
@@ -239,13 +238,13 @@ impl TaskContext {
         self.first_uid().state(&format!("{IN_FLIGHT}{uid:?}, output {}, edge {number}", port.0))
     }
 
-    /// Records what snapshots need to know of the setup.
+    /// Stores the setup results that snapshots need.
     pub(in crate::runtime::task) fn start(&self, backend: &StateBackend, had_finished: bool) {
         self.inner.backend.get_or_init(|| backend.clone());
         self.inner.checkpoints.had_finished.set(had_finished);
     }
 
-    /// Whether the sub-task had come to the end of its input in the checkpoint that it starts from.
+    /// Returns whether the sub-task had reached the end of input in the restored checkpoint.
     pub(crate) fn had_finished(&self) -> bool {
         self.inner.checkpoints.had_finished.get()
     }

@@ -1,4 +1,4 @@
-//! What was in flight to a sub-task at the checkpoint that it starts from.
+//! Restores a sub-task's in-flight data from an unaligned checkpoint.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::runtime::network::{ChannelId, WireElement};
 use crate::runtime::task::context::IN_FLIGHT;
 
 impl TaskSetup {
-    /// What was in flight goes to the sub-tasks that it was on its way to, or nowhere.
+    /// Checks that in-flight data can reach its original consumers: the edges and parallelism must be unchanged.
     pub(super) fn check_in_flight(&self, restored: &Restored) -> Result<(), Error> {
         let edges = self.context.plan().input_edges(self.context.attempt().vertex.vertex);
         let known: Vec<StateId> = edges.map(|edge| self.context.in_flight_state(edge)).collect();
@@ -27,7 +27,7 @@ impl TaskSetup {
         Ok(())
     }
 
-    /// What was in flight on the channels of an edge of this sub-task.
+    /// Returns an edge's restored in-flight elements, by producer index.
     pub(crate) fn restored_in_flight(
         &self,
         edge: u32,
@@ -47,7 +47,7 @@ impl TaskSetup {
         Ok(channels)
     }
 
-    /// Something was in flight from a sub-task that there is not any more.
+    /// Builds the failure for in-flight data whose producer no longer exists.
     #[cold]
     pub(crate) fn gone_producer(&self, edge: u32, from: u32) -> Failure {
         let state = self.context.in_flight_state(edge);

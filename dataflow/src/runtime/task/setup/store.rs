@@ -13,26 +13,26 @@ use crate::runtime::checkpoint::Error;
 #[cfg(feature = "rocksdb")]
 use crate::state::{RocksStore, StoreFolder};
 
-/// Where the keyed state of a sub-task is.
+/// The location of a sub-task's keyed state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum StatePlace {
-    /// In memory.
+    /// In-memory tables.
     Heap,
-    /// In RocksDB in a folder of its own, with this much memory.
+    /// RocksDB, with a dedicated folder and a memory budget.
     RocksDb { folder: PathBuf, memory_bytes: usize },
 }
 
 impl TaskSetup {
-    /// Whether the sub-task's chain begins with what is distributed by key.
+    /// Returns whether the sub-task has a hash-partitioned input.
     fn is_keyed(&self) -> bool {
         let mut edges = self.context.plan().input_edges(self.context.attempt().vertex.vertex);
         edges.any(|index| self.context.plan().edge(index).partitioning == Partitioning::Hash)
     }
 
-    /// Opens the store of keyed state, if that is to be on disk.
+    /// Opens and restores the store, if the sub-task has keyed state on disk.
     ///
     /// # Errors
-    /// It cannot be opened, or what it starts from cannot be had.
+    /// The store cannot be opened or restored.
     #[cfg(feature = "rocksdb")]
     pub(super) fn open_store(&mut self, place: &StatePlace) -> Result<(), Failure> {
         let StatePlace::RocksDb { folder, memory_bytes } = place else { return Ok(()) };
@@ -48,7 +48,7 @@ impl TaskSetup {
             let fetched = restored.as_ref().map_or(Ok(()), |restored| restored.fetch(store, folder));
             fetched.map_err(|error| self.context.restore_failure(&error))
         };
-        // The one store of the same key groups is gone on with; of others, what belongs here is copied.
+        // Reuse a single store with identical key groups. Otherwise, copy this sub-task's key groups from each store.
         let begin = match earlier.as_slice() {
             [whole] if whole.range == range => {
                 fetch(whole, &folder.database())?;
@@ -69,10 +69,10 @@ impl TaskSetup {
         Ok(())
     }
 
-    /// The same in a program that has no other back-end than the heap.
+    /// Checks that the sub-task needs no store, in a build without RocksDB.
     ///
     /// # Errors
-    /// The job wants another one.
+    /// The job requests RocksDB for a keyed sub-task.
     #[cfg(not(feature = "rocksdb"))]
     pub(super) fn open_store(&mut self, place: &StatePlace) -> Result<(), Failure> {
         match place {
