@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidemill_dataflow::record::Data;
-use tidemill_dataflow::runtime::executor::CollectedRecords;
 use tidemill_dataflow::runtime::sink::read_collected;
 use tidemill_model::execution::Accumulators;
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobResult;
+use tidemill_model::protocol::CollectedRecords;
 
 use crate::error::Error;
 use crate::stream::Collected;

@@ -14,6 +14,7 @@ pub mod key;
 pub mod key_group;
 pub mod log;
 pub mod mutant;
+pub mod protocol;
 pub mod restart;
 pub mod savepoint;
 pub mod slot;

@@ -8,13 +8,9 @@ use bytes::Bytes;
 use crossbeam_channel::{Receiver, RecvError, Sender, bounded, select, tick};
 use crossbeam_utils::sync::WaitGroup;
 use sha2::{Digest, Sha256};
-use tidemill_coordinator::engine::leader::{
-    AddressedCommand, FinalizationKind, FinalizationReport, Report, TaskManagerCommand, TaskManagerHello,
-    TaskManagerMessage,
-};
 use tidemill_coordinator::runtime::leader::{LeaderHandle, SessionInbox};
 use tidemill_dataflow::flow::Flow;
-use tidemill_dataflow::runtime::executor::{CollectedRecords, Executor, ExecutorEvent, Progress};
+use tidemill_dataflow::runtime::executor::Executor;
 use tidemill_dataflow::runtime::network::NoNetwork;
 use tidemill_model::checkpoint::CheckpointCommand;
 use tidemill_model::execution::{
@@ -22,6 +18,10 @@ use tidemill_model::execution::{
 };
 use tidemill_model::id::{AttemptNumber, BlobId, ExecutionAttemptId, JobId, TaskManagerId, TaskManagerName};
 use tidemill_model::job::{JobSettings, JobSpec};
+use tidemill_model::protocol::{
+    AddressedCommand, CollectedRecords, ExecutorEvent, FinalizationKind, FinalizationReport, Progress, Report,
+    TaskManagerCommand, TaskManagerHello, TaskManagerMessage,
+};
 use tidemill_model::slot::SlotOffer;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};

@@ -21,6 +21,7 @@ use tidemill_model::execution::{
 };
 use tidemill_model::id::{AttemptNumber, ExecutionVertexId, JobId, TaskManagerId, TaskManagerName};
 use tidemill_model::job::JobSettings;
+use tidemill_model::protocol::ExecutorEvent;
 use tidemill_model::slot::SlotId;
 use uuid::Uuid;
 
@@ -29,7 +30,6 @@ use self::output::{Place, Reached, Report};
 use crate::flow::Flow;
 use crate::record::{Control, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::clock::ProcessingClock;
-use crate::runtime::event::ExecutorEvent;
 use crate::runtime::executor::Executor;
 use crate::runtime::network::NoNetwork;
 

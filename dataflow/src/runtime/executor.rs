@@ -16,6 +16,7 @@ use tidemill_model::execution::{AttemptReport, ExecutionState, Failure, FailureK
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, JobId, TaskManagerId};
 use tidemill_model::job::StateBackend;
 use tidemill_model::key_group::KeyGroupRange;
+use tidemill_model::protocol::{CollectedRecords, ExecutorEvent};
 use tidemill_model::savepoint::SavepointRestore;
 use tidemill_storage::LocalCopy;
 
@@ -28,12 +29,10 @@ use crate::runtime::counter::on_behalf_of;
 use crate::runtime::mailbox::{Mail, TaskWaker};
 use crate::runtime::network::Network;
 use crate::runtime::network::wiring::Wiring;
-pub use crate::runtime::progress::{Progress, ProgressWatch};
+pub use crate::runtime::progress::ProgressWatch;
 use crate::runtime::spawn::{TaskKind, spawn};
 use crate::runtime::task::{TaskEnvironment, TaskResources};
 use crate::runtime::watermark_group::{AlignedSubtask, SharedGroup};
-
-pub use crate::runtime::event::{CollectedRecords, ExecutorEvent};
 
 /// Capacity of a task's mailbox. It can be small, because one pending cancellation suffices.
 const MAILBOX_CAPACITY: usize = 4;

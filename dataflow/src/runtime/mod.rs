@@ -6,7 +6,6 @@ pub(crate) mod async_pool;
 pub(crate) mod checkpoint;
 pub mod clock;
 pub mod counter;
-pub(crate) mod event;
 pub mod exchange;
 pub mod executor;
 pub(crate) mod mailbox;

@@ -3,14 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// An executor's record counts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Progress {
-    /// Records that sources emitted.
-    pub records_in: u64,
-    /// Records that sinks received.
-    pub records_out: u64,
-}
+use tidemill_model::protocol::Progress;
 
 /// A view of an executor's progress that never blocks on a task.
 #[derive(Debug, Clone, Default)]

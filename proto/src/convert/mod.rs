@@ -6,12 +6,14 @@
 mod checkpoint;
 mod error;
 mod execution;
+mod executor;
 mod id;
 mod job;
 mod job_graph;
 mod log;
 mod settings;
 mod status;
+mod task_manager;
 
 pub use error::Error;
 pub use execution::{finalization_from_pb, finalization_to_pb};
@@ -20,6 +22,7 @@ pub use id::{
     uuid_bytes,
 };
 pub use status::{error_detail, status};
+pub use task_manager::{command_to_pb, hello_from_pb, hello_to_pb, welcome_to_pb};
 
 /// The value of a field that every sender sets.
 fn required<T>(value: Option<T>, field: &'static str) -> Result<T, Error> {

@@ -2,14 +2,11 @@
 
 use std::sync::Arc;
 
-use tidemill_model::checkpoint::{CheckpointCommand, CheckpointReport};
-use tidemill_model::execution::{AttemptReport, Failure, Finalization, JobDeployment};
 use tidemill_model::id::{AttemptNumber, BlobId, ClusterId, ExecutionAttemptId, JobId};
 use tidemill_model::job::JobSpec;
+use tidemill_model::protocol::{CollectedRecords, ExecutorCommand, TaskManagerMessage};
 
-use super::event::Collected;
-use super::executor_lifecycle::ExecutorId;
-use super::executor_lifecycle::GenerationId;
+use super::executor_lifecycle::{ExecutorId, GenerationId};
 use super::memory_limit::MemoryLimit;
 
 /// What the runtime needs to start one executor.
@@ -27,71 +24,6 @@ pub struct ExecutorStart {
     pub memory_limit: Option<MemoryLimit>,
     /// The cluster, as the leader named it.
     pub cluster: ClusterId,
-}
-
-/// What an executor is told.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ExecutorCommand {
-    /// Run these.
-    Deploy(JobDeployment),
-    /// Stop these.
-    Cancel(Vec<ExecutionAttemptId>),
-    /// Publish or drop staged output.
-    Finalize(Finalization),
-    /// Take part in a checkpoint.
-    Checkpoint(CheckpointCommand),
-}
-
-/// An executor process, for the leader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ExecutorReport {
-    /// Whose attempts it runs.
-    pub generation: GenerationId,
-    /// Its process.
-    pub process_id: u32,
-}
-
-/// What became of a finalization.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FinalizationOutcome {
-    /// The job.
-    pub job: JobId,
-    /// What was asked for.
-    pub finalization: Finalization,
-    /// Why it failed, when it did.
-    pub failure: Option<Failure>,
-}
-
-/// What is here, of all jobs or of one.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Report {
-    /// Attempts that it runs, and ended ones that are not yet acknowledged.
-    pub attempts: Vec<AttemptReport>,
-    /// Its executors.
-    pub executors: Vec<ExecutorReport>,
-    /// Finalizations that have an outcome.
-    pub finalized: Vec<FinalizationOutcome>,
-    /// Every job of which anything is kept, be it only a folder.
-    pub hosted: Vec<JobId>,
-    /// Acknowledged checkpoints of which no leader has said what became of them.
-    pub checkpoints: Vec<CheckpointReport>,
-}
-
-/// What the leader is told.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outbound {
-    /// Everything, once a session.
-    Report(Report),
-    /// Everything of one job, when the leader asks.
-    JobReport(JobId, Report),
-    /// One attempt has changed.
-    Attempt(AttemptReport),
-    /// One executor has started.
-    Executor(ExecutorReport),
-    /// One finalization has an outcome.
-    Finalized(FinalizationOutcome),
-    /// What became of a checkpoint at one attempt.
-    Checkpoint(CheckpointReport),
 }
 
 /// Everything that the runtime can be asked to do.
@@ -117,13 +49,13 @@ pub enum Action {
         executor: ExecutorId,
     },
     /// Tell the leader.
-    SendToCoordinator(Outbound),
+    SendToCoordinator(TaskManagerMessage),
     /// Store what an attempt gathered as blobs, and say when that is done.
     StoreCollected {
         /// Which attempt.
         attempt: ExecutionAttemptId,
         /// What it gathered.
-        collected: Vec<Collected>,
+        collected: Vec<CollectedRecords>,
     },
     /// Remove one generation's folder: its process is gone, the job goes on.
     RemoveGenerationFiles {
@@ -145,7 +77,7 @@ pub enum Action {
         /// Why.
         reason: String,
     },
-    /// A directive was refused: log it.
+    /// A command was refused: log it.
     Refuse {
         /// Why.
         reason: String,

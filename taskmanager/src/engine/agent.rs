@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use tidemill_model::id::{BlobId, ClusterId, ExecutionAttemptId, JobId, LeaderEpoch, TaskManagerId};
 use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::protocol::{AddressedCommand, ExecutorProcess, Progress, Report, TaskManagerMessage};
 use tidemill_model::slot::SlotOffer;
 use tidemill_model::time::Instant;
 
-use super::action::{Action, ExecutorReport, Outbound, Report};
-use super::event::{Event, Progress};
-use super::executor_lifecycle::ExecutorId;
-use super::executor_lifecycle::GenerationId;
+use super::action::Action;
+use super::event::Event;
+use super::executor_lifecycle::{ExecutorId, GenerationId};
 use super::fence::{Fence, FenceOutcome};
 use super::generation::Generation;
 use super::hosted_job::HostedJob;
@@ -139,13 +139,14 @@ impl Agent {
     pub(super) fn report_of(&self, wanted: impl Fn(JobId) -> bool) -> Report {
         let generations = || self.generations().filter(|generation| wanted(generation.name().job));
         let executor = |generation: &Generation| {
-            let report = |process_id| ExecutorReport { generation: generation.name(), process_id };
+            let report =
+                |process_id| ExecutorProcess { job: generation.job(), attempt: generation.name().attempt, process_id };
             generation.phase.process_id().map(report)
         };
         Report {
             attempts: generations().flat_map(Generation::attempt_reports).collect(),
             executors: generations().filter_map(executor).collect(),
-            finalized: generations().filter_map(Generation::outcome).cloned().collect(),
+            finalized: generations().filter_map(Generation::outcome).collect(),
             hosted: self.jobs.keys().copied().filter(|job| wanted(*job)).collect(),
             checkpoints: generations().flat_map(Generation::unconfirmed).collect(),
         }
@@ -159,9 +160,9 @@ impl Agent {
             Event::Welcomed { epoch, task_manager, cluster } => {
                 self.welcomed(epoch, task_manager, cluster, &mut outbox);
             }
-            Event::Directed { epoch, task_manager, directive } => {
+            Event::Commanded(AddressedCommand { epoch, task_manager, command }) => {
                 if self.lawful(epoch, task_manager, &mut outbox) {
-                    self.directed(now, directive, &mut outbox);
+                    self.directed(now, command, &mut outbox);
                 }
             }
             // A leader that was refused was no contact: losing it leaves the orphan timer where it is.
@@ -187,28 +188,7 @@ impl Agent {
             }
             Event::ExecutorStarted { executor, process_id } => self.started(executor, process_id, &mut outbox),
             Event::ExecutorStartFailed { executor, failure } => self.ended(executor, &failure, &mut outbox),
-            Event::ExecutorReady { executor, fingerprint } => self.ready(executor, fingerprint, &mut outbox),
-            Event::ExecutorRefused { executor, failure } => self.give_up(executor, &failure, &mut outbox),
-            Event::AttemptChanged { executor, change } => {
-                if let Some(generation) = self.served_by(executor) {
-                    generation.attempt_changed(change, &mut outbox);
-                }
-            }
-            Event::ExecutorFinalized { executor, step, failure } => {
-                if let Some(generation) = self.served_by(executor) {
-                    generation.finalized(step, failure, &mut outbox);
-                }
-            }
-            Event::CheckpointReported { executor, report } => {
-                if let Some(generation) = self.served_by(executor) {
-                    generation.checkpoint_reported(report, &mut outbox);
-                }
-            }
-            Event::Progressed { executor, progress } => {
-                if let Some(generation) = self.served_by(executor) {
-                    generation.progress = progress;
-                }
-            }
+            Event::ExecutorSent { executor, message } => self.received(executor, message, &mut outbox),
             Event::ExecutorExited { executor, exit } => self.exited(executor, &exit, &mut outbox),
             Event::Tick => self.tick(now, &mut outbox),
             Event::Shutdown => self.end_all("the task manager was shut down", &mut outbox),
@@ -280,7 +260,7 @@ impl Agent {
         self.cluster = Some(cluster);
         self.contact = Contact::Connected;
         outbox.connect();
-        outbox.tell(Outbound::Report(self.report()));
+        outbox.tell(TaskManagerMessage::Report(self.report()));
     }
 
     fn tick(&mut self, now: Instant, outbox: &mut Outbox) {

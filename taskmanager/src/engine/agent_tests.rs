@@ -10,7 +10,6 @@ mod generations;
 mod leadership;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use expect_test::{Expect, expect};
@@ -25,6 +24,9 @@ use tidemill_model::id::{
 };
 use tidemill_model::job::{ArtifactProgram, JobSettings, JobSpec, Program};
 use tidemill_model::job_graph::{Fingerprint, JobGraph, JobVertex, OperatorDescriptor, SlotSharingGroup};
+use tidemill_model::protocol::{
+    AddressedCommand, CollectedRecords, ExecutorEvent, ExecutorMessage, FinalizationKind, Report, TaskManagerCommand,
+};
 use tidemill_model::slot::{SlotId, SlotOffer};
 use tidemill_model::time::{Instant, Timestamp};
 use uuid::Uuid;
@@ -133,32 +135,32 @@ impl Bench {
         let mut text = self.step(Event::ArtifactReady { artifact: ARTIFACT });
         let process_id = 100 + u32::try_from(executor.0).expect("small");
         text += &self.step(Event::ExecutorStarted { executor, process_id });
-        text + &self.step(Event::ExecutorReady { executor, fingerprint: spec().fingerprint() })
+        text + &self.step(Event::ExecutorSent { executor, message: ExecutorMessage::Ready(spec().fingerprint()) })
     }
 
     fn step(&mut self, event: Event) -> String {
         self.agent.step(self.now, event).iter().map(|action| format!("{action}\n")).collect()
     }
 
-    fn directed(&mut self, directive: Directive) -> String {
-        self.step(Event::Directed { epoch: LeaderEpoch(5), task_manager: HERE, directive })
+    fn directed(&mut self, command: TaskManagerCommand) -> String {
+        self.step(Event::Commanded(AddressedCommand { epoch: LeaderEpoch(5), task_manager: HERE, command }))
     }
 
     fn deploy(&mut self, attempt: u32, subtasks: &[u32]) -> String {
         let deployment = deployment(attempt, subtasks);
-        self.directed(Directive::Deploy { spec: Box::new(spec()), deployment })
+        self.directed(TaskManagerCommand::Deploy { spec: Box::new(spec()), deployment })
     }
 
     fn cancel(&mut self, attempt: u32) -> String {
-        self.directed(Directive::Cancel { attempts: vec![id(0, attempt), id(1, attempt)] })
+        self.directed(TaskManagerCommand::Cancel { attempts: vec![id(0, attempt), id(1, attempt)] })
     }
 
     fn finalize(&mut self, finalization: Finalization) -> String {
-        self.directed(Directive::Finalize { spec: Box::new(spec()), finalization })
+        self.directed(TaskManagerCommand::Finalize { spec: Box::new(spec()), finalization })
     }
 
     fn release(&mut self) -> String {
-        self.directed(Directive::Release { job: JOB })
+        self.directed(TaskManagerCommand::Release { job: JOB })
     }
 
     fn change(&mut self, executor: ExecutorId, subtask: u32, attempt: u32, state: ExecutionState) -> String {
@@ -171,10 +173,13 @@ impl Bench {
         subtask: u32,
         attempt: u32,
         state: ExecutionState,
-        collected: Vec<Collected>,
+        collected: Vec<CollectedRecords>,
     ) -> String {
         let report = AttemptReport { attempt: id(subtask, attempt), state };
-        self.step(Event::AttemptChanged { executor, change: AttemptChange { report, collected } })
+        self.step(Event::ExecutorSent {
+            executor,
+            message: ExecutorMessage::Task(ExecutorEvent::Attempt { report, collected }),
+        })
     }
 
     fn exit(&mut self, executor: ExecutorId, status: ExitStatus) -> String {

@@ -2,10 +2,11 @@
 
 use tidemill_model::checkpoint::{CheckpointAction, CheckpointCommand, CheckpointOutcome, CheckpointReport};
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId};
+use tidemill_model::protocol::{ExecutorCommand, TaskManagerMessage};
 
-use super::action::{Action, ExecutorCommand, Outbound};
+use super::action::Action;
 use super::agent::Agent;
-use super::directives::by_generation;
+use super::commands::by_generation;
 use super::generation::Generation;
 use super::outbox::Outbox;
 
@@ -45,7 +46,7 @@ impl Agent {
 
 fn decline(command: &CheckpointCommand, reason: &str, outbox: &mut Outbox) {
     for report in command.declined(reason) {
-        outbox.tell(Outbound::Checkpoint(report));
+        outbox.tell(TaskManagerMessage::Checkpoint(report));
     }
 }
 
@@ -64,7 +65,7 @@ impl Generation {
                 self.acknowledged.remove(oldest);
             }
         }
-        outbox.tell(Outbound::Checkpoint(report));
+        outbox.tell(TaskManagerMessage::Checkpoint(report));
     }
 
     /// A leader knows of these acknowledgements: it has completed or aborted that checkpoint, or a later one.

@@ -1,24 +1,12 @@
 //! Everything that can happen to a task manager.
 
 use std::fmt;
-use std::sync::Arc;
 
-use tidemill_model::checkpoint::{CheckpointCommand, CheckpointReport};
-use tidemill_model::execution::{AttemptReport, CollectedPart, Failure, Finalization, JobDeployment};
-use tidemill_model::id::{BlobId, ClusterId, ExecutionAttemptId, JobId, LeaderEpoch, SubtaskIndex, TaskManagerId};
-use tidemill_model::job::JobSpec;
-use tidemill_model::job_graph::Fingerprint;
+use tidemill_model::execution::{CollectedPart, Failure};
+use tidemill_model::id::{BlobId, ClusterId, ExecutionAttemptId, LeaderEpoch, TaskManagerId};
+use tidemill_model::protocol::{AddressedCommand, ExecutorMessage};
 
 use super::executor_lifecycle::ExecutorId;
-
-/// Records that sources emitted and sinks took, so far.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Progress {
-    /// Emitted by sources.
-    pub records_in: u64,
-    /// Taken by sinks.
-    pub records_out: u64,
-}
 
 /// How a process ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,93 +60,6 @@ fn signal_name(signal: i32) -> Option<&'static str> {
     })
 }
 
-/// What a `collect()` sub-task gathered, before it is a blob.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Collected {
-    /// Which of the program's `collect()` calls, from 0.
-    pub collect_index: u32,
-    /// Which sub-task of the sink.
-    pub subtask: SubtaskIndex,
-    /// The encoded records.
-    pub records: Arc<[u8]>,
-}
-
-impl fmt::Debug for Collected {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "collect {}[{}]: {} bytes", self.collect_index, self.subtask, self.records.len())
-    }
-}
-
-/// What a leader wants.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Directive {
-    /// Run these attempts.
-    Deploy {
-        /// The job, so that no question remains before its executor starts.
-        spec: Box<JobSpec>,
-        /// What to run, and the whole schedule.
-        deployment: JobDeployment,
-    },
-    /// Stop these attempts.
-    Cancel {
-        /// Which.
-        attempts: Vec<ExecutionAttemptId>,
-    },
-    /// The terminal states of these attempts are applied: forget them.
-    Acknowledge {
-        /// Which.
-        attempts: Vec<ExecutionAttemptId>,
-    },
-    /// Publish or drop what the job's sinks have staged.
-    Finalize {
-        /// The job.
-        spec: Box<JobSpec>,
-        /// Which of both.
-        finalization: Finalization,
-    },
-    /// The job has ended: nothing of it may remain.
-    Release {
-        /// Which job.
-        job: JobId,
-    },
-    /// Take part in a checkpoint.
-    Checkpoint(CheckpointCommand),
-    /// Say again what is here of this job.
-    ReportJob {
-        /// Which job.
-        job: JobId,
-    },
-}
-
-/// Which step an executor says that it has done.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FinalizationStep {
-    /// Publishing.
-    Commit,
-    /// Dropping.
-    Abort,
-}
-
-impl FinalizationStep {
-    /// The step that a finalization asks for.
-    #[must_use]
-    pub fn of(finalization: &Finalization) -> Self {
-        match finalization {
-            Finalization::Commit { .. } => Self::Commit,
-            Finalization::Abort { .. } => Self::Abort,
-        }
-    }
-}
-
-/// What an executor says of one attempt.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AttemptChange {
-    /// The attempt and its state there.
-    pub report: AttemptReport,
-    /// What it gathered, when it has finished.
-    pub collected: Vec<Collected>,
-}
-
 /// Everything that can happen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
@@ -172,14 +73,7 @@ pub enum Event {
         cluster: ClusterId,
     },
     /// A leader wants something.
-    Directed {
-        /// The epoch that decided it.
-        epoch: LeaderEpoch,
-        /// The incarnation it is meant for.
-        task_manager: TaskManagerId,
-        /// What it wants.
-        directive: Directive,
-    },
+    Commanded(AddressedCommand),
     /// The stream to the leader has ended.
     SessionLost,
     /// An artifact lies in the cache.
@@ -208,49 +102,9 @@ pub enum Event {
         /// Why.
         failure: Failure,
     },
-    /// An executor has built its graph.
-    ExecutorReady {
-        /// Which.
+    ExecutorSent {
         executor: ExecutorId,
-        /// The graph's fingerprint.
-        fingerprint: Fingerprint,
-    },
-    /// The program cannot be an executor of its job.
-    ExecutorRefused {
-        /// Which.
-        executor: ExecutorId,
-        /// Why.
-        failure: Failure,
-    },
-    /// An attempt has changed.
-    AttemptChanged {
-        /// Who says so.
-        executor: ExecutorId,
-        /// How.
-        change: AttemptChange,
-    },
-    /// An executor has published or dropped its job's staged output, or failed to.
-    ExecutorFinalized {
-        /// Which.
-        executor: ExecutorId,
-        /// What it did.
-        step: FinalizationStep,
-        /// Why it could not.
-        failure: Option<Failure>,
-    },
-    /// An executor says what became of a checkpoint at one of its attempts.
-    CheckpointReported {
-        /// Which.
-        executor: ExecutorId,
-        /// What.
-        report: CheckpointReport,
-    },
-    /// An executor has counted on.
-    Progressed {
-        /// Which.
-        executor: ExecutorId,
-        /// How far.
-        progress: Progress,
+        message: ExecutorMessage,
     },
     /// An executor's process has ended and its whole process group with it.
     ExecutorExited {

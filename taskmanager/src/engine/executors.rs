@@ -7,18 +7,37 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::{BlobId, JobId};
 use tidemill_model::job::StateBackend;
 use tidemill_model::job_graph::Fingerprint;
+use tidemill_model::protocol::{ExecutorEvent, ExecutorMessage, ExecutorProcess, TaskManagerMessage};
 use tidemill_model::time::Instant;
 
-use super::action::{Action, ExecutorReport, ExecutorStart, Outbound};
+use super::action::{Action, ExecutorStart};
 use super::agent::Agent;
 use super::event::ExecutorExit;
-use super::executor_lifecycle::GenerationId;
-use super::executor_lifecycle::{ExecutorId, ExecutorPhase};
+use super::executor_lifecycle::{ExecutorId, ExecutorPhase, GenerationId};
 use super::generation::Generation;
 use super::memory_limit::MemoryLimit;
 use super::outbox::Outbox;
 
 impl Agent {
+    /// Handles an executor's message. An executor that serves no generation any more is ignored.
+    pub(super) fn received(&mut self, executor: ExecutorId, message: ExecutorMessage, outbox: &mut Outbox) {
+        match (message, self.served_by(executor)) {
+            (ExecutorMessage::Ready(fingerprint), _) => self.ready(executor, fingerprint, outbox),
+            (ExecutorMessage::Refused(failure), _) => self.give_up(executor, &failure, outbox),
+            (_, None) => {}
+            (ExecutorMessage::Task(ExecutorEvent::Attempt { report, collected }), Some(generation)) => {
+                generation.attempt_changed(report, collected, outbox)
+            }
+            (ExecutorMessage::Task(ExecutorEvent::Checkpoint(report)), Some(generation)) => {
+                generation.checkpoint_reported(report, outbox)
+            }
+            (ExecutorMessage::Finalized { kind, failure }, Some(generation)) => {
+                generation.finalized(kind, failure, outbox)
+            }
+            (ExecutorMessage::Progress(progress), Some(generation)) => generation.progress = progress,
+        }
+    }
+
     /// Ends whatever works for a generation that was taken out.
     pub(super) fn end(&mut self, generation: &Generation, outbox: &mut Outbox) {
         for attempt in generation.storing() {
@@ -98,7 +117,11 @@ impl Agent {
     pub(super) fn started(&mut self, executor: ExecutorId, process_id: u32, outbox: &mut Outbox) {
         if let Some(generation) = self.served_by(executor) {
             generation.phase = ExecutorPhase::WaitingReady { executor, process_id };
-            outbox.tell(Outbound::Executor(ExecutorReport { generation: generation.name(), process_id }));
+            outbox.tell(TaskManagerMessage::Executor(ExecutorProcess {
+                job: generation.job(),
+                attempt: generation.name().attempt,
+                process_id,
+            }));
         }
     }
 

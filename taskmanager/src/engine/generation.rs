@@ -11,12 +11,12 @@ use tidemill_model::execution::{
 };
 use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionAttemptId, ExecutionVertexId, JobId};
 use tidemill_model::job::JobSpec;
+use tidemill_model::protocol::{CollectedRecords, ExecutorCommand, Progress};
 use tidemill_model::time::Instant;
 
 pub(crate) use self::finalization::FinalizationWish;
 use self::finalization::HostedFinalization;
-use super::action::{Action, ExecutorCommand};
-use super::event::{AttemptChange, Collected, Progress};
+use super::action::Action;
 use super::executor_lifecycle::{ExecutorId, ExecutorPhase, GenerationId};
 use super::hosted_attempt::{AttemptState, HostedAttempt};
 use super::memory_limit::MemoryLimit;
@@ -63,7 +63,7 @@ impl Generation {
         GenerationId { job: self.job(), attempt: self.attempt }
     }
 
-    fn job(&self) -> JobId {
+    pub(crate) fn job(&self) -> JobId {
         self.spec.id
     }
 
@@ -237,8 +237,13 @@ impl Generation {
     }
 
     /// The executor says how an attempt stands.
-    pub(crate) fn attempt_changed(&mut self, change: AttemptChange, outbox: &mut Outbox) {
-        let AttemptChange { report: AttemptReport { attempt: id, state }, collected } = change;
+    pub(crate) fn attempt_changed(
+        &mut self,
+        report: AttemptReport,
+        collected: Vec<CollectedRecords>,
+        outbox: &mut Outbox,
+    ) {
+        let AttemptReport { attempt: id, state } = report;
         if id != self.id(id.vertex) {
             return;
         }
@@ -274,7 +279,7 @@ impl Generation {
         }
     }
 
-    fn store(attempt: ExecutionAttemptId, collected: Vec<Collected>, outbox: &mut Outbox) {
+    fn store(attempt: ExecutionAttemptId, collected: Vec<CollectedRecords>, outbox: &mut Outbox) {
         outbox.push(Action::StoreCollected { attempt, collected });
     }
 

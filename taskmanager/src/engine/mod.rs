@@ -8,7 +8,7 @@ mod admission;
 mod agent;
 mod artifact_cache;
 mod checkpoints;
-mod directives;
+mod commands;
 mod event;
 mod executor_lifecycle;
 mod executors;
@@ -23,11 +23,11 @@ mod outbox;
 #[cfg(test)]
 mod agent_tests;
 
-pub use action::{Action, ExecutorCommand, ExecutorReport, ExecutorStart, FinalizationOutcome, Outbound, Report};
+pub use action::{Action, ExecutorStart};
 pub use admission::{Admission, Handshake};
 pub use agent::{Agent, GenerationOverview, Settings};
 pub use artifact_cache::CachedArtifact;
-pub use event::{AttemptChange, Collected, Directive, Event, ExecutorExit, ExitStatus, FinalizationStep, Progress};
+pub use event::{Event, ExecutorExit, ExitStatus};
 pub use executor_lifecycle::{ExecutorId, ExecutorPhase, GenerationId};
 pub use fence::{Fence, FenceOutcome};
 pub use kept_logs::{KeptLogs, LogLimits};

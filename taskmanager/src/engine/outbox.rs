@@ -2,8 +2,9 @@
 
 use tidemill_model::execution::{AttemptReport, ExecutionState};
 use tidemill_model::id::ExecutionAttemptId;
+use tidemill_model::protocol::TaskManagerMessage;
 
-use super::action::{Action, Outbound};
+use super::action::Action;
 
 /// Collects actions; what is meant for a leader is left out while there is none, since the next report says it all.
 #[derive(Debug)]
@@ -21,14 +22,14 @@ impl Outbox {
         self.actions.push(action);
     }
 
-    pub(crate) fn tell(&mut self, outbound: Outbound) {
+    pub(crate) fn tell(&mut self, outbound: TaskManagerMessage) {
         if self.connected {
             self.actions.push(Action::SendToCoordinator(outbound));
         }
     }
 
     pub(crate) fn report(&mut self, attempt: ExecutionAttemptId, state: ExecutionState) {
-        self.tell(Outbound::Attempt(AttemptReport { attempt, state }));
+        self.tell(TaskManagerMessage::Attempt(AttemptReport { attempt, state }));
     }
 
     pub(crate) fn refuse(&mut self, reason: String) {

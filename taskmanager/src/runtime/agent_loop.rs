@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tidemill_model::execution::{ExecutionState, TerminalState};
 use tidemill_model::id::{ClusterId, ExecutionAttemptId, JobId, LeaderEpoch};
+use tidemill_model::protocol::{ExecutorEvent, ExecutorMessage, Progress};
 use tidemill_proto::pb;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
@@ -22,10 +23,8 @@ use super::metrics::Metrics;
 use super::process::Spawner;
 use super::spawn::{TaskKind, spawn};
 use super::witness::Witness;
-use super::{clock, collected, wire};
-use crate::engine::{
-    Action, Admission, Agent, Event, ExecutorId, GenerationId, GenerationOverview, Handshake, Progress,
-};
+use super::{clock, collected};
+use crate::engine::{Action, Admission, Agent, Event, ExecutorId, GenerationId, GenerationOverview, Handshake};
 
 /// How often the engine looks at its timers, which are all longer than seconds.
 const TICK: Duration = Duration::from_millis(100);
@@ -210,8 +209,8 @@ impl AgentLoop {
         if let Event::ArtifactFailed { failure, .. } | Event::ExecutorStartFailed { failure, .. } = event {
             warn!("cannot run a job here: {failure}");
         }
-        if let Event::AttemptChanged { change, .. } = event
-            && let ExecutionState::Terminal(TerminalState::Failed(failure)) = &change.report.state
+        if let Event::ExecutorSent { message: ExecutorMessage::Task(ExecutorEvent::Attempt { report, .. }), .. } = event
+            && let ExecutionState::Terminal(TerminalState::Failed(failure)) = &report.state
         {
             self.metrics.fail_attempt(failure.kind);
         }
@@ -279,7 +278,7 @@ impl AgentLoop {
             }
             Action::SendToCoordinator(outbound) => {
                 if let Some(session) = &self.session
-                    && let Err(error) = session.outbound.try_send(wire::outbound(outbound))
+                    && let Err(error) = session.outbound.try_send(outbound.into())
                 {
                     warn!("send to the leader: {error}; the next session's report will say it");
                     self.session = None;

@@ -7,13 +7,14 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use tidemill_model::execution::{CollectedPart, Failure, FailureKind};
 use tidemill_model::id::{BlobId, ExecutionAttemptId};
+use tidemill_model::protocol::CollectedRecords;
 use tidemill_proto::{convert, pb};
 use tokio_stream::StreamExt;
 use tracing::warn;
 
 use super::backoff::Backoff;
 use super::coordinators::Coordinators;
-use crate::engine::{Collected, Event};
+use crate::engine::Event;
 
 /// The size of the pieces in which a blob travels: far below any message limit.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -24,11 +25,11 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Stores all parts, however long that takes, unless one is refused; aborted when nobody waits for them any more.
 pub(crate) async fn store(
     attempt: ExecutionAttemptId,
-    collected: Vec<Collected>,
+    collected: Vec<CollectedRecords>,
     coordinators: Arc<Coordinators>,
 ) -> Event {
     let mut parts = Vec::with_capacity(collected.len());
-    for Collected { collect_index, subtask, records } in collected {
+    for CollectedRecords { collect_index, subtask, records } in collected {
         let records = Bytes::from_owner(records);
         let blob = hash(records.clone()).await;
         if let Err(message) = put(blob, &records, &coordinators).await {

@@ -4,8 +4,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidemill_proto::pb;
+use tidemill_model::id::AttemptNumber;
 use tidemill_proto::pb::data_handshake_answer::Answer;
+use tidemill_proto::{convert, pb};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -14,9 +15,13 @@ use tracing::{debug, warn};
 
 use super::agent_loop::{Input, Ruling};
 use super::executor::Connection;
+use super::frame;
 use super::metrics::{Metrics, RefusalReason};
 use super::spawn::{TaskKind, spawn};
-use super::{frame, wire};
+use crate::engine::Handshake;
+
+/// The version of the handshake and of what follows it on a data connection.
+const DATA_PROTOCOL_VERSION: u32 = 1;
 
 /// How many connections may be in their handshake: more than a cluster has task managers, each dials once a job.
 const PENDING_LIMIT: usize = 256;
@@ -62,9 +67,9 @@ async fn receive(mut socket: TcpStream, inbox: &mpsc::Sender<Input>, metrics: &M
         return Ok(());
     };
     let version = handshake.protocol_version;
-    if version != wire::DATA_PROTOCOL_VERSION {
+    if version != DATA_PROTOCOL_VERSION {
         metrics.refuse_connection(RefusalReason::Version);
-        let here = wire::DATA_PROTOCOL_VERSION;
+        let here = DATA_PROTOCOL_VERSION;
         let reason = format!("protocol version {version}, this release speaks {here}");
         warn!("refuse data connection: {reason}");
         return last_words(socket, Answer::Refused, &reason).await;
@@ -90,7 +95,7 @@ async fn receive(mut socket: TcpStream, inbox: &mpsc::Sender<Input>, metrics: &M
 }
 
 async fn rule(handshake: &pb::DataHandshake, inbox: &mpsc::Sender<Input>) -> Ruling {
-    let handshake = match wire::handshake(handshake) {
+    let handshake = match decode_handshake(handshake) {
         Ok(handshake) => handshake,
         Err(error) => return Ruling::Refused(error.to_string()),
     };
@@ -111,4 +116,14 @@ async fn last_words(mut socket: TcpStream, answer: Answer, reason: &str) -> io::
     // It may have left by now.
     let _ = socket.shutdown().await;
     Ok(())
+}
+
+/// A data connection's claim.
+fn decode_handshake(handshake: &pb::DataHandshake) -> Result<Handshake, convert::Error> {
+    Ok(Handshake {
+        cluster: convert::cluster_id(&handshake.cluster_id, "DataHandshake.cluster_id")?,
+        job: convert::job_id(&handshake.job, "DataHandshake.job")?,
+        attempt: AttemptNumber(handshake.attempt),
+        to: convert::task_manager_id(&handshake.to_task_manager, "DataHandshake.to_task_manager")?,
+    })
 }

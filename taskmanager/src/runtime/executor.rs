@@ -10,6 +10,7 @@ use bytes::Bytes;
 use prost::Message;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
 use tidemill_model::execution::{Failure, FailureKind};
+use tidemill_model::protocol::{ExecutorCommand, ExecutorMessage};
 use tidemill_proto::pb;
 use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
@@ -20,8 +21,8 @@ use tracing::warn;
 use super::agent_loop::Input;
 use super::process::{Process, Spawned, Spawner};
 use super::spawn::{TaskKind, spawn};
-use super::{frame, process, wire};
-use crate::engine::{Event, ExecutorCommand, ExecutorId, ExecutorStart};
+use super::{frame, process};
+use crate::engine::{Event, ExecutorId, ExecutorStart};
 
 /// Commands that may wait for an executor: a handful a job, so a full queue means that it does not read.
 const COMMAND_CAPACITY: usize = 256;
@@ -143,7 +144,7 @@ async fn write_commands(mut writer: OwnedWriteHalf, unsent: Bytes, mut commands:
     let write = async {
         writer.write_all(&unsent).await?;
         while let Some(command) = commands.recv().await {
-            writer.write_all(&frame::encode(&wire::executor_command(command))?).await?;
+            writer.write_all(&frame::encode(&pb::ExecutorCommand::from(command))?).await?;
         }
         io::Result::Ok(())
     };
@@ -156,20 +157,20 @@ async fn read_events(executor: ExecutorId, mut reader: OwnedReadHalf, inbox: mps
     loop {
         let event = match frame::read::<pb::ExecutorEvent>(&mut reader, frame::CONTROL_LIMIT).await {
             Ok(None) => return,
-            Ok(Some(event)) => wire::executor_event(executor, event).map_err(|error| error.to_string()),
+            Ok(Some(event)) => ExecutorMessage::try_from(event).map_err(|error| error.to_string()),
             // Killed in the middle of a frame: the exit says more.
             Err(error) if error.kind() != io::ErrorKind::InvalidData => return,
             Err(error) => Err(error.to_string()),
         };
-        let (event, good) = match event {
-            Ok(event) => (event, true),
+        let (message, good) = match event {
+            Ok(message) => (message, true),
             Err(error) => {
                 let failure =
                     lost(format!("read event of the executor: {error}; was the artifact built for another release?"));
-                (Event::ExecutorRefused { executor, failure }, false)
+                (ExecutorMessage::Refused(failure), false)
             }
         };
-        if inbox.send(Input::Event(event)).await.is_err() || !good {
+        if inbox.send(Input::Event(Event::ExecutorSent { executor, message })).await.is_err() || !good {
             return;
         }
     }

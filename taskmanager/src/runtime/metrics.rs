@@ -153,8 +153,9 @@ fn by_kind(kind: FailureKind) -> Labels {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::{GenerationId, GenerationOverview, Progress};
+    use crate::engine::{GenerationId, GenerationOverview};
     use tidemill_model::id::{AttemptNumber, JobId};
+    use tidemill_model::protocol::Progress;
 
     #[test]
     fn the_metrics_show_slots_executors_and_each_jobs_records() {

@@ -21,7 +21,6 @@ mod process;
 mod session;
 mod spawn;
 mod task_manager;
-mod wire;
 mod witness;
 
 pub use directory::Error as DirectoryError;

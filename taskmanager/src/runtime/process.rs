@@ -20,15 +20,17 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::TaskManagerId;
 use tidemill_model::job::Program;
 use tidemill_model::log::LogStream;
+use tidemill_model::protocol::ExecutorLaunch;
+use tidemill_proto::pb;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::oneshot;
 
 use super::directory::Directory;
+use super::frame;
 use super::log_files::LogFiles;
 use super::logs::{Logs, OpenLogs};
 use super::memory_watch::MemoryWatch;
-use super::{frame, wire};
 use crate::engine::{ExecutorExit, ExecutorStart, ExitStatus, GenerationId};
 
 /// The first bytes on descriptor 3: they tell a program that it is an executor.
@@ -159,7 +161,17 @@ fn write_first_frames(
     task_manager: TaskManagerId,
     folders: (&Path, Option<&Path>),
 ) -> io::Result<Bytes> {
-    let frame = frame::encode(&wire::executor_start(start, task_manager, folders))?;
+    let (folder, local_state) = folders;
+    let launch = ExecutorLaunch {
+        spec: start.spec.as_ref().clone(),
+        cluster: start.cluster,
+        task_manager,
+        memory_bytes: start.memory_bytes,
+        memory_limit_bytes: start.memory_limit.map(|limit| limit.bytes),
+        local_state: local_state.map(Path::to_owned),
+        folder: folder.to_owned(),
+    };
+    let frame = frame::encode(&pb::ExecutorCommand::from(launch))?;
     let mut bytes = BytesMut::with_capacity(MAGIC.len() + frame.len());
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(&frame);

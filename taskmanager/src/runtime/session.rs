@@ -9,9 +9,9 @@ use tidemill_model::config::{
     Configuration, TASKMANAGER_REGISTRATION_INITIAL_BACKOFF, TASKMANAGER_REGISTRATION_MAX_BACKOFF,
 };
 use tidemill_model::id::LeaderEpoch;
+use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand, TaskManagerHello, TaskManagerMessage};
 use tidemill_proto::pb::coordinator_message::Message as FromLeader;
 use tidemill_proto::pb::task_manager_client::TaskManagerClient;
-use tidemill_proto::pb::task_manager_message::Message as ToLeader;
 use tidemill_proto::{convert, pb};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep_until, timeout};
@@ -26,7 +26,7 @@ use super::backoff::Backoff;
 use super::coordinators::Coordinators;
 use super::logs::Logs;
 use super::metrics::Metrics;
-use super::{clock, log_service, wire};
+use super::{clock, log_service};
 use crate::engine::Event;
 
 /// Messages that may wait for the leader; a leader that lets more pile up is left, and the next report says it all.
@@ -59,7 +59,7 @@ enum Error {
 pub(crate) struct Sessions {
     pub(crate) coordinators: Arc<Coordinators>,
     /// What this incarnation says of itself; fence and cluster are filled in for each session.
-    pub(crate) hello: pb::Hello,
+    pub(crate) hello: TaskManagerHello,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) inbox: mpsc::Sender<Input>,
     pub(crate) metrics: Arc<Metrics>,
@@ -155,7 +155,7 @@ impl Sessions {
             }
             Ok(Err(error)) => error,
             Ok(Ok(session)) => {
-                let id = self.hello.task_manager_id.clone();
+                let id = convert::uuid_bytes(self.hello.location.id.0);
                 let logs = log_service::serve(session.client.clone(), id, Arc::clone(&self.logs));
                 let end = tokio::select! {
                     biased;
@@ -187,10 +187,8 @@ impl Sessions {
         let mut client = self.coordinators.session(&address).await.map_err(|error| connect(innermost(&error)))?;
         let (outbound, queue) = mpsc::channel(OUTBOUND_CAPACITY);
         let status = self.status.borrow().clone();
-        let mut hello = self.hello.clone();
-        hello.fence = status.fence.0;
-        hello.cluster_id = status.cluster.map(|cluster| convert::uuid_bytes(cluster.0)).unwrap_or_default();
-        let hello = pb::TaskManagerMessage { message: Some(ToLeader::Hello(hello)) };
+        let hello =
+            convert::hello_to_pb(TaskManagerHello { fence: status.fence, ..self.hello.clone() }, status.cluster);
         FailPoint::TaskManagerRegisterPre.check().map_err(|error| connect(error.to_string()))?;
         outbound.send(hello).await.map_err(|_| broken("the stream closed at once"))?;
         let mut inbound = client.session(ReceiverStream::new(queue)).await.map_err(refused)?.into_inner();
@@ -201,7 +199,9 @@ impl Sessions {
         };
         let epoch = LeaderEpoch(first.epoch);
         let named = convert::task_manager_id(&first.task_manager_id, "CoordinatorMessage.task_manager_id");
-        let both = named.and_then(|task_manager| Ok((task_manager, wire::welcome_cluster(&welcome)?)));
+        let both = named.and_then(|task_manager| {
+            Ok((task_manager, convert::cluster_id(&welcome.cluster_id, "Welcome.cluster_id")?))
+        });
         let (task_manager, cluster) = both.map_err(|error| broken(&error.to_string()))?;
         let (dropped, drop_signal) = oneshot::channel();
         let handle = SessionHandle { outbound: outbound.clone(), _dropped: dropped };
@@ -277,33 +277,21 @@ impl Session {
 }
 
 fn heartbeat(sequence: u64, status: &Status) -> pb::TaskManagerMessage {
-    let progress = status.progress().into_iter().map(|(job, progress)| pb::JobProgress {
-        job: convert::uuid_bytes(job.0),
-        records_in: progress.records_in,
-        records_out: progress.records_out,
-    });
-    let beat = pb::Heartbeat { sequence, progress: progress.collect() };
-    pb::TaskManagerMessage { message: Some(ToLeader::Heartbeat(beat)) }
+    let progress =
+        status.progress().into_iter().map(|(job, progress)| (job, progress.records_in, progress.records_out));
+    TaskManagerMessage::Heartbeat { sequence, progress: progress.collect() }.into()
 }
 
 /// Hands a leader's wish to the agent; one that cannot be read is left out, as it could not be read again either.
 async fn receive(message: pb::CoordinatorMessage, sessions: &Sessions) {
-    if let Some(FromLeader::Heartbeat(answer)) = message.message {
-        sessions.avoided.send_replace(answer.avoided);
-        return;
-    }
-    match directed(message) {
-        Ok(Some(event)) => {
-            let _agent_ended = sessions.inbox.send(Input::Event(event)).await;
+    match AddressedCommand::try_from(message) {
+        Ok(AddressedCommand { command: TaskManagerCommand::HeartbeatAnswer { avoided, .. }, .. }) => {
+            sessions.avoided.send_replace(avoided);
         }
-        Ok(None) => {}
+        Ok(AddressedCommand { command: TaskManagerCommand::Welcome, .. }) => {}
+        Ok(command) => {
+            let _agent_ended = sessions.inbox.send(Input::Event(Event::Commanded(command))).await;
+        }
         Err(error) => warn!("read message of the leader: {error}"),
     }
-}
-
-fn directed(message: pb::CoordinatorMessage) -> Result<Option<Event>, convert::Error> {
-    let epoch = LeaderEpoch(message.epoch);
-    let task_manager = convert::task_manager_id(&message.task_manager_id, "CoordinatorMessage.task_manager_id")?;
-    let directive = message.message.map(wire::directive).transpose()?.flatten();
-    Ok(directive.map(|directive| Event::Directed { epoch, task_manager, directive }))
 }

@@ -6,7 +6,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tidemill_event_log::EventLog;
 use tidemill_model::config::{
     Configuration, EVENTS_DIR, EXECUTION_STATE_RECOVERY_FROM_LOCAL, TASK_CANCELLATION_TIMEOUT,
@@ -15,10 +14,10 @@ use tidemill_model::config::{
     TASKMANAGER_NUMBER_OF_TASK_SLOTS, TASKMANAGER_ORPHAN_TIMEOUT, TASKMANAGER_RESOURCE_ID, bare_host, with_port,
 };
 use tidemill_model::event::EventRole;
-use tidemill_model::id::{TaskManagerId, TaskManagerName};
+use tidemill_model::execution::TaskManagerLocation;
+use tidemill_model::id::{LeaderEpoch, TaskManagerId, TaskManagerName};
+use tidemill_model::protocol::TaskManagerHello;
 use tidemill_model::slot::SlotOffer;
-use tidemill_proto::version::PROTOCOL_VERSION;
-use tidemill_proto::{convert, pb};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tracing::error;
@@ -194,17 +193,17 @@ impl TaskManager {
         self.http_address
     }
 
-    fn hello(&self) -> pb::Hello {
-        pb::Hello {
-            cluster_id: Bytes::new(),
-            task_manager_id: convert::uuid_bytes(self.settings.task_manager.0),
-            name: self.name.0.clone(),
+    fn hello(&self) -> TaskManagerHello {
+        let location = TaskManagerLocation {
+            id: self.settings.task_manager,
+            name: self.name.clone(),
             data_address: self.data_address.clone(),
-            slots: self.settings.offer.count,
-            slot_memory_bytes: self.settings.offer.memory_bytes,
+        };
+        TaskManagerHello {
+            location,
+            slots: self.settings.offer,
             process_id: std::process::id(),
-            fence: 0,
-            protocol_version: PROTOCOL_VERSION,
+            fence: LeaderEpoch(0),
             reports_jobs: true,
         }
     }

@@ -10,8 +10,11 @@ use tidemill_model::id::{
     AttemptNumber, CheckpointId, ExecutionAttemptId, JobId, JobVertexId, LeaderEpoch, TaskManagerId,
 };
 use tidemill_model::job_graph::JobVertex;
+use tidemill_model::protocol::{
+    AddressedCommand, ExecutorEvent, ExecutorMessage, FinalizationKind, FinalizationReport, TaskManagerCommand,
+};
 
-use crate::engine::{Action, Agent, Directive, Event, FinalizationOutcome};
+use crate::engine::{Action, Agent, Event};
 
 /// Sees each event of the agent before and after it.
 pub(crate) struct Witness {
@@ -28,7 +31,7 @@ pub(crate) struct Witness {
 /// An event that may be worth a line, before the agent has seen it.
 pub(crate) enum Seen {
     Welcome(EventCall),
-    Directive(EventCall, Vec<Written>),
+    Command(EventCall, Vec<Written>),
     Checkpoint(CheckpointReport),
     /// Something that may start or end attempts.
     Other,
@@ -48,31 +51,30 @@ impl Witness {
             Event::Welcomed { epoch, task_manager, .. } => {
                 Some(Seen::Welcome(self.call("welcome", *epoch, *task_manager, None, None)))
             }
-            Event::Directed { epoch, task_manager, directive } => {
-                let (kind, job, attempt) = describe(directive);
+            Event::Commanded(AddressedCommand { epoch, task_manager, command }) => {
+                let (kind, job, attempt) = describe(command);
                 let mut call = self.call(kind, *epoch, *task_manager, job, attempt);
-                if let Directive::Checkpoint(command) = directive {
+                if let TaskManagerCommand::Checkpoint(command) = command {
                     call.ckpt = Some(command.checkpoint.0);
                 }
-                self.learn(directive);
-                Some(Seen::Directive(call, restores(directive)))
+                self.learn(command);
+                Some(Seen::Command(call, restores(command)))
             }
-            Event::CheckpointReported { report, .. } => Some(Seen::Checkpoint(report.clone())),
-            Event::AttemptChanged { .. }
-            | Event::CollectedStored { .. }
+            Event::ExecutorSent { message, .. } => match message {
+                ExecutorMessage::Task(ExecutorEvent::Checkpoint(report)) => Some(Seen::Checkpoint(report.clone())),
+                ExecutorMessage::Task(ExecutorEvent::Attempt { .. })
+                | ExecutorMessage::Refused(_)
+                | ExecutorMessage::Finalized { .. } => Some(Seen::Other),
+                ExecutorMessage::Ready(_) | ExecutorMessage::Progress(_) => None,
+            },
+            Event::CollectedStored { .. }
             | Event::CollectedRefused { .. }
             | Event::ExecutorStartFailed { .. }
-            | Event::ExecutorRefused { .. }
             | Event::ExecutorExited { .. }
             | Event::ArtifactFailed { .. }
-            | Event::ExecutorFinalized { .. }
             | Event::Shutdown
             | Event::Tick => Some(Seen::Other),
-            Event::SessionLost
-            | Event::ArtifactReady { .. }
-            | Event::ExecutorStarted { .. }
-            | Event::ExecutorReady { .. }
-            | Event::Progressed { .. } => None,
+            Event::SessionLost | Event::ArtifactReady { .. } | Event::ExecutorStarted { .. } => None,
         }
     }
 
@@ -87,7 +89,7 @@ impl Witness {
                     self.events.write(|| Written::TmRegister { leader_term: term, task_manager });
                 }
             }
-            Seen::Directive(call, restores) => {
+            Seen::Command(call, restores) => {
                 if self.judge(call, actions, agent.fence()) {
                     restores.into_iter().for_each(|restore| self.events.write(|| restore));
                 }
@@ -110,20 +112,22 @@ impl Witness {
     }
 
     /// Which vertices of a job end its flow.
-    fn learn(&mut self, directive: &Directive) {
-        match directive {
-            Directive::Deploy { spec, .. } => {
+    fn learn(&mut self, command: &TaskManagerCommand) {
+        match command {
+            TaskManagerCommand::Deploy { spec, .. } => {
                 let graph = &spec.graph;
                 let ends = |vertex: &&JobVertex| graph.edges.iter().all(|edge| edge.source != vertex.id);
                 let ends = graph.vertices.iter().filter(ends);
                 self.sinks.extend(ends.map(|vertex| (spec.id, vertex.id)));
             }
-            Directive::Release { job } => self.sinks.retain(|(of, _)| of != job),
-            Directive::Cancel { .. }
-            | Directive::Acknowledge { .. }
-            | Directive::Finalize { .. }
-            | Directive::Checkpoint(_)
-            | Directive::ReportJob { .. } => {}
+            TaskManagerCommand::Release { job } => self.sinks.retain(|(of, _)| of != job),
+            TaskManagerCommand::Cancel { .. }
+            | TaskManagerCommand::Acknowledge { .. }
+            | TaskManagerCommand::Finalize { .. }
+            | TaskManagerCommand::Checkpoint(_)
+            | TaskManagerCommand::ReportJob { .. }
+            | TaskManagerCommand::Welcome
+            | TaskManagerCommand::HeartbeatAnswer { .. } => {}
         }
     }
 
@@ -206,11 +210,9 @@ impl Witness {
         self.compare_published(&report.finalized);
     }
 
-    fn compare_published(&mut self, finalized: &[FinalizationOutcome]) {
-        let published = |outcome: &&FinalizationOutcome| match &outcome.finalization {
-            Finalization::Commit { .. } => outcome.failure.is_none(),
-            Finalization::Abort { .. } => false,
-        };
+    fn compare_published(&mut self, finalized: &[FinalizationReport]) {
+        let published =
+            |outcome: &&FinalizationReport| outcome.kind == FinalizationKind::Commit && outcome.failure.is_none();
         let now: BTreeSet<JobId> = finalized.iter().filter(published).map(|outcome| outcome.job).collect();
         for &job in now.difference(&self.published) {
             self.events.write(|| Written::SinkCommit { job, subtask: None, ckpt: None, files: Vec::new() });
@@ -220,8 +222,8 @@ impl Witness {
 }
 
 /// What attempts that are to be deployed start from.
-fn restores(directive: &Directive) -> Vec<Written> {
-    let Directive::Deploy { deployment, .. } = directive else { return Vec::new() };
+fn restores(command: &TaskManagerCommand) -> Vec<Written> {
+    let TaskManagerCommand::Deploy { deployment, .. } = command else { return Vec::new() };
     let Some(restore) = &deployment.restore else { return Vec::new() };
     let of = |attempt: &ExecutionAttemptId| {
         let state_sha = restore.states.get(&attempt.vertex).map(state_sha);
@@ -238,29 +240,31 @@ fn ending(state: &TerminalState) -> String {
     }
 }
 
-fn describe(directive: &Directive) -> (&'static str, Option<JobId>, Option<AttemptNumber>) {
+fn describe(command: &TaskManagerCommand) -> (&'static str, Option<JobId>, Option<AttemptNumber>) {
     let common = |attempts: &[ExecutionAttemptId]| {
         let first = attempts.first();
         let number = first.map(|id| id.attempt).filter(|number| attempts.iter().all(|id| id.attempt == *number));
         (first.map(|id| id.job), number)
     };
-    match directive {
-        Directive::Deploy { spec, deployment } => ("deploy", Some(spec.id), common(&deployment.start).1),
-        Directive::Cancel { attempts } => {
+    match command {
+        TaskManagerCommand::Deploy { spec, deployment } => ("deploy", Some(spec.id), common(&deployment.start).1),
+        TaskManagerCommand::Cancel { attempts } => {
             let (job, number) = common(attempts);
             ("cancel", job, number)
         }
-        Directive::Acknowledge { attempts } => {
+        TaskManagerCommand::Acknowledge { attempts } => {
             let (job, number) = common(attempts);
             ("acknowledge", job, number)
         }
-        Directive::Finalize { spec, finalization } => match finalization {
+        TaskManagerCommand::Finalize { spec, finalization } => match finalization {
             Finalization::Commit { attempts, .. } => ("commit", Some(spec.id), attempts.values().max().copied()),
             Finalization::Abort { .. } => ("abort", Some(spec.id), None),
         },
-        Directive::Release { job } => ("release", Some(*job), None),
-        Directive::ReportJob { job } => ("report job", Some(*job), None),
-        Directive::Checkpoint(command) => {
+        TaskManagerCommand::Welcome => ("welcome", None, None),
+        TaskManagerCommand::HeartbeatAnswer { .. } => ("heartbeat answer", None, None),
+        TaskManagerCommand::Release { job } => ("release", Some(*job), None),
+        TaskManagerCommand::ReportJob { job } => ("report job", Some(*job), None),
+        TaskManagerCommand::Checkpoint(command) => {
             let (job, number) = common(&command.attempts);
             let kind = match command.action {
                 CheckpointAction::Trigger(_) => "trigger checkpoint",

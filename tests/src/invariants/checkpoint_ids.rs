@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use tidemill_coordinator::engine::leader::TaskManagerCommand;
 use tidemill_coordinator::engine::replicated::Response;
 use tidemill_model::checkpoint::CheckpointAction;
 use tidemill_model::id::{CheckpointId, JobId, LeaderEpoch};
+use tidemill_model::protocol::TaskManagerCommand;
 
 use super::milestone::Milestone;
 use crate::sim::fact::Fact;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use tidemill_coordinator::engine::leader::TaskManagerCommand;
 use tidemill_coordinator::engine::replicated::{ClusterState, CommandBody, JobState, Response};
 use tidemill_model::checkpoint::{CheckpointAction, CheckpointCommand};
 use tidemill_model::execution::Finalization;
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId, JobId, TaskManagerId};
 use tidemill_model::job::JobStatus;
+use tidemill_model::protocol::TaskManagerCommand;
 
 use crate::sim::fact::Fact;
 

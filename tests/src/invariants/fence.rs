@@ -67,7 +67,7 @@ impl Fence {
         {
             return Err(Violation::ReportedFirst { task_manager: *task_manager, epoch: *epoch, fence: *fence });
         }
-        let Fact::Directed { task_manager, addressee, epoch, before, after, directive, refused } = fact else {
+        let Fact::Directed { task_manager, addressee, epoch, before, after, command, refused } = fact else {
             return Ok(());
         };
         let task_manager = *task_manager;
@@ -78,7 +78,7 @@ impl Fence {
         if *refused {
             return Ok(());
         }
-        let command = || directive.map_or_else(|| "Welcome".to_owned(), |directive| format!("{directive:.60?}"));
+        let command = || command.map_or_else(|| "Welcome".to_owned(), |command| format!("{command:.60?}"));
         if addressee != task_manager {
             return Err(Violation::NotAddressed { task_manager, addressee, command: command() });
         }

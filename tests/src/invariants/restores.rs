@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidemill_coordinator::engine::leader::TaskManagerCommand;
 use tidemill_coordinator::engine::replicated::Response;
 use tidemill_model::checkpoint::StateHandle;
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId, JobId};
+use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::savepoint::description;
 
 use super::milestone::Milestone;

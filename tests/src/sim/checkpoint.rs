@@ -10,6 +10,7 @@ use tidemill_model::checkpoint::{
 use tidemill_model::execution::Failure;
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId};
 use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::protocol::{ExecutorEvent, ExecutorMessage};
 use tidemill_taskmanager::engine::{Event as AgentEvent, ExecutorId};
 
 use super::executor::io_failure;
@@ -60,7 +61,11 @@ impl World {
         outcome: CheckpointOutcome,
     ) {
         let report = CheckpointReport { attempt, checkpoint, outcome };
-        self.say(place, executor, AgentEvent::CheckpointReported { executor, report });
+        self.say(
+            place,
+            executor,
+            AgentEvent::ExecutorSent { executor, message: ExecutorMessage::Task(ExecutorEvent::Checkpoint(report)) },
+        );
     }
 
     /// Sources take their snapshot at once; sinks when the barriers come.

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use tidemill_coordinator::engine::leader::{AddressedCommand, TaskManagerCommand};
+use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand};
 
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::event::{Actor, ConnectionId, Downward, Event, Mail, Upward};

@@ -3,11 +3,10 @@
 use std::cmp::Ordering;
 use std::rc::Rc;
 
-use tidemill_coordinator::engine::leader::{
-    AddressedCommand, JobMasterEvent, ResourceManagerEvent, TaskManagerCommand, TaskManagerHello, TaskManagerMessage,
-};
+use tidemill_coordinator::engine::leader::{JobMasterEvent, ResourceManagerEvent};
 use tidemill_coordinator::engine::replicated::{Command, Garbage};
 use tidemill_model::id::{CheckpointId, JobId, LeaderEpoch, TaskManagerId};
+use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand, TaskManagerHello, TaskManagerMessage};
 use tidemill_taskmanager::engine::{self as agent, ExecutorId};
 
 use super::client::{Reply, Request};

@@ -11,10 +11,8 @@ use tidemill_model::execution::{
 };
 use tidemill_model::id::{ExecutionAttemptId, ExecutionVertexId, JobId};
 use tidemill_model::job::JobSpec;
-use tidemill_taskmanager::engine::{
-    AttemptChange, Event as AgentEvent, ExecutorCommand, ExecutorExit, ExecutorId, ExecutorStart, ExitStatus,
-    FinalizationStep,
-};
+use tidemill_model::protocol::{ExecutorCommand, ExecutorEvent, ExecutorMessage, FinalizationKind};
+use tidemill_taskmanager::engine::{Event as AgentEvent, ExecutorExit, ExecutorId, ExecutorStart, ExitStatus};
 
 use super::clock::{MILLISECOND, Time};
 use super::event::{Event, ExecutorTimer};
@@ -88,8 +86,8 @@ impl World {
         attempt: ExecutionAttemptId,
         state: ExecutionState,
     ) {
-        let change = AttemptChange { report: AttemptReport { attempt, state }, collected: Vec::new() };
-        self.say(place, executor, AgentEvent::AttemptChanged { executor, change });
+        let change = ExecutorEvent::Attempt { report: AttemptReport { attempt, state }, collected: Vec::new() };
+        self.say(place, executor, AgentEvent::ExecutorSent { executor, message: ExecutorMessage::Task(change) });
     }
 
     pub(crate) fn tell_executor(&mut self, place: usize, executor: ExecutorId, command: ExecutorCommand) {
@@ -127,7 +125,11 @@ impl World {
             ExecutorTimer::Ready => {
                 let Some(process) = self.executor(place, executor) else { return };
                 let fingerprint = process.spec.fingerprint();
-                self.say(place, executor, AgentEvent::ExecutorReady { executor, fingerprint });
+                self.say(
+                    place,
+                    executor,
+                    AgentEvent::ExecutorSent { executor, message: ExecutorMessage::Ready(fingerprint) },
+                );
             }
             ExecutorTimer::Step => self.step_tasks(place, executor),
             ExecutorTimer::Obey => self.obey(place, executor),
@@ -258,7 +260,7 @@ impl World {
     fn finalize(&mut self, place: usize, executor: ExecutorId, finalization: Finalization) {
         let Some(process) = self.executor(place, executor) else { return };
         let spec = Arc::clone(&process.spec);
-        let step = FinalizationStep::of(&finalization);
+        let step = FinalizationKind::of(&finalization);
         let failure = if self.nemesis.active && self.plan.profile == Profile::Everything && self.random.chance(60) {
             Some(io_failure("the disk is full"))
         } else if self.now < self.storage.away_until {
@@ -279,7 +281,11 @@ impl World {
                 }
             }
         };
-        self.say(place, executor, AgentEvent::ExecutorFinalized { executor, step, failure });
+        self.say(
+            place,
+            executor,
+            AgentEvent::ExecutorSent { executor, message: ExecutorMessage::Finalized { kind: step, failure } },
+        );
     }
 
     fn publish(&mut self, job: JobId, attempts: Vec<ExecutionAttemptId>) -> Option<Failure> {

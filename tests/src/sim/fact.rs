@@ -1,12 +1,11 @@
 //! What can be observed of a simulated cluster: the invariants and the totals see this and nothing else.
 
-use tidemill_coordinator::engine::leader::TaskManagerCommand;
 use tidemill_coordinator::engine::replicated::{ClusterState, Command, Response};
 use tidemill_model::checkpoint::AbortReason;
 use tidemill_model::execution::ExecutionState;
 use tidemill_model::id::{ExecutionAttemptId, JobId, LeaderEpoch, NodeId, TaskManagerId};
 use tidemill_model::job::JobStatus;
-use tidemill_taskmanager::engine::Directive;
+use tidemill_model::protocol::TaskManagerCommand;
 
 /// One observation.
 #[derive(Debug)]
@@ -46,7 +45,7 @@ pub enum Fact<'a> {
         /// What the leader's replica has applied.
         state: &'a ClusterState,
     },
-    /// A welcome or directive has reached an agent.
+    /// A welcome or command has reached an agent.
     Directed {
         /// Who got it.
         task_manager: TaskManagerId,
@@ -59,7 +58,7 @@ pub enum Fact<'a> {
         /// And after.
         after: LeaderEpoch,
         /// What it was; none: a welcome.
-        directive: Option<&'a Directive>,
+        command: Option<&'a TaskManagerCommand>,
         /// Whether the agent refused it.
         refused: bool,
     },

@@ -2,11 +2,11 @@
 //! sessions, probed ports.
 
 use tidemill_coordinator::engine::leader::{
-    AddressedCommand, CheckpointNote, JobMasterEvent, ResourceManagerAction, ResourceManagerEvent, SessionId,
-    StorageAnswer, TaskManagerCommand,
+    CheckpointNote, JobMasterEvent, ResourceManagerAction, ResourceManagerEvent, SessionId, StorageAnswer,
 };
 use tidemill_coordinator::engine::replicated::{CommandBody, Garbage, JobState};
 use tidemill_model::id::{JobId, LeaderEpoch, TaskManagerId};
+use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand};
 
 use super::clock::{MILLISECOND, Time};
 use super::coordinator::Proposer;

@@ -2,7 +2,7 @@
 //!
 //! This imitates `taskmanager/src/runtime/session.rs`.
 
-use tidemill_coordinator::engine::leader::{AddressedCommand, TaskManagerCommand, TaskManagerMessage};
+use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand, TaskManagerMessage};
 
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::connection::Connection;

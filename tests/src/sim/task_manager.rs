@@ -4,17 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use tidemill_coordinator::engine::leader::{
-    AddressedCommand, ExecutorProcess, FinalizationKind, FinalizationReport, Report, TaskManagerCommand,
-    TaskManagerHello, TaskManagerMessage,
-};
-use tidemill_model::execution::{Finalization, TaskManagerLocation};
+use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::{ClusterId, LeaderEpoch, TaskManagerId, TaskManagerName};
-use tidemill_model::slot::SlotOffer;
-use tidemill_taskmanager::engine::{
-    Action, Agent, Directive, Event as AgentEvent, ExecutorId, ExecutorReport, FinalizationOutcome, FinalizationStep,
-    Outbound, Settings,
+use tidemill_model::protocol::{
+    AddressedCommand, FinalizationKind, FinalizationReport, TaskManagerCommand, TaskManagerHello, TaskManagerMessage,
 };
+use tidemill_model::slot::SlotOffer;
+use tidemill_taskmanager::engine::{Action, Agent, Event as AgentEvent, ExecutorId, Settings};
 use uuid::Uuid;
 
 use super::clock::{MILLISECOND, Time};
@@ -135,12 +131,12 @@ impl World {
         let actions = self.places[place].agent.step(now, event);
         let refused = actions.iter().any(|action| matches!(action, Action::DropSession { .. }));
         let after = self.places[place].agent.fence();
-        self.note(&Fact::Directed { task_manager: id, addressee: to, epoch, before, after, directive: None, refused });
-        if actions.iter().any(|action| matches!(action, Action::SendToCoordinator(Outbound::Report(_)))) {
+        self.note(&Fact::Directed { task_manager: id, addressee: to, epoch, before, after, command: None, refused });
+        if actions.iter().any(|action| matches!(action, Action::SendToCoordinator(TaskManagerMessage::Report(_)))) {
             self.note(&Fact::Reported { task_manager: id, epoch, fence: after });
         }
         for action in &actions {
-            let Action::SendToCoordinator(Outbound::Report(report)) = action else { continue };
+            let Action::SendToCoordinator(TaskManagerMessage::Report(report)) = action else { continue };
             for told in &report.attempts {
                 self.note(&Fact::Told { attempt: told.attempt, state: &told.state });
             }
@@ -159,16 +155,18 @@ impl World {
         to: TaskManagerId,
         command: TaskManagerCommand,
     ) {
-        let Some(directive) = directive(command) else { return };
+        if matches!(command, TaskManagerCommand::Welcome | TaskManagerCommand::HeartbeatAnswer { .. }) {
+            return;
+        }
         let id = self.places[place].id;
         let before = self.places[place].agent.fence();
         let now = self.places[place].life.clock.instant(self.now);
-        let event = AgentEvent::Directed { epoch, task_manager: to, directive: directive.clone() };
+        let event = AgentEvent::Commanded(AddressedCommand { epoch, task_manager: to, command: command.clone() });
         let actions = self.places[place].agent.step(now, event);
         let refused = actions.iter().any(|action| matches!(action, Action::Refuse { .. }));
         let after = self.places[place].agent.fence();
-        let directive = Some(&directive);
-        self.note(&Fact::Directed { task_manager: id, addressee: to, epoch, before, after, directive, refused });
+        let command = Some(&command);
+        self.note(&Fact::Directed { task_manager: id, addressee: to, epoch, before, after, command, refused });
         for action in actions {
             self.carry_out(place, action);
         }
@@ -202,21 +200,26 @@ impl World {
             Action::SendToExecutor { executor, command } => self.tell_executor(place, executor, command),
             Action::KillExecutor { executor } => self.kill_executor(place, executor, 9),
             Action::SendToCoordinator(outbound) => {
-                if let Outbound::Attempt(report) = &outbound {
+                if let TaskManagerMessage::Attempt(report) = &outbound {
                     self.note(&Fact::Told { attempt: report.attempt, state: &report.state });
                 }
                 // Removing is tried once everywhere and then given up, by design.
-                let failed = |outcome: &&FinalizationOutcome| {
-                    outcome.failure.is_some() && matches!(outcome.finalization, Finalization::Abort { .. })
+                let failed = |outcome: &&FinalizationReport| {
+                    outcome.failure.is_some() && outcome.kind == FinalizationKind::Abort
                 };
                 let outcomes = match &outbound {
-                    Outbound::Report(report) | Outbound::JobReport(_, report) => report.finalized.as_slice(),
-                    Outbound::Finalized(outcome) => std::slice::from_ref(outcome),
-                    Outbound::Attempt(_) | Outbound::Executor(_) | Outbound::Checkpoint(_) => &[],
+                    TaskManagerMessage::Report(report) | TaskManagerMessage::JobReport(_, report) => {
+                        report.finalized.as_slice()
+                    }
+                    TaskManagerMessage::Finalized(outcome) => std::slice::from_ref(outcome),
+                    TaskManagerMessage::Attempt(_)
+                    | TaskManagerMessage::Executor(_)
+                    | TaskManagerMessage::Checkpoint(_)
+                    | TaskManagerMessage::Heartbeat { .. } => &[],
                 };
                 self.storage.excused.extend(outcomes.iter().filter(failed).map(|outcome| outcome.job));
                 if let Some(connection) = self.places[place].handle {
-                    self.send_up(connection, Upward::Message(message(outbound)));
+                    self.send_up(connection, Upward::Message(outbound));
                 }
             }
             Action::StoreCollected { .. } | Action::AbandonCollected { .. } => {
@@ -245,52 +248,4 @@ impl World {
         let id = self.places[place].id;
         self.storage.local.retain(|(task_manager, _)| *task_manager != id);
     }
-}
-
-fn directive(command: TaskManagerCommand) -> Option<Directive> {
-    Some(match command {
-        TaskManagerCommand::Welcome | TaskManagerCommand::HeartbeatAnswer { .. } => return None,
-        TaskManagerCommand::Deploy { spec, deployment } => Directive::Deploy { spec, deployment },
-        TaskManagerCommand::Cancel { attempts } => Directive::Cancel { attempts },
-        TaskManagerCommand::Acknowledge { attempts } => Directive::Acknowledge { attempts },
-        TaskManagerCommand::Finalize { spec, finalization } => Directive::Finalize { spec, finalization },
-        TaskManagerCommand::Checkpoint(command) => Directive::Checkpoint(command),
-        TaskManagerCommand::Release { job } => Directive::Release { job },
-        TaskManagerCommand::ReportJob { job } => Directive::ReportJob { job },
-    })
-}
-
-fn executor(report: ExecutorReport) -> ExecutorProcess {
-    let generation = report.generation;
-    let process_id = report.process_id;
-    ExecutorProcess { job: generation.job, attempt: generation.attempt, process_id }
-}
-
-fn whole(report: tidemill_taskmanager::engine::Report) -> Report {
-    Report {
-        attempts: report.attempts,
-        executors: report.executors.into_iter().map(executor).collect(),
-        finalized: report.finalized.into_iter().map(finalized).collect(),
-        hosted: report.hosted,
-        checkpoints: report.checkpoints,
-    }
-}
-
-fn message(outbound: Outbound) -> TaskManagerMessage {
-    match outbound {
-        Outbound::Report(report) => TaskManagerMessage::Report(whole(report)),
-        Outbound::JobReport(job, report) => TaskManagerMessage::JobReport(job, whole(report)),
-        Outbound::Attempt(report) => TaskManagerMessage::Attempt(report),
-        Outbound::Executor(report) => TaskManagerMessage::Executor(executor(report)),
-        Outbound::Checkpoint(report) => TaskManagerMessage::Checkpoint(report),
-        Outbound::Finalized(outcome) => TaskManagerMessage::Finalized(finalized(outcome)),
-    }
-}
-
-fn finalized(outcome: FinalizationOutcome) -> FinalizationReport {
-    let kind = match FinalizationStep::of(&outcome.finalization) {
-        FinalizationStep::Commit => FinalizationKind::Commit,
-        FinalizationStep::Abort => FinalizationKind::Abort,
-    };
-    FinalizationReport { job: outcome.job, kind, failure: outcome.failure }
 }

@@ -6,7 +6,7 @@ use std::ops::AddAssign;
 
 use tidemill_coordinator::engine::replicated::{CommandBody, Response};
 use tidemill_model::id::LeaderEpoch;
-use tidemill_taskmanager::engine::Directive;
+use tidemill_model::protocol::TaskManagerCommand;
 
 use super::fact::Fact;
 
@@ -62,8 +62,8 @@ impl Totals {
                 }
             }
             Fact::LeadershipBegan { .. } => self.leaderships += 1,
-            Fact::Directed { refused: true, directive, .. } => {
-                *self.refused.entry(directive.map_or("Welcome", directive_name)).or_default() += 1;
+            Fact::Directed { refused: true, command, .. } => {
+                *self.refused.entry(command.map_or("Welcome", command_name)).or_default() += 1;
             }
             Fact::Reported { .. } => self.reports += 1,
             Fact::TaskStarted { .. } => self.tasks += 1,
@@ -93,15 +93,17 @@ impl Totals {
     }
 }
 
-fn directive_name(directive: &Directive) -> &'static str {
-    match directive {
-        Directive::Deploy { .. } => "Deploy",
-        Directive::Cancel { .. } => "Cancel",
-        Directive::Acknowledge { .. } => "Acknowledge",
-        Directive::Finalize { .. } => "Finalize",
-        Directive::Release { .. } => "Release",
-        Directive::Checkpoint(_) => "Checkpoint",
-        Directive::ReportJob { .. } => "ReportJob",
+fn command_name(command: &TaskManagerCommand) -> &'static str {
+    match command {
+        TaskManagerCommand::Deploy { .. } => "Deploy",
+        TaskManagerCommand::Cancel { .. } => "Cancel",
+        TaskManagerCommand::Acknowledge { .. } => "Acknowledge",
+        TaskManagerCommand::Welcome => "Welcome",
+        TaskManagerCommand::HeartbeatAnswer { .. } => "HeartbeatAnswer",
+        TaskManagerCommand::Finalize { .. } => "Finalize",
+        TaskManagerCommand::Release { .. } => "Release",
+        TaskManagerCommand::Checkpoint(_) => "Checkpoint",
+        TaskManagerCommand::ReportJob { .. } => "ReportJob",
     }
 }
 

@@ -119,10 +119,7 @@ fn line(fact: &Fact<'_>) -> Option<String> {
             format!("node {node}: applied {index} (term {term}) {command} -> {response}")
         }
         Fact::LeadershipBegan { node, epoch } => format!("node {node}: leads, epoch {epoch}"),
-        Fact::Sent {
-            command: tidemill_coordinator::engine::leader::TaskManagerCommand::HeartbeatAnswer { .. },
-            ..
-        } => {
+        Fact::Sent { command: tidemill_model::protocol::TaskManagerCommand::HeartbeatAnswer { .. }, .. } => {
             return None;
         }
         Fact::Sent { epoch, task_manager, command, .. } => format!("epoch {epoch}: to {task_manager}: {command}"),

@@ -27,7 +27,6 @@ const ROWS: [&[&str]; 12] = [
         "runtime/async_pool.rs",
         "runtime/clock.rs",
         "runtime/counter.rs",
-        "runtime/event.rs",
         "runtime/mailbox.rs",
         "runtime/progress.rs",
         "runtime/role.rs",

@@ -22,6 +22,7 @@ use tidemill_model::execution::{AttemptReport, ExecutionState, Failure, FailureK
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId, TaskManagerId, TaskManagerName};
 use tidemill_model::job::JobStatus;
 use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::{Instant, Timestamp};
 
@@ -38,7 +39,6 @@ use self::hosts::Hosts;
 use self::reconciliation::Reconciliation;
 use self::scheduling::Slots;
 use super::checkpoint_coordinator::{CheckpointCoordinator, Copies};
-use super::message::TaskManagerCommand;
 use crate::engine::replicated::{CommandBody, JobState, Response};
 
 /// The engine of one job.

@@ -16,10 +16,7 @@ pub use job_master::{
     StorageAnswer,
 };
 pub use leader_clock::LeaderClock;
-pub use message::{
-    AddressedCommand, ExecutorProcess, FinalizationKind, FinalizationReport, JobReport, Report, SessionId,
-    TaskManagerCommand, TaskManagerHello, TaskManagerMessage,
-};
+pub use message::{JobReport, SessionId};
 #[cfg(test)]
 pub(crate) use placement::place;
 pub use resource_manager::{

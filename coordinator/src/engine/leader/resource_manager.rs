@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidemill_model::id::{JobId, TaskManagerId};
 use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::protocol::{TaskManagerCommand, TaskManagerHello};
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::Instant;
 
@@ -18,7 +19,7 @@ use self::names::Names;
 pub use event::{DetectorSettings, ResourceManagerAction, ResourceManagerEvent, TaskManagerObservation};
 
 use super::job_master::JobMasterEvent;
-use super::message::{SessionId, TaskManagerCommand, TaskManagerHello};
+use super::message::SessionId;
 use super::slot_pool::{Grant, SlotPlacement, SlotPool};
 
 #[derive(Debug, Clone)]

@@ -8,16 +8,16 @@ use kameo::actor::ActorRef;
 use tidemill_failpoint::FailPoint;
 use tidemill_model::id::{BlobId, CheckpointId, JobId, LeaderEpoch, NodeId, TaskManagerId};
 use tidemill_model::job::{JobSpec, JobStatus, StopMode};
+use tidemill_model::protocol::{AddressedCommand, TaskManagerHello, TaskManagerMessage};
 use tokio::sync::mpsc;
 
 use super::context::{Decided, LeaderContext};
 use super::dispatcher::{self, Dispatcher};
-use super::job_master;
 use super::resource_manager::{self, ResourceManagerActor};
-use super::storage;
+use super::{job_master, storage};
 use crate::engine::leader::{
-    AddressedCommand, AttemptObservation, CheckpointActivity, JobMasterEvent, Kept, ResourceManagerEvent, SessionId,
-    TaskManagerHello, TaskManagerMessage, TaskManagerObservation,
+    AttemptObservation, CheckpointActivity, JobMasterEvent, Kept, ResourceManagerEvent, SessionId,
+    TaskManagerObservation,
 };
 use crate::engine::replicated::{ChaosAnswer, ChaosCommand, ClusterState, CommandBody, Response};
 use crate::runtime::spawn::spawn;

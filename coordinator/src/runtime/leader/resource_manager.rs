@@ -10,6 +10,7 @@ use kameo::actor::{ActorRef, WeakActorRef};
 use kameo::error::{Infallible, SendError};
 use kameo::message::{Context, Message};
 use tidemill_model::id::{JobId, TaskManagerId};
+use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand, TaskManagerHello};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
@@ -17,8 +18,7 @@ use super::context::LeaderContext;
 use super::dispatcher::{Dispatcher, Overwhelmed};
 use super::job_master::{Happened, JobMasterActor, deliver, keeps_up};
 use crate::engine::leader::{
-    AddressedCommand, JobMasterEvent, ResourceManager, ResourceManagerAction, ResourceManagerEvent, SessionId,
-    TaskManagerCommand, TaskManagerHello, TaskManagerObservation,
+    JobMasterEvent, ResourceManager, ResourceManagerAction, ResourceManagerEvent, SessionId, TaskManagerObservation,
 };
 use crate::engine::replicated::{CommandBody, JobState};
 use crate::runtime::spawn::{OwnedTask, spawn};

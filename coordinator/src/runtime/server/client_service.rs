@@ -14,14 +14,11 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::blob_exchange::receive;
 use super::bootstrap::Error as BootstrapError;
-use super::chaos;
 use super::cluster_details::{cluster_status, membership_change, nodes};
-use super::draining;
 use super::job_details::summary;
-use super::logs;
 use super::node::Node;
 use super::reads::ReadView;
-use super::refusal;
+use super::{chaos, draining, logs, refusal};
 use crate::engine::leader::Kept;
 use crate::runtime::codec;
 use crate::runtime::leader::LeaderHandle;

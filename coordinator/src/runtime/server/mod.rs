@@ -29,7 +29,6 @@ mod raft_service;
 mod reads;
 mod recovery;
 mod refusal;
-mod session_messages;
 mod settings;
 mod silence;
 mod task_manager_service;

@@ -11,9 +11,8 @@ use tidemill_proto::{convert, pb};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::blob_exchange::{check_cluster, chunks, receive};
-use super::data_directory;
 use super::node::{Error, Node, Replica};
-use super::refusal;
+use super::{data_directory, refusal};
 use crate::runtime::raft::RaftLog;
 use crate::runtime::replicated_log::ReplicatedLog;
 

@@ -6,10 +6,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use tidemill_model::id::{BlobId, ClusterId, JobId, NodeId};
 use tidemill_model::time::Timestamp;

@@ -4,16 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, Stream, StreamExt};
-use tidemill_proto::pb;
+use tidemill_model::protocol::{AddressedCommand, TaskManagerMessage};
+use tidemill_proto::version::check_version;
+use tidemill_proto::{convert, pb};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::logs;
 use super::node::{Node, Replica};
-use super::refusal;
-use super::session_messages::{self, command};
-use crate::engine::leader::AddressedCommand;
+use super::{logs, refusal};
 use crate::runtime::leader::{LeaderHandle, SessionInbox};
 use crate::runtime::spawn::spawn;
 
@@ -56,7 +55,7 @@ impl TaskManagerService {
                 received = inbound.message() => received,
             };
             let Ok(Some(message)) = received else { return None };
-            let message = match session_messages::message(message) {
+            let message = match TaskManagerMessage::try_from(message) {
                 Ok(message) => message,
                 Err(error) => {
                     tracing::warn!(%error, "a task manager sent what it must not");
@@ -86,7 +85,8 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
         let Some(pb::task_manager_message::Message::Hello(hello)) = first.and_then(|first| first.message) else {
             return Err(refusal::user("open session: the first message is not a hello"));
         };
-        let (cluster, hello) = session_messages::hello(hello)?;
+        check_version(hello.protocol_version, || format!("task manager {}", hello.name))?;
+        let (cluster, hello) = convert::hello_from_pb(hello)?;
         if let Some(expected) = cluster.filter(|cluster| *cluster != replica.cluster) {
             let message = format!(
                 "open session: the task manager belongs to cluster {expected}, this is cluster {}; correct its \
@@ -110,7 +110,8 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
         spawn("session", pump);
         let node = Arc::clone(&self.node);
         let commands = outgoing(commands, ended, node);
-        Ok(Response::new(commands.map(move |sent| sent.map(|sent| command(sent, cluster, &settings))).boxed()))
+        let welcome = convert::welcome_to_pb(cluster, settings.heartbeat_interval, settings.heartbeat_timeout);
+        Ok(Response::new(commands.map(move |sent| sent.map(|sent| convert::command_to_pb(sent, &welcome))).boxed()))
     }
 
     async fn serve_logs(

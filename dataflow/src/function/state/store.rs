@@ -17,8 +17,7 @@ use crate::runtime::clock::ProcessingClock;
 use crate::runtime::task::{OperatorUid, TaskContext, TaskSetup};
 #[cfg(all(test, feature = "rocksdb"))]
 use crate::state::rocks::tests::TestStore;
-use crate::state::{AnyState, StateBackend, StateDescriptor, StateSchema, Tables};
-use crate::state::{Expiry, ListTable, Maps, ValueTable};
+use crate::state::{AnyState, Expiry, ListTable, Maps, StateBackend, StateDescriptor, StateSchema, Tables, ValueTable};
 use crate::user_error::UserError;
 
 /// Number of keys prefetched together. Their slots fit in the L1 cache, and their cache misses overlap.

@@ -25,11 +25,11 @@ use crossbeam_channel::Sender;
 use tidemill_model::checkpoint::{CheckpointReport, CheckpointSettings};
 use tidemill_model::execution::FailureKind;
 use tidemill_model::id::JobId;
+use tidemill_model::protocol::ExecutorEvent;
 use tidemill_storage::{CheckpointStorage, JobStorage};
 
 use crate::engine::snapshot::StateId;
 use crate::engine::state_shape::StateShape;
-use crate::runtime::event::ExecutorEvent;
 use crate::state::{FrozenState, FrozenValue};
 
 pub(crate) use notices::Notices;

@@ -13,6 +13,7 @@ use crossbeam_utils::sync::WaitGroup;
 use tidemill_failpoint::FailPoint;
 use tidemill_model::checkpoint::{CheckpointKind, CheckpointOutcome, CheckpointReport, SubtaskState};
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId};
+use tidemill_model::protocol::ExecutorEvent;
 use tidemill_storage::JobStorage;
 
 use super::file::CheckpointFile;
@@ -20,7 +21,6 @@ use super::local::LocalCopies;
 use super::subtask::{self, Base, Occasion};
 use super::{Checkpointing, Error, KeptText, StatePart, waiting_runtime};
 use crate::engine::awaited::Awaited;
-use crate::runtime::event::ExecutorEvent;
 use crate::runtime::spawn::{TaskKind, spawn};
 
 /// Capacity of the channel, and of the look-ahead queue. Allows several messages per sub-task of a large process.

@@ -7,10 +7,10 @@ use tidemill_model::checkpoint::{CheckpointAction, CheckpointCommand, Checkpoint
 use tidemill_model::execution::{Failure, JobDeployment};
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId};
 use tidemill_model::job_graph::JobVertex;
+use tidemill_model::protocol::ExecutorEvent;
 
 use super::{Executor, checkpoint_failure};
 use crate::runtime::checkpoint::{EarlierState, Message, Origin, SavepointSource, SnapshotWriter, TaskCheckpoints};
-use crate::runtime::event::ExecutorEvent;
 use crate::runtime::task::RestoreSource;
 
 impl Executor {

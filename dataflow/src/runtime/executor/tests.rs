@@ -8,6 +8,7 @@ use tidemill_model::checkpoint::{
 use tidemill_model::execution::{Finalization, Schedule, ScheduledAttempt, TaskManagerLocation};
 use tidemill_model::id::{ExecutionVertexId, SubtaskIndex, TaskManagerName};
 use tidemill_model::job::RuntimeMode;
+use tidemill_model::protocol::Progress;
 use tidemill_model::slot::SlotId;
 
 use super::*;

@@ -16,14 +16,14 @@ mod tests;
 use std::io::{self, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use tidemill_model::execution::{Failure, FailureKind};
-use tidemill_model::id::{ClusterId, TaskManagerId};
 use tidemill_model::job::{JobSpec, Program};
+use tidemill_model::protocol::{ExecutorLaunch, ExecutorMessage};
 
-use self::control::{ControlSocket, Event};
+use self::control::ControlSocket;
 use self::descriptor::Descriptors;
 use super::network::message;
 use crate::flow::Flow;
@@ -74,24 +74,10 @@ impl From<tidemill_proto::convert::Error> for Error {
     }
 }
 
-/// What the agent says before it starts the process.
-#[derive(Debug)]
-struct Start {
-    spec: JobSpec,
-    cluster: ClusterId,
-    task_manager: TaskManagerId,
-    memory_bytes: u64,
-    memory_limit_bytes: Option<u64>,
-    /// Where copies of state are kept on this machine; none: nowhere.
-    local_state: Option<PathBuf>,
-    /// Of this process alone, deleted after its end.
-    folder: PathBuf,
-}
-
 /// The role of a process that a task manager started.
 #[derive(Debug)]
 pub struct ExecutorRole {
-    start: Start,
+    start: ExecutorLaunch,
     control: ControlSocket,
     /// Sockets of data connections come here.
     connections: OwnedFd,
@@ -165,7 +151,7 @@ impl ExecutorRole {
     /// Tells the task manager that the program cannot be what was submitted, and ends the process.
     pub fn refuse(self, failure: Failure) -> ! {
         eprintln!("tidemill executor: {failure}");
-        if let Err(error) = self.control.write(Event::Refused(failure)) {
+        if let Err(error) = self.control.write(ExecutorMessage::Refused(failure)) {
             eprintln!("tidemill executor: {error}");
         }
         std::process::exit(EXIT_FAILURE)

@@ -11,11 +11,11 @@ use crossbeam_channel::{Receiver, Sender, bounded, select, tick};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags};
 use tidemill_model::execution::{Failure, Finalization, JobDeployment};
 use tidemill_model::id::AttemptNumber;
+use tidemill_model::protocol::{ExecutorCommand, ExecutorEvent, ExecutorLaunch, ExecutorMessage, FinalizationKind};
 
-use super::control::{Command, ControlSocket, Event};
-use super::{Error, ExecutorRole, Start};
+use super::control::ControlSocket;
+use super::{Error, ExecutorRole};
 use crate::flow::Flow;
-use crate::runtime::event::ExecutorEvent;
 use crate::runtime::executor::{Executor, ProgressWatch};
 use crate::runtime::network::{Handshake, Identity, NoNetwork, TcpNetwork};
 use crate::runtime::spawn::{TaskKind, spawn};
@@ -52,26 +52,29 @@ pub(super) fn serve(role: ExecutorRole, flow: Arc<Flow>) -> Result<(), Error> {
         }
     })
     .map_err(Error::set_up("start a thread"))?;
-    control.write(Event::Ready(fingerprint))?;
+    control.write(ExecutorMessage::Ready(fingerprint))?;
     while let Some(command) = control.read()? {
         match command {
-            Command::Deploy(deployment) => service.deploy(&deployment, &events)?,
-            Command::Cancel(attempts) => {
+            ExecutorCommand::Deploy(deployment) => service.deploy(&deployment, &events)?,
+            ExecutorCommand::Cancel(attempts) => {
                 if let Some(deployed) = &mut *service.deployed() {
                     deployed.executor.cancel(&attempts);
                 }
             }
-            Command::Finalize(finalization) => {
+            ExecutorCommand::Finalize(finalization) => {
                 let result = service.finalize(&finalization, &events);
-                control.write(Event::Finalized { finalization, result })?;
+                control.write(ExecutorMessage::Finalized {
+                    kind: FinalizationKind::of(&finalization),
+                    failure: result.err(),
+                })?;
             }
-            Command::Checkpoint(checkpoint) => {
+            ExecutorCommand::Checkpoint(checkpoint) => {
                 let mut deployed = service.deployed();
                 match &mut *deployed {
                     Some(deployed) => deployed.executor.checkpoint(&checkpoint),
                     None => {
                         for report in checkpoint.declined("nothing runs in this process") {
-                            control.write(Event::Checkpoint(report))?;
+                            control.write(ExecutorMessage::Task(ExecutorEvent::Checkpoint(report)))?;
                         }
                     }
                 }
@@ -83,7 +86,7 @@ pub(super) fn serve(role: ExecutorRole, flow: Arc<Flow>) -> Result<(), Error> {
 
 /// What the threads of an executor share.
 pub(super) struct Service {
-    start: Start,
+    start: ExecutorLaunch,
     flow: Arc<Flow>,
     deployed: Mutex<Option<Deployed>>,
     /// Since the first deployment. Beside the lock: tasks may end while the deployment that started them holds it.
@@ -105,7 +108,7 @@ enum Door {
 }
 
 impl Service {
-    pub(super) fn new(start: Start, flow: Arc<Flow>) -> Self {
+    pub(super) fn new(start: ExecutorLaunch, flow: Arc<Flow>) -> Self {
         let deployed = Mutex::new(None);
         let progress = OnceLock::new();
         Self { start, flow, deployed, progress, door: Mutex::new(Door::Waiting(Vec::new())) }
@@ -138,7 +141,7 @@ impl Service {
         deployment: &JobDeployment,
         events: &Sender<ExecutorEvent>,
     ) -> Deployed {
-        let Start { spec, cluster, task_manager, folder, memory_bytes, .. } = &self.start;
+        let ExecutorLaunch { spec, cluster, task_manager, folder, memory_bytes, .. } = &self.start;
         let identity = Identity { cluster: *cluster, job: spec.id, attempt, task_manager: *task_manager };
         let network = Arc::new(TcpNetwork::new(identity, self.flow.graph(), &deployment.schedule));
         let before = std::mem::replace(&mut *self.door(), Door::Open(Arc::clone(&network)));
@@ -159,7 +162,7 @@ impl Service {
         if let Some(deployed) = &*self.deployed() {
             return deployed.executor.finalize(finalization);
         }
-        let Start { spec, task_manager, .. } = &self.start;
+        let ExecutorLaunch { spec, task_manager, .. } = &self.start;
         let network = Arc::new(NoNetwork);
         let executor = Executor::new(spec.id, Arc::clone(&self.flow), *task_manager, network, events.clone())
             .with_checkpoints(spec.settings.checkpointing.as_ref())
@@ -196,7 +199,7 @@ fn forward_events(service: &Service, control: &ControlSocket, reports: &Receiver
     let mut tell_progress = || match service.progress.get().map(ProgressWatch::get) {
         Some(progress) if (progress.records_in, progress.records_out) != told => {
             told = (progress.records_in, progress.records_out);
-            control.write(Event::Progress(progress))
+            control.write(ExecutorMessage::Progress(progress))
         }
         Some(_) | None => Ok(()),
     };
@@ -204,14 +207,13 @@ fn forward_events(service: &Service, control: &ControlSocket, reports: &Receiver
         select! {
             recv(reports) -> report => {
                 match report {
-                    Ok(ExecutorEvent::Attempt { report, collected }) => {
+                    Ok(event) => {
                         // Before an end is known, so that the last count of a finished job is the whole count.
-                        if report.state.is_terminal() {
+                        if matches!(&event, ExecutorEvent::Attempt { report, .. } if report.state.is_terminal()) {
                             tell_progress()?;
                         }
-                        control.write(Event::Attempt { report, collected })?;
+                        control.write(ExecutorMessage::Task(event))?;
                     }
-                    Ok(ExecutorEvent::Checkpoint(report)) => control.write(Event::Checkpoint(report))?,
                     Err(_) => return Ok(()),
                 }
             }

@@ -20,9 +20,12 @@ use tidemill_model::execution::{
     AttemptReport, ExecutionState, Finalization, JobDeployment, Schedule, ScheduledAttempt, TaskManagerLocation,
     TerminalState,
 };
-use tidemill_model::id::{AttemptNumber, BlobId, ExecutionAttemptId, JobId, SubtaskIndex, TaskManagerName};
+use tidemill_model::id::{
+    AttemptNumber, BlobId, ClusterId, ExecutionAttemptId, JobId, SubtaskIndex, TaskManagerId, TaskManagerName,
+};
 use tidemill_model::job::{ArtifactProgram, JobSettings, Program, RuntimeMode};
 use tidemill_model::job_graph::JobGraph;
+use tidemill_model::protocol::{CollectedRecords, ExecutorEvent};
 use tidemill_model::slot::SlotId;
 use tidemill_proto::pb::data_handshake_answer::Answer;
 use tidemill_proto::pb::executor_command::{CancelTasks, Command, FinalizeExecutor};
@@ -35,7 +38,6 @@ use crate::flow::FlowBuilder;
 use crate::key_selector::ComputedKey;
 use crate::operator::{ReduceFunction, Rolling};
 use crate::runtime::counter::Counters;
-use crate::runtime::event::CollectedRecords;
 use crate::runtime::network::Handshake;
 use crate::runtime::sink::{CollectSink, DiscardSink, read_collected};
 use crate::runtime::source::{FromSource, SequenceSource};
@@ -338,7 +340,7 @@ fn an_end_with_too_many_collected_records_becomes_a_failure() {
     let records = Bytes::from(vec![0; MAX_MESSAGE_BYTES]);
     let collected = vec![CollectedRecords { collect_index: 0, subtask: SubtaskIndex(0), records }];
     let report = AttemptReport { attempt, state: ExecutionState::Terminal(state) };
-    socket.write(Event::Attempt { report, collected }).expect("a smaller message");
+    socket.write(ExecutorMessage::Task(ExecutorEvent::Attempt { report, collected })).expect("a smaller message");
     let connections = agent.try_clone().expect("cloned").into();
     let (report, collected) = Agent { control: agent, connections }.hear_report();
     assert!(collected.is_empty());

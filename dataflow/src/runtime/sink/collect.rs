@@ -6,13 +6,13 @@ use std::rc::Rc;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use tidemill_model::execution::{Failure, FailureKind};
+use tidemill_model::protocol::CollectedRecords;
 
 use super::Sink;
 use crate::engine::snapshot::StateId;
 use crate::id::OperatorIndex;
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, Timestamp, batch_capacity, decode, encode};
-use crate::runtime::event::CollectedRecords;
 use crate::runtime::task::{TaskContext, TaskSetup};
 
 /// Limit on one sub-task's encoded records, which are held in memory and sent in one message.

@@ -11,6 +11,7 @@ use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, SubtaskIndex};
 use tidemill_model::job::RuntimeMode;
 use tidemill_model::job_graph::{JobEdge, JobVertex};
 use tidemill_model::key_group::KeyGroupRange;
+use tidemill_model::protocol::CollectedRecords;
 
 use crate::id::OperatorIndex;
 use crate::plan::Plan;
@@ -19,7 +20,6 @@ use crate::record::Timestamp;
 use crate::runtime::async_pool::AsyncPool;
 use crate::runtime::checkpoint::{Notices, TaskCheckpoints};
 use crate::runtime::clock::ProcessingClock;
-use crate::runtime::event::CollectedRecords;
 use crate::runtime::mailbox::{Mail, TaskWaker};
 use crate::runtime::network::{ChannelId, ConnectionLost};
 use crate::runtime::progress::ProgressCounters;

@@ -10,8 +10,7 @@ use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroupRange;
 
 use super::*;
-use crate::engine::snapshot::Form;
-use crate::engine::snapshot::StateId;
+use crate::engine::snapshot::{Form, StateId};
 use crate::record::Data;
 use crate::state::frozen::decode_entries;
 use crate::state::kept::tests::sections;

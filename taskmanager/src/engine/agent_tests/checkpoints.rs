@@ -11,14 +11,14 @@ impl Bench {
     fn checkpoint(&mut self, action: CheckpointAction, checkpoint: u64, attempts: &[ExecutionAttemptId]) -> String {
         let checkpoint = CheckpointId(checkpoint);
         let attempts = attempts.to_vec();
-        self.directed(Directive::Checkpoint(CheckpointCommand { action, checkpoint, attempts }))
+        self.directed(TaskManagerCommand::Checkpoint(CheckpointCommand { action, checkpoint, attempts }))
     }
 
     fn acknowledged(&mut self, executor: ExecutorId, attempt: ExecutionAttemptId, checkpoint: u64) -> String {
         let state = SubtaskState(vec![StateHandle::Inline(vec![7; 3])]);
         let outcome = CheckpointOutcome::Acknowledged(state);
         let report = CheckpointReport { attempt, checkpoint: CheckpointId(checkpoint), outcome };
-        self.step(Event::CheckpointReported { executor, report })
+        self.step(Event::ExecutorSent { executor, message: ExecutorMessage::Task(ExecutorEvent::Checkpoint(report)) })
     }
 
     fn unconfirmed(&self) -> Vec<String> {
@@ -50,7 +50,7 @@ fn a_trigger_that_crosses_the_end_of_an_attempt_is_not_declined() {
     "#]],
     );
     // While its result is stored, the leader sees it running.
-    let collected = Collected { collect_index: 0, subtask: SubtaskIndex(0), records: Arc::from(&b"abc"[..]) };
+    let collected = CollectedRecords { collect_index: 0, subtask: SubtaskIndex(0), records: "abc".into() };
     bench.change_with(ONE, 0, 0, finished(), vec![collected]);
     check(bench.checkpoint(trigger, 4, &[id(0, 0), id(1, 0)]), expect![[""]]);
 }

@@ -70,7 +70,7 @@ fn a_deployment_without_a_slot_here_is_refused() {
     let mut bench = Bench::registered();
     let mut deployment = deployment(0, &[0]);
     deployment.schedule.attempts.get_mut(&vertex(0)).expect("scheduled").slot.task_manager = ELSEWHERE;
-    let text = bench.directed(Directive::Deploy { spec: Box::new(spec()), deployment });
+    let text = bench.directed(TaskManagerCommand::Deploy { spec: Box::new(spec()), deployment });
     assert!(text.starts_with("refuse: deploy job") && text.contains("has no slot here"), "{text}");
 }
 
@@ -80,7 +80,7 @@ fn another_graph_fails_the_attempts_and_ends_the_executor() {
     bench.deploy(0, &[0]);
     bench.step(Event::ArtifactReady { artifact: ARTIFACT });
     bench.step(Event::ExecutorStarted { executor: ONE, process_id: 1 });
-    let text = bench.step(Event::ExecutorReady { executor: ONE, fingerprint: Fingerprint([0; 32]) });
+    let text = bench.step(Event::ExecutorSent { executor: ONE, message: ExecutorMessage::Ready(Fingerprint([0; 32])) });
     assert!(text.starts_with("tell leader: v0[0]#0 FAILED (graph mismatch: the program built graph"), "{text}");
     assert!(text.ends_with("kill executor-1\n"), "{text}");
 }
@@ -94,7 +94,7 @@ fn a_program_that_refuses_to_be_an_executor_fails_the_attempts() {
     let message = "the program ended before its first execute()".to_owned();
     let failure = Failure { kind: FailureKind::GraphMismatch, vertex: None, operator: None, message };
     check(
-        bench.step(Event::ExecutorRefused { executor: ONE, failure }),
+        bench.step(Event::ExecutorSent { executor: ONE, message: ExecutorMessage::Refused(failure) }),
         expect![[r#"
             tell leader: v0[0]#0 FAILED (graph mismatch: the program ended before its first execute())
             kill executor-1
@@ -147,12 +147,12 @@ fn data_connections_reach_the_ready_executor_of_their_attempt_only() {
 fn a_job_without_an_artifact_fails_in_words_and_nobody_waits_for_it() {
     let mut bench = Bench::registered();
     let in_process = || Box::new(JobSpec { program: Program::InProcess, ..spec() });
-    let told = bench.directed(Directive::Deploy { spec: in_process(), deployment: deployment(0, &[0]) });
+    let told = bench.directed(TaskManagerCommand::Deploy { spec: in_process(), deployment: deployment(0, &[0]) });
     assert!(
         told.starts_with("tell leader: v0[0]#0 FAILED (invalid artifact: ") && told.contains("no artifact"),
         "{told}"
     );
-    let told = bench.directed(Directive::Finalize {
+    let told = bench.directed(TaskManagerCommand::Finalize {
         spec: in_process(),
         finalization: Finalization::Abort { checkpoint: None, keeps_staged: false },
     });

@@ -29,7 +29,7 @@ fn an_executor_that_dies_of_its_memory_limit_says_which_it_is() {
     limited.settings.executor_memory_bytes = Some(64 << 20);
     let mut bench = Bench::registered();
     bench.agent.settings.slot_process_bytes = Some(1 << 30);
-    bench.directed(Directive::Deploy { spec: Box::new(limited), deployment: deployment(0, &[0]) });
+    bench.directed(TaskManagerCommand::Deploy { spec: Box::new(limited), deployment: deployment(0, &[0]) });
     check(
         bench.bring_up(ONE),
         expect![[r#"
@@ -49,8 +49,8 @@ fn an_executor_that_dies_of_its_memory_limit_says_which_it_is() {
 #[test]
 fn collected_records_are_stored_before_the_attempt_is_finished() {
     let mut bench = Bench::running();
-    let records: Arc<[u8]> = Arc::from(&b"abc"[..]);
-    let collected = Collected { collect_index: 0, subtask: SubtaskIndex(1), records };
+    let records = bytes::Bytes::from_static(b"abc");
+    let collected = CollectedRecords { collect_index: 0, subtask: SubtaskIndex(1), records };
     check(
         bench.change_with(ONE, 1, 0, finished(), vec![collected]),
         expect!["store collected of v0[1]#0: [collect 0[1]: 3 bytes]\n"],
@@ -72,7 +72,7 @@ fn collected_records_are_stored_before_the_attempt_is_finished() {
 #[test]
 fn collected_records_that_nobody_takes_fail_the_attempt() {
     let mut bench = Bench::running();
-    let collected = Collected { collect_index: 0, subtask: SubtaskIndex(1), records: Arc::from(&b"abc"[..]) };
+    let collected = CollectedRecords { collect_index: 0, subtask: SubtaskIndex(1), records: "abc".into() };
     bench.change_with(ONE, 1, 0, finished(), vec![collected]);
     let failure =
         Failure { kind: FailureKind::InvalidInput, vertex: None, operator: None, message: "too large".to_owned() };
@@ -87,7 +87,7 @@ fn collected_records_that_nobody_takes_fail_the_attempt() {
 #[test]
 fn a_release_abandons_what_was_being_stored() {
     let mut bench = Bench::running();
-    let collected = Collected { collect_index: 0, subtask: SubtaskIndex(1), records: Arc::from(&b"abc"[..]) };
+    let collected = CollectedRecords { collect_index: 0, subtask: SubtaskIndex(1), records: "abc".into() };
     bench.change_with(ONE, 1, 0, finished(), vec![collected]);
     check(
         bench.release(),

@@ -15,14 +15,17 @@ fn a_job_is_finalized_by_its_executor_and_the_outcome_is_kept_until_release() {
     let commit = commit(0);
     check(bench.finalize(commit.clone()), expect!["tell executor-1: commit of attempt 0\n"]);
     check(bench.finalize(commit.clone()), expect![""]);
-    let done = Event::ExecutorFinalized { executor: ONE, step: FinalizationStep::Commit, failure: None };
-    check(bench.step(done), expect!["tell leader: commit of attempt 0 done\n"]);
-    check(bench.finalize(commit.clone()), expect!["tell leader: commit of attempt 0 done\n"]);
-    bench.directed(Directive::Acknowledge { attempts: vec![id(0, 0), id(1, 0)] });
+    let done = Event::ExecutorSent {
+        executor: ONE,
+        message: ExecutorMessage::Finalized { kind: FinalizationKind::Commit, failure: None },
+    };
+    check(bench.step(done), expect!["tell leader: commit done\n"]);
+    check(bench.finalize(commit.clone()), expect!["tell leader: commit done\n"]);
+    bench.directed(TaskManagerCommand::Acknowledge { attempts: vec![id(0, 0), id(1, 0)] });
     check(
         bench.reconnect(6),
         expect![[r#"
-            tell leader: report attempts=[] executors=[101] finalized=["commit of attempt 0 done"]
+            tell leader: report attempts=[] executors=[101] finalized=["commit done"]
         "#]],
     );
 }
@@ -80,9 +83,15 @@ fn a_finalization_that_can_never_succeed_is_not_tried_again() {
     bench.finalize(commit.clone());
     let message = "the output exists".to_owned();
     let failure = Failure { kind: FailureKind::InvalidInput, vertex: None, operator: None, message };
-    let step = FinalizationStep::Commit;
-    let expected = "tell leader: commit of attempt 0 failed (invalid input: the output exists)\n";
-    assert_eq!(bench.step(Event::ExecutorFinalized { executor: ONE, step, failure: Some(failure) }), expected);
+    let step = FinalizationKind::Commit;
+    let expected = "tell leader: commit failed (invalid input: the output exists)\n";
+    assert_eq!(
+        bench.step(Event::ExecutorSent {
+            executor: ONE,
+            message: ExecutorMessage::Finalized { kind: step, failure: Some(failure) }
+        }),
+        expected
+    );
     assert_eq!(bench.finalize(commit.clone()), expected);
 }
 
@@ -104,7 +113,10 @@ fn output_that_was_removed_is_removed_again_when_that_is_wanted_again() {
     bench.change(ONE, 0, 0, finished());
     bench.change(ONE, 1, 0, finished());
     let abort = Finalization::Abort { checkpoint: None, keeps_staged: false };
-    let done = || Event::ExecutorFinalized { executor: ONE, step: FinalizationStep::Abort, failure: None };
+    let done = || Event::ExecutorSent {
+        executor: ONE,
+        message: ExecutorMessage::Finalized { kind: FinalizationKind::Abort, failure: None },
+    };
     for _ in 0..2 {
         check(bench.finalize(abort.clone()), expect!["tell executor-1: abort\n"]);
         check(bench.step(done()), expect!["tell leader: abort done\n"]);

@@ -5,7 +5,7 @@ use super::*;
 /// Sub-task 0 runs as attempt 0, sub-task 1 was replaced by attempt 1 while attempt 0 of it is still being stopped.
 fn two_generations() -> (Bench, String) {
     let mut bench = Bench::running();
-    bench.directed(Directive::Cancel { attempts: vec![id(1, 0)] });
+    bench.directed(TaskManagerCommand::Cancel { attempts: vec![id(1, 0)] });
     let mut text = bench.deploy(1, &[1]);
     text += &bench.bring_up(TWO);
     bench.change(TWO, 1, 1, ExecutionState::Running);
@@ -13,7 +13,7 @@ fn two_generations() -> (Bench, String) {
 }
 
 fn acknowledge(bench: &mut Bench, attempts: &[ExecutionAttemptId]) -> String {
-    bench.directed(Directive::Acknowledge { attempts: attempts.to_vec() })
+    bench.directed(TaskManagerCommand::Acknowledge { attempts: attempts.to_vec() })
 }
 
 fn canceled() -> ExecutionState {
@@ -143,7 +143,7 @@ fn an_attempt_that_is_ended_and_acknowledged_is_not_run_again_when_its_generatio
     "#]],
     );
     check(
-        bench.directed(Directive::Cancel { attempts: vec![id(0, 0)] }),
+        bench.directed(TaskManagerCommand::Cancel { attempts: vec![id(0, 0)] }),
         expect![[r#"
         tell leader: v0[0]#0 CANCELED
     "#]],
@@ -174,7 +174,7 @@ fn a_lower_number_of_another_region_is_deployed_beside_a_higher_one() {
 fn a_cancel_reaches_the_executor_of_each_attempts_number() {
     let (mut bench, _) = two_generations();
     check(
-        bench.directed(Directive::Cancel { attempts: vec![id(0, 0), id(1, 1)] }),
+        bench.directed(TaskManagerCommand::Cancel { attempts: vec![id(0, 0), id(1, 1)] }),
         expect![[r#"
         tell leader: v0[0]#0 CANCELING
         tell executor-1: cancel v0[0]#0

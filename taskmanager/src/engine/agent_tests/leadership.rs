@@ -29,8 +29,11 @@ fn what_happens_without_a_leader_is_in_the_next_report() {
         "#]],
     );
     let attempts = vec![id(0, 0)];
-    let directive = Directive::Acknowledge { attempts };
-    check(bench.step(Event::Directed { epoch: LeaderEpoch(6), task_manager: HERE, directive }), expect![""]);
+    let command = TaskManagerCommand::Acknowledge { attempts };
+    check(
+        bench.step(Event::Commanded(AddressedCommand { epoch: LeaderEpoch(6), task_manager: HERE, command })),
+        expect![""],
+    );
     check(
         bench.reconnect(6),
         expect![[r#"
@@ -43,13 +46,13 @@ fn what_happens_without_a_leader_is_in_the_next_report() {
 fn a_leader_may_ask_for_a_report_of_one_job() {
     let mut bench = Bench::running();
     check(
-        bench.directed(Directive::ReportJob { job: JOB }),
+        bench.directed(TaskManagerCommand::ReportJob { job: JOB }),
         expect![[r#"
             tell leader: report of the job attempts=["v0[0]#0 RUNNING", "v0[1]#0 RUNNING"] executors=[101] finalized=[]
         "#]],
     );
     check(
-        bench.directed(Directive::ReportJob { job: JobId(Uuid::from_u128(77)) }),
+        bench.directed(TaskManagerCommand::ReportJob { job: JobId(Uuid::from_u128(77)) }),
         expect![[r#"
             tell leader: report of the job attempts=[] executors=[] finalized=[]
         "#]],
@@ -60,22 +63,23 @@ fn a_leader_may_ask_for_a_report_of_one_job() {
 fn an_acknowledged_attempt_is_not_run_again() {
     let mut bench = Bench::running();
     bench.change(ONE, 0, 0, finished());
-    bench.directed(Directive::Acknowledge { attempts: vec![id(0, 0)] });
+    bench.directed(TaskManagerCommand::Acknowledge { attempts: vec![id(0, 0)] });
     check(bench.deploy(0, &[0]), expect![""]);
 }
 
 #[test]
 fn a_running_attempt_is_not_forgotten_by_an_acknowledgement() {
     let mut bench = Bench::running();
-    bench.directed(Directive::Acknowledge { attempts: vec![id(0, 0)] });
+    bench.directed(TaskManagerCommand::Acknowledge { attempts: vec![id(0, 0)] });
     assert_eq!(bench.agent.report().attempts.len(), 2);
 }
 
 #[test]
 fn a_message_for_another_incarnation_is_refused() {
     let mut bench = Bench::registered();
-    let directive = Directive::Release { job: JOB };
-    let text = bench.step(Event::Directed { epoch: LeaderEpoch(7), task_manager: ELSEWHERE, directive });
+    let command = TaskManagerCommand::Release { job: JOB };
+    let text =
+        bench.step(Event::Commanded(AddressedCommand { epoch: LeaderEpoch(7), task_manager: ELSEWHERE, command }));
     assert!(text.starts_with("refuse: a command for task manager"), "{text}");
     assert_eq!(bench.agent.fence(), LeaderEpoch(5), "another incarnation's epoch moves no fence");
     let text = bench.step(Event::Welcomed { epoch: LeaderEpoch(7), task_manager: ELSEWHERE, cluster: CLUSTER });

@@ -1,10 +1,9 @@
 //! A generation's part in publishing or discarding its job's staged output.
 
 use tidemill_model::execution::{Failure, Finalization};
+use tidemill_model::protocol::{FinalizationKind, FinalizationReport, TaskManagerMessage};
 
 use super::Generation;
-use crate::engine::action::{FinalizationOutcome, Outbound};
-use crate::engine::event::FinalizationStep;
 use crate::engine::outbox::Outbox;
 
 #[derive(Debug)]
@@ -14,7 +13,7 @@ pub(super) enum HostedFinalization {
     /// An executor runs the finalization.
     Sent(Finalization),
     /// Published: kept until the job is released.
-    Done(FinalizationOutcome),
+    Done(Finalization, FinalizationReport),
 }
 
 /// Result of a request to finalize.
@@ -33,14 +32,14 @@ impl Generation {
                 return FinalizationWish::Settled;
             }
             // A repeated request retries a recoverable failure.
-            Some(HostedFinalization::Done(outcome))
-                if outcome.finalization == wanted
-                    && outcome.failure.as_ref().is_none_or(|failure| !failure.kind.recoverable()) =>
+            Some(HostedFinalization::Done(known, outcome))
+                if *known == wanted && outcome.failure.as_ref().is_none_or(|failure| !failure.kind.recoverable()) =>
             {
-                outbox.tell(Outbound::Finalized(outcome.clone()));
+                outbox.tell(TaskManagerMessage::Finalized(outcome.clone()));
                 return FinalizationWish::Settled;
             }
-            Some(HostedFinalization::Wanted(_) | HostedFinalization::Sent(_) | HostedFinalization::Done(_)) | None => {}
+            Some(HostedFinalization::Wanted(_) | HostedFinalization::Sent(_) | HostedFinalization::Done(..)) | None => {
+            }
         }
         self.finalization = Some(HostedFinalization::Wanted(wanted));
         self.flush(outbox);
@@ -48,27 +47,27 @@ impl Generation {
     }
 
     /// Records the executor's result; `None` means success.
-    pub(crate) fn finalized(&mut self, step: FinalizationStep, failure: Option<Failure>, outbox: &mut Outbox) {
+    pub(crate) fn finalized(&mut self, step: FinalizationKind, failure: Option<Failure>, outbox: &mut Outbox) {
         if let Some(HostedFinalization::Sent(finalization)) = &self.finalization
-            && FinalizationStep::of(finalization) == step
+            && FinalizationKind::of(finalization) == step
         {
             self.settle(finalization.clone(), failure, outbox);
         }
     }
 
     /// Returns the outcome of a commit; `None`: no commit has ended.
-    pub(crate) fn outcome(&self) -> Option<&FinalizationOutcome> {
+    pub(crate) fn outcome(&self) -> Option<FinalizationReport> {
         match &self.finalization {
-            Some(HostedFinalization::Done(outcome)) => Some(outcome),
+            Some(HostedFinalization::Done(_, outcome)) => Some(outcome.clone()),
             Some(HostedFinalization::Wanted(_) | HostedFinalization::Sent(_)) | None => None,
         }
     }
 
     pub(super) fn settle(&mut self, finalization: Finalization, failure: Option<Failure>, outbox: &mut Outbox) {
-        let outcome = FinalizationOutcome { job: self.job(), finalization, failure };
-        outbox.tell(Outbound::Finalized(outcome.clone()));
+        let outcome = FinalizationReport { job: self.job(), kind: FinalizationKind::of(&finalization), failure };
+        outbox.tell(TaskManagerMessage::Finalized(outcome.clone()));
         // Attempts may stage more output after an abort, so a repeated abort runs again.
-        let lasts = matches!(outcome.finalization, Finalization::Commit { .. });
-        self.finalization = lasts.then_some(HostedFinalization::Done(outcome));
+        let lasts = matches!(finalization, Finalization::Commit { .. });
+        self.finalization = lasts.then_some(HostedFinalization::Done(finalization, outcome));
     }
 }

@@ -8,10 +8,10 @@ use tidemill_model::execution::{
 use tidemill_model::id::{ExecutionAttemptId, ExecutionVertexId, TaskManagerId};
 use tidemill_model::job::JobStatus;
 use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::protocol::TaskManagerCommand;
 
 use super::failover::Failing;
 use super::{JobMaster, JobMasterAction};
-use crate::engine::leader::message::TaskManagerCommand;
 use crate::engine::replicated::{CommandBody, JobState};
 
 #[derive(Debug, Default)]

@@ -6,11 +6,11 @@ use tidemill_model::checkpoint::{CheckpointAction, CheckpointCommand, Checkpoint
 use tidemill_model::execution::{ExecutionState, Failure, FailureKind, TerminalState};
 use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionAttemptId, TaskManagerId};
 use tidemill_model::job::{JobStatus, StopMode};
+use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::time::Instant;
 
 use super::{CheckpointNote, JobMaster, JobMasterAction, StorageAnswer};
 use crate::engine::leader::checkpoint_coordinator::{CheckpointActivity, Kept, Participants, Proposal, Wish};
-use crate::engine::leader::message::TaskManagerCommand;
 use crate::engine::replicated::{CommandBody, Response};
 
 impl JobMaster {

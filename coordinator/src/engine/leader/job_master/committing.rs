@@ -6,11 +6,11 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::TaskManagerId;
 use tidemill_model::job::JobStatus;
 use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::protocol::FinalizationKind;
 use tidemill_model::restart::{FailureHistory, RestartDecision};
 use tidemill_model::time::{Instant, Timestamp};
 
 use super::{JobMaster, JobMasterAction};
-use crate::engine::leader::message::FinalizationKind;
 use crate::engine::replicated::{CommandBody, Ending};
 
 /// The tries that a job has whatever its restart strategy says: each goes elsewhere, and another task manager may reach

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidemill_model::execution::{ExecutionState, Failure, Finalization, Schedule};
 use tidemill_model::id::{ExecutionAttemptId, TaskManagerId};
 use tidemill_model::job::JobStatus;
+use tidemill_model::protocol::{FinalizationKind, FinalizationReport, TaskManagerCommand};
 use tidemill_model::time::Instant;
 
 use super::{JobMaster, JobMasterAction};
-use crate::engine::leader::message::{FinalizationKind, FinalizationReport, TaskManagerCommand};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::replicated::{CommandBody, Ending};
 

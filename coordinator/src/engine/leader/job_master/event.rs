@@ -6,12 +6,13 @@ use std::time::Duration;
 use tidemill_model::checkpoint::{AbortReason, CheckpointReport, SubtaskState};
 use tidemill_model::execution::{AttemptReport, TaskManagerLocation};
 use tidemill_model::id::{CheckpointId, ExecutionVertexId, TaskManagerId, TaskManagerName};
+use tidemill_model::protocol::{ExecutorProcess, FinalizationReport, TaskManagerCommand};
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::Timestamp;
 
 use super::folders::Marks;
 use crate::engine::leader::checkpoint_coordinator::Kept;
-use crate::engine::leader::message::{ExecutorProcess, FinalizationReport, JobReport, TaskManagerCommand};
+use crate::engine::leader::message::JobReport;
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::leader::slot_pool::SlotRequestId;
 use crate::engine::replicated::{CommandBody, Garbage, Response};

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidemill_model::execution::{ExecutionState, Failure, Schedule, TerminalState};
 use tidemill_model::id::{ExecutionAttemptId, ExecutionVertexId, TaskManagerId};
 use tidemill_model::job::JobStatus;
+use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::time::Instant;
 
 use super::{JobMaster, JobMasterAction};
-use crate::engine::leader::message::TaskManagerCommand;
 
 /// Failures of scheduled attempts that nothing has been decided about, in the order in which they were observed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

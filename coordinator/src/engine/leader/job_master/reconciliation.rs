@@ -4,10 +4,11 @@ use tidemill_model::execution::{AttemptReport, ExecutionState, TaskManagerLocati
 use tidemill_model::id::{ExecutionAttemptId, TaskManagerId};
 use tidemill_model::job::JobStatus;
 use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::time::Instant;
 
 use super::{JobMaster, JobMasterAction};
-use crate::engine::leader::message::{JobReport, TaskManagerCommand};
+use crate::engine::leader::message::JobReport;
 use crate::engine::replicated::CommandBody;
 
 /// What an inherited job still waits for.

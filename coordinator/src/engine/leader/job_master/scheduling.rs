@@ -7,11 +7,11 @@ use tidemill_model::execution::{ExecutionState, Failure, FailureKind, JobDeploym
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, ExecutionVertexId, TaskManagerId};
 use tidemill_model::job_graph::SlotRequirements;
 use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::Instant;
 
 use super::{JobMaster, JobMasterAction};
-use crate::engine::leader::message::TaskManagerCommand;
 use crate::engine::leader::placement::{HeldSlots, SlotKey, place};
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::leader::slot_pool::SlotRequestId;

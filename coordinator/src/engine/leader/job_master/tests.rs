@@ -21,12 +21,13 @@ use expect_test::Expect;
 use tidemill_model::execution::{ExecutionState, FailureKind, TerminalState};
 use tidemill_model::id::TaskManagerId;
 use tidemill_model::job::JobSpec;
+use tidemill_model::protocol::{FinalizationKind, FinalizationReport};
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::{Instant, Timestamp};
 
 use super::{JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings, StorageAnswer};
 use crate::engine::fixture::{attempt, failure, report, schedule, spec, task_manager};
-use crate::engine::leader::message::{FinalizationKind, FinalizationReport, JobReport};
+use crate::engine::leader::message::JobReport;
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::leader::slot_pool::SlotRequestId;
 use crate::engine::replicated::{CommandBody, JobState, Response};

@@ -6,10 +6,11 @@ use std::time::Duration;
 use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::{JobId, TaskManagerId};
 use tidemill_model::job_graph::SlotRequirements;
+use tidemill_model::protocol::{TaskManagerCommand, TaskManagerHello, TaskManagerMessage};
 use tidemill_model::slot::{SlotId, SlotOffer};
 
 use crate::engine::leader::job_master::JobMasterEvent;
-use crate::engine::leader::message::{SessionId, TaskManagerCommand, TaskManagerHello, TaskManagerMessage};
+use crate::engine::leader::message::SessionId;
 use crate::engine::leader::slot_pool::SlotRequestId;
 
 /// When a silent task manager is given up.

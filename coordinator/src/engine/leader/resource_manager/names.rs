@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::{TaskManagerId, TaskManagerName};
+use tidemill_model::protocol::TaskManagerHello;
 
-use super::{ResourceManager, TaskManagerHello};
+use super::ResourceManager;
 
 /// How many former holders of a name are known: more than run at a time, however often one is started again.
 const FORMER_MAX: usize = 16;

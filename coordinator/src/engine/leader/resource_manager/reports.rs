@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use tidemill_model::id::{JobId, TaskManagerId};
 use tidemill_model::mutant::{self, Mutant};
+use tidemill_model::protocol::{Report, TaskManagerCommand, TaskManagerMessage};
 use tidemill_model::time::Instant;
 
 use super::{Link, ResourceManager, ResourceManagerAction, TaskManager};
 use crate::engine::leader::job_master::JobMasterEvent;
-use crate::engine::leader::message::{JobReport, Report, SessionId, TaskManagerCommand, TaskManagerMessage};
+use crate::engine::leader::message::{JobReport, SessionId};
 
 impl ResourceManager {
     pub(super) fn hear(

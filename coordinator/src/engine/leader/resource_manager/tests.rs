@@ -5,12 +5,11 @@ use std::time::Duration;
 use tidemill_model::execution::{AttemptReport, ExecutionState, TaskManagerLocation};
 use tidemill_model::id::{JobId, LeaderEpoch, TaskManagerId};
 use tidemill_model::job_graph::{SlotRequirements, SlotSharingGroup};
+use tidemill_model::protocol::{Report, TaskManagerCommand, TaskManagerHello, TaskManagerMessage};
 use tidemill_model::slot::{SlotId, SlotOffer};
 use tidemill_model::time::Instant;
 
-use super::super::{
-    JobReport, Report, SessionId, SlotRequestId, TaskManagerCommand, TaskManagerHello, TaskManagerMessage,
-};
+use super::super::{JobReport, SessionId, SlotRequestId};
 use super::{DetectorSettings, ResourceManager, ResourceManagerAction as Action, ResourceManagerEvent as Event};
 use crate::engine::fixture::{attempt, job_id, report, spec, task_manager};
 use crate::engine::leader::job_master::JobMasterEvent;

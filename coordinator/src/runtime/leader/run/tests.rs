@@ -6,13 +6,13 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tidemill_model::checkpoint::CheckpointSettings;
 use tidemill_model::id::NodeId;
+use tidemill_model::protocol::{TaskManagerHello, TaskManagerMessage};
 use tidemill_model::slot::SlotOffer;
 use tidemill_model::time::Timestamp;
 use tokio::sync::mpsc;
 
 use super::*;
 use crate::engine::fixture::{finished, schedule, spec, task_manager};
-use crate::engine::leader::{TaskManagerHello, TaskManagerMessage};
 use crate::engine::replicated::{Ending, Garbage};
 use crate::runtime::leader::Error;
 use crate::runtime::memory_log::MemoryLog;

@@ -7,12 +7,12 @@ use tidemill_model::execution::{ExecutionState, FailureKind, TerminalState};
 use tidemill_model::id::AttemptNumber;
 use tidemill_model::job::JobSpec;
 use tidemill_model::job_graph::Partitioning;
+use tidemill_model::protocol::ExecutorProcess;
 use tidemill_model::restart::RestartStrategy;
 use tidemill_model::time::{Instant, Timestamp};
 
 use super::{Harness, JobMasterAction, JobMasterEvent, host};
 use crate::engine::fixture::{attempt, failure, finished, report, spec};
-use crate::engine::leader::ExecutorProcess;
 use crate::engine::replicated::{CommandBody, JobState, Response};
 
 /// Two pipelines side by side: `v0[i]` forwards to `v1[i]`.

@@ -1,31 +1,33 @@
-//! What follows from a leader's directives.
+//! What follows from a leader's commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidemill_model::execution::{ExecutionState, Failure, FailureKind, Finalization, JobDeployment, TerminalState};
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, JobId};
 use tidemill_model::job::JobSpec;
+use tidemill_model::protocol::{FinalizationKind, FinalizationReport, TaskManagerCommand, TaskManagerMessage};
 use tidemill_model::time::Instant;
 
-use super::action::{FinalizationOutcome, Outbound};
 use super::agent::Agent;
-use super::event::Directive;
-use super::executor_lifecycle::ExecutorPhase;
-use super::executor_lifecycle::GenerationId;
+use super::executor_lifecycle::{ExecutorPhase, GenerationId};
 use super::generation::FinalizationWish;
 use super::outbox::Outbox;
 
 impl Agent {
     /// Does what a lawful leader wants.
-    pub(super) fn directed(&mut self, now: Instant, directive: Directive, outbox: &mut Outbox) {
-        match directive {
-            Directive::Deploy { spec, deployment } => self.deploy(*spec, deployment, outbox),
-            Directive::Cancel { attempts } => self.cancel(now, &attempts, outbox),
-            Directive::Acknowledge { attempts } => self.acknowledge(&attempts, outbox),
-            Directive::Finalize { spec, finalization } => self.finalize(*spec, finalization, outbox),
-            Directive::Release { job } => self.release(job, outbox),
-            Directive::Checkpoint(command) => self.checkpoint(&command, outbox),
-            Directive::ReportJob { job } => outbox.tell(Outbound::JobReport(job, self.report_of(|other| other == job))),
+    pub(super) fn directed(&mut self, now: Instant, command: TaskManagerCommand, outbox: &mut Outbox) {
+        match command {
+            // The session handles these two.
+            TaskManagerCommand::Welcome | TaskManagerCommand::HeartbeatAnswer { .. } => {}
+            TaskManagerCommand::Deploy { spec, deployment } => self.deploy(*spec, deployment, outbox),
+            TaskManagerCommand::Cancel { attempts } => self.cancel(now, &attempts, outbox),
+            TaskManagerCommand::Acknowledge { attempts } => self.acknowledge(&attempts, outbox),
+            TaskManagerCommand::Finalize { spec, finalization } => self.finalize(*spec, finalization, outbox),
+            TaskManagerCommand::Release { job } => self.release(job, outbox),
+            TaskManagerCommand::Checkpoint(command) => self.checkpoint(&command, outbox),
+            TaskManagerCommand::ReportJob { job } => {
+                outbox.tell(TaskManagerMessage::JobReport(job, self.report_of(|other| other == job)))
+            }
         }
     }
 
@@ -111,7 +113,11 @@ impl Agent {
         let job = spec.id;
         if spec.artifact().is_none() {
             let failure = Some(no_artifact(job));
-            return outbox.tell(Outbound::Finalized(FinalizationOutcome { job, finalization, failure }));
+            return outbox.tell(TaskManagerMessage::Finalized(FinalizationReport {
+                job,
+                kind: FinalizationKind::of(&finalization),
+                failure,
+            }));
         }
         let hosted = self.jobs.entry(job).or_default();
         let mut number = AttemptNumber::default();

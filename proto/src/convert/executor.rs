@@ -1,0 +1,138 @@
+//! The messages on the control socket between a task manager and an executor.
+
+use std::path::PathBuf;
+
+use tidemill_model::id::SubtaskIndex;
+use tidemill_model::protocol::{
+    CollectedRecords, ExecutorCommand, ExecutorEvent, ExecutorLaunch, ExecutorMessage, Progress,
+};
+
+use super::task_manager::{kind_from_pb, kind_to_pb};
+use super::{
+    Error, cluster_id, finalization_from_pb, finalization_to_pb, fingerprint, fingerprint_bytes, list, required,
+    task_manager_id, uuid_bytes,
+};
+use crate::pb;
+use crate::pb::executor_command::{CancelTasks, Command, FinalizeExecutor};
+use crate::pb::executor_event::{self, AttemptChanged, Event, Finalized, Ready};
+
+impl From<ExecutorLaunch> for pb::ExecutorCommand {
+    fn from(launch: ExecutorLaunch) -> Self {
+        let start = pb::ExecutorStart {
+            spec: Some(launch.spec.into()),
+            cluster_id: uuid_bytes(launch.cluster.0),
+            task_manager_id: uuid_bytes(launch.task_manager.0),
+            memory_bytes: launch.memory_bytes,
+            memory_limit_bytes: launch.memory_limit_bytes,
+            // The wire carries only UTF-8 paths.
+            local_state_folder: launch.local_state.and_then(|path| path.into_os_string().into_string().ok()),
+            folder: launch.folder.display().to_string(),
+        };
+        Self { command: Some(Command::Start(start)) }
+    }
+}
+
+impl TryFrom<pb::ExecutorStart> for ExecutorLaunch {
+    type Error = Error;
+
+    fn try_from(start: pb::ExecutorStart) -> Result<Self, Error> {
+        let spec = required(start.spec, "ExecutorStart.spec")?;
+        Ok(Self {
+            spec: spec.try_into()?,
+            cluster: cluster_id(&start.cluster_id, "ExecutorStart.cluster_id")?,
+            task_manager: task_manager_id(&start.task_manager_id, "ExecutorStart.task_manager_id")?,
+            memory_bytes: start.memory_bytes,
+            memory_limit_bytes: start.memory_limit_bytes,
+            local_state: start.local_state_folder.map(PathBuf::from),
+            folder: start.folder.into(),
+        })
+    }
+}
+
+impl From<ExecutorCommand> for pb::ExecutorCommand {
+    fn from(command: ExecutorCommand) -> Self {
+        let command = match command {
+            ExecutorCommand::Deploy(deployment) => Command::Deploy(deployment.into()),
+            ExecutorCommand::Cancel(attempts) => {
+                Command::Cancel(CancelTasks { attempts: attempts.into_iter().map(Into::into).collect() })
+            }
+            ExecutorCommand::Finalize(finalization) => {
+                let (action, attempts, checkpoint, keeps_staged) = finalization_to_pb(finalization);
+                Command::Finalize(FinalizeExecutor { action: action.into(), attempts, checkpoint, keeps_staged })
+            }
+            ExecutorCommand::Checkpoint(command) => Command::Checkpoint(command.into()),
+        };
+        pb::ExecutorCommand { command: Some(command) }
+    }
+}
+
+impl TryFrom<pb::ExecutorCommand> for ExecutorCommand {
+    type Error = Error;
+
+    fn try_from(command: pb::ExecutorCommand) -> Result<Self, Error> {
+        let field = "ExecutorCommand.command";
+        Ok(match required(command.command, field)? {
+            Command::Deploy(deployment) => Self::Deploy(deployment.try_into()?),
+            Command::Cancel(cancel) => Self::Cancel(list(cancel.attempts)?),
+            Command::Finalize(FinalizeExecutor { action, attempts, checkpoint, keeps_staged }) => {
+                Self::Finalize(finalization_from_pb(action, attempts, checkpoint, keeps_staged)?)
+            }
+            Command::Checkpoint(checkpoint) => Self::Checkpoint(checkpoint.try_into()?),
+            Command::Start(_) => return Err(Error::Duplicate { field, key: "start".to_owned() }),
+        })
+    }
+}
+
+impl From<ExecutorMessage> for pb::ExecutorEvent {
+    fn from(message: ExecutorMessage) -> Self {
+        let event = match message {
+            ExecutorMessage::Ready(fingerprint) => Event::Ready(Ready { fingerprint: fingerprint_bytes(fingerprint) }),
+            ExecutorMessage::Refused(failure) => Event::Refused(failure.into()),
+            ExecutorMessage::Task(ExecutorEvent::Attempt { report, collected }) => {
+                let collected = collected.into_iter().map(collected_to_pb).collect();
+                Event::Attempt(AttemptChanged { report: Some(report.into()), collected })
+            }
+            ExecutorMessage::Task(ExecutorEvent::Checkpoint(report)) => Event::Checkpoint(report.into()),
+            ExecutorMessage::Finalized { kind, failure } => {
+                Event::Finalized(Finalized { action: kind_to_pb(kind), failure: failure.map(Into::into) })
+            }
+            ExecutorMessage::Progress(Progress { records_in, records_out }) => {
+                Event::Progress(executor_event::Progress { records_in, records_out })
+            }
+        };
+        Self { event: Some(event) }
+    }
+}
+
+impl TryFrom<pb::ExecutorEvent> for ExecutorMessage {
+    type Error = Error;
+
+    fn try_from(event: pb::ExecutorEvent) -> Result<Self, Error> {
+        Ok(match required(event.event, "ExecutorEvent.event")? {
+            Event::Ready(ready) => Self::Ready(fingerprint(&ready.fingerprint, "ExecutorEvent.Ready.fingerprint")?),
+            Event::Refused(failure) => Self::Refused(failure.try_into()?),
+            Event::Attempt(changed) => Self::Task(ExecutorEvent::Attempt {
+                report: required(changed.report, "AttemptChanged.report")?.try_into()?,
+                collected: changed.collected.into_iter().map(collected_from_pb).collect(),
+            }),
+            Event::Checkpoint(report) => Self::Task(ExecutorEvent::Checkpoint(report.try_into()?)),
+            Event::Finalized(finalized) => Self::Finalized {
+                kind: kind_from_pb(finalized.action, "ExecutorEvent.Finalized.action")?,
+                failure: finalized.failure.map(TryInto::try_into).transpose()?,
+            },
+            Event::Progress(executor_event::Progress { records_in, records_out }) => {
+                Self::Progress(Progress { records_in, records_out })
+            }
+        })
+    }
+}
+
+fn collected_to_pb(collected: CollectedRecords) -> pb::CollectedRecords {
+    let CollectedRecords { collect_index, subtask, records } = collected;
+    pb::CollectedRecords { collect_index, subtask: subtask.0, records }
+}
+
+fn collected_from_pb(collected: pb::CollectedRecords) -> CollectedRecords {
+    let pb::CollectedRecords { collect_index, subtask, records } = collected;
+    CollectedRecords { collect_index, subtask: SubtaskIndex(subtask), records }
+}
