@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use super::option::Scope;
-use super::option::{DurationOption, PortOption};
+use super::option::{DurationOption, PortOption, Scope};
 use super::value::print_duration;
 use super::{
     COORDINATOR_CLIENT_PORT, COORDINATOR_HTTP_PORT, COORDINATOR_RAFT_ELECTION_TIMEOUT_MAX,

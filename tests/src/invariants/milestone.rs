@@ -16,28 +16,13 @@ pub(super) enum Milestone<'a> {
 
 impl<'a> Milestone<'a> {
     /// None: it means nothing to them.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few commands are milestones")]
     pub(super) fn of(body: &'a CommandBody) -> Option<Self> {
         match body {
             CommandBody::CompleteCheckpoint { id, attempts, .. } => Some(Self::Completed(*id, Some(attempts))),
             CommandBody::StartCommitting { checkpoint: Some(id), .. } => Some(Self::Completed(*id, None)),
             CommandBody::FailOver { .. } | CommandBody::Relocate { .. } => Some(Self::Replaced),
-            CommandBody::LeaderStarted { .. }
-            | CommandBody::RegisterBlob { .. }
-            | CommandBody::SubmitJob { .. }
-            | CommandBody::CancelJob { .. }
-            | CommandBody::StopJob { .. }
-            | CommandBody::RecordSchedule { .. }
-            | CommandBody::RecordTerminal { .. }
-            | CommandBody::FailJob { .. }
-            | CommandBody::SetDraining { .. }
-            | CommandBody::StartCommitting { checkpoint: None, .. }
-            | CommandBody::EndJob { .. }
-            | CommandBody::ReserveCheckpoints { .. }
-            | CommandBody::RecordNotified { .. }
-            | CommandBody::RecordGarbageDeleted { .. }
-            | CommandBody::RecordStraggler { .. }
-            | CommandBody::RecordTakeover { .. }
-            | CommandBody::Chaos(_) => None,
+            _ => None,
         }
     }
 }

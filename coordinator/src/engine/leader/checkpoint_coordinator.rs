@@ -21,7 +21,7 @@ use std::time::Duration;
 use tidemill_model::checkpoint::{
     AbortReason, CheckpointKind, CheckpointOutcome, CheckpointReport, CheckpointSettings, SubtaskState,
 };
-use tidemill_model::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId};
+use tidemill_model::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId, JobId};
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::time::Instant;
 
@@ -34,7 +34,7 @@ use self::history::History;
 pub(super) use self::participants::Participants;
 use self::pending::PendingCheckpoint;
 use self::savepoint::SavepointWish;
-pub(super) use self::wish::{Proposal, Wish};
+pub(super) use self::wish::Wish;
 use crate::engine::replicated::{Checkpoints, CommandBody, Response};
 
 /// How many ids are reserved with one entry.
@@ -52,6 +52,7 @@ struct Notification {
 /// The engine of one job's checkpoints.
 #[derive(Debug)]
 pub(super) struct CheckpointCoordinator {
+    job: JobId,
     settings: CheckpointSettings,
     /// How long after the job's end something of it may still be written.
     late_writes: Duration,
@@ -77,8 +78,9 @@ pub(super) struct CheckpointCoordinator {
 
 impl CheckpointCoordinator {
     /// A leadership's coordinator; nothing is pending yet.
-    pub(super) fn new(settings: CheckpointSettings, late_writes: Duration, copies: Copies) -> Self {
+    pub(super) fn new(job: JobId, settings: CheckpointSettings, late_writes: Duration, copies: Copies) -> Self {
         Self {
+            job,
             settings,
             late_writes,
             ids: if mutant::active(Mutant::CheckpointCounterInMemory) { 1..u64::MAX } else { 0..0 },
@@ -171,6 +173,7 @@ impl CheckpointCoordinator {
     }
 
     /// A decision of this leadership is applied, or refused at apply.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few commands concern checkpoints")]
     pub(super) fn applied(&mut self, now: Instant, body: &CommandBody, response: &Response, wishes: &mut Vec<Wish>) {
         let done = *response == Response::Done;
         match body {
@@ -190,22 +193,7 @@ impl CheckpointCoordinator {
             CommandBody::StartCommitting { checkpoint: Some(id), .. } if !done => self.cleaning.undescribe(*id),
             CommandBody::RecordGarbageDeleted { .. } => self.cleaning.done(),
             CommandBody::RecordStraggler { .. } => self.cleaning.begin_again(),
-            CommandBody::RecordNotified { .. }
-            | CommandBody::RecordSchedule { .. }
-            | CommandBody::RecordTerminal { .. }
-            | CommandBody::FailOver { .. }
-            | CommandBody::Relocate { .. }
-            | CommandBody::SetDraining { .. }
-            | CommandBody::FailJob { .. }
-            | CommandBody::CancelJob { .. }
-            | CommandBody::StopJob { .. }
-            | CommandBody::StartCommitting { .. }
-            | CommandBody::EndJob { .. }
-            | CommandBody::RecordTakeover { .. }
-            | CommandBody::LeaderStarted { .. }
-            | CommandBody::RegisterBlob { .. }
-            | CommandBody::Chaos(_)
-            | CommandBody::SubmitJob { .. } => {}
+            _ => {}
         }
     }
 
@@ -345,7 +333,7 @@ impl CheckpointCoordinator {
         // What has finished published everything with its last snapshot, which the final checkpoint commits.
         notification.waiting.retain(|attempt| participants.running.get(&attempt.vertex) == Some(attempt));
         if notification.waiting.is_empty() && !std::mem::replace(&mut notification.proposed, true) {
-            wishes.push(Wish::Propose(Proposal::Notified(latest)));
+            wishes.push(Wish::Propose(CommandBody::RecordNotified { job: self.job, checkpoint: latest }));
         }
     }
 
@@ -378,7 +366,7 @@ impl CheckpointCoordinator {
         }
         if !std::mem::replace(&mut self.reserving, true) {
             let upto = CheckpointId(replicated.reserved.0 + RESERVED_AT_ONCE);
-            wishes.push(Wish::Propose(Proposal::Reserve(upto)));
+            wishes.push(Wish::Propose(CommandBody::ReserveCheckpoints { job: self.job, upto }));
         }
         None
     }

@@ -77,8 +77,9 @@ impl JobMaster {
             deciding: false,
             slots: Slots::inherit(&job),
             reconciliation,
-            checkpoints: checkpoints
-                .map(|wanted| CheckpointCoordinator::new(wanted, settings.late_writes, Copies::inherit(now, &job))),
+            checkpoints: checkpoints.map(|wanted| {
+                CheckpointCoordinator::new(job.spec.id, wanted, settings.late_writes, Copies::inherit(now, &job))
+            }),
             last_described: None,
             folders: Folders::default(),
             committing: Committing::default(),

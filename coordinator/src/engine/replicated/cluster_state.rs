@@ -88,6 +88,7 @@ impl ClusterState {
         response
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the job's state lists all other commands")]
     fn decide(&mut self, index: u64, term: u64, command: &Command) -> Response {
         if let CommandBody::LeaderStarted { node, term: elected } = &command.body {
             return self.start_leadership(index, term, *node, *elected, command.stamp);
@@ -110,19 +111,7 @@ impl ClusterState {
             CommandBody::SetDraining { task_manager, draining } => self.set_draining(*task_manager, *draining),
             CommandBody::RecordTakeover { job, adopted, restarted } => self.record_takeover(*job, *adopted, *restarted),
             CommandBody::EndJob { job, history_size, .. } => self.end_job(*job, *history_size, &command.body),
-            CommandBody::CancelJob { job }
-            | CommandBody::StopJob { job, .. }
-            | CommandBody::RecordSchedule { job, .. }
-            | CommandBody::RecordTerminal { job, .. }
-            | CommandBody::FailOver { job, .. }
-            | CommandBody::Relocate { job, .. }
-            | CommandBody::ReserveCheckpoints { job, .. }
-            | CommandBody::CompleteCheckpoint { job, .. }
-            | CommandBody::RecordNotified { job, .. }
-            | CommandBody::RecordGarbageDeleted { job, .. }
-            | CommandBody::RecordStraggler { job }
-            | CommandBody::FailJob { job, .. }
-            | CommandBody::StartCommitting { job, .. } => self.apply_to_job(*job, &command.body),
+            body => body.job().map_or(Response::UnknownJob, |job| self.apply_to_job(job, body)),
         }
     }
 

@@ -28,7 +28,10 @@ pub struct Command {
     pub body: CommandBody,
 }
 
-/// The closed list of decisions.
+/// All replicated commands. This enum is the log's format: append new variants, and never rename or reorder any.
+///
+/// The compiler asks for a new command in three more places: `describe` below, `JobState::apply` and
+/// `JobMaster::applied`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CommandBody {
     /// A leadership begins; this entry's log index is its epoch.
@@ -192,109 +195,71 @@ pub enum Ending {
     Failed,
 }
 
+/// The part of the replicated state that a command changes.
+#[derive(Clone, Copy)]
+enum Scope {
+    Cluster,
+    TaskManager,
+    NewJob(JobId),
+    /// The status of an existing job.
+    JobStatus(JobId),
+    /// Other state of an existing job.
+    Job(JobId),
+}
+
 impl CommandBody {
-    /// The job that this is about, if it is about one.
-    #[must_use]
-    pub fn job(&self) -> Option<JobId> {
+    fn describe(&self) -> (&'static str, Scope) {
         match self {
-            Self::LeaderStarted { .. } | Self::RegisterBlob { .. } | Self::Chaos(_) | Self::SetDraining { .. } => None,
-            Self::SubmitJob { spec } => Some(spec.id),
-            Self::CancelJob { job }
-            | Self::StopJob { job, .. }
-            | Self::RecordSchedule { job, .. }
-            | Self::RecordTerminal { job, .. }
-            | Self::FailOver { job, .. }
-            | Self::ReserveCheckpoints { job, .. }
-            | Self::CompleteCheckpoint { job, .. }
-            | Self::RecordNotified { job, .. }
-            | Self::RecordGarbageDeleted { job, .. }
-            | Self::FailJob { job, .. }
-            | Self::StartCommitting { job, .. }
-            | Self::EndJob { job, .. }
-            | Self::RecordTakeover { job, .. }
-            | Self::Relocate { job, .. }
-            | Self::RecordStraggler { job } => Some(*job),
+            Self::LeaderStarted { .. } => ("LeaderStarted", Scope::Cluster),
+            Self::RegisterBlob { .. } => ("RegisterBlob", Scope::Cluster),
+            Self::Chaos(_) => ("Chaos", Scope::Cluster),
+            Self::SetDraining { .. } => ("SetDraining", Scope::TaskManager),
+            Self::SubmitJob { spec } => ("SubmitJob", Scope::NewJob(spec.id)),
+            Self::CancelJob { job } => ("CancelJob", Scope::JobStatus(*job)),
+            Self::RecordSchedule { job, .. } => ("RecordSchedule", Scope::JobStatus(*job)),
+            Self::FailOver { job, .. } => ("FailOver", Scope::JobStatus(*job)),
+            Self::Relocate { job, .. } => ("Relocate", Scope::JobStatus(*job)),
+            Self::FailJob { job, .. } => ("FailJob", Scope::JobStatus(*job)),
+            Self::StartCommitting { job, .. } => ("StartCommitting", Scope::JobStatus(*job)),
+            Self::EndJob { job, .. } => ("EndJob", Scope::JobStatus(*job)),
+            Self::RecordStraggler { job } => ("RecordStraggler", Scope::JobStatus(*job)),
+            Self::StopJob { job, .. } => ("StopJob", Scope::Job(*job)),
+            Self::RecordTerminal { job, .. } => ("RecordTerminal", Scope::Job(*job)),
+            Self::RecordTakeover { job, .. } => ("RecordTakeover", Scope::Job(*job)),
+            Self::ReserveCheckpoints { job, .. } => ("ReserveCheckpoints", Scope::Job(*job)),
+            Self::CompleteCheckpoint { job, .. } => ("CompleteCheckpoint", Scope::Job(*job)),
+            Self::RecordNotified { job, .. } => ("RecordNotified", Scope::Job(*job)),
+            Self::RecordGarbageDeleted { job, .. } => ("RecordGarbageDeleted", Scope::Job(*job)),
         }
     }
 
-    /// Whether the leadership that decided this acts once it is applied: on all about a job that exists, and on drains. Who
-    /// accepts a submission tells the dispatcher, and waits for it.
-    #[must_use]
-    pub fn is_followed(&self) -> bool {
-        match self {
-            Self::LeaderStarted { .. } | Self::RegisterBlob { .. } | Self::Chaos(_) | Self::SubmitJob { .. } => false,
-            Self::CancelJob { .. }
-            | Self::StopJob { .. }
-            | Self::RecordSchedule { .. }
-            | Self::RecordTerminal { .. }
-            | Self::FailOver { .. }
-            | Self::Relocate { .. }
-            | Self::ReserveCheckpoints { .. }
-            | Self::CompleteCheckpoint { .. }
-            | Self::RecordNotified { .. }
-            | Self::RecordGarbageDeleted { .. }
-            | Self::FailJob { .. }
-            | Self::StartCommitting { .. }
-            | Self::EndJob { .. }
-            | Self::RecordTakeover { .. }
-            | Self::RecordStraggler { .. }
-            | Self::SetDraining { .. } => true,
-        }
-    }
-
-    /// Whether this moves a job from one status to another, or out of its end's last stage back into the cleaning. A job's
-    /// master decides one such thing at a time.
-    #[must_use]
-    pub fn changes_status(&self) -> bool {
-        match self {
-            Self::RecordSchedule { .. }
-            | Self::FailOver { .. }
-            | Self::Relocate { .. }
-            | Self::FailJob { .. }
-            | Self::StartCommitting { .. }
-            | Self::EndJob { .. }
-            | Self::RecordStraggler { .. }
-            | Self::SubmitJob { .. }
-            | Self::CancelJob { .. } => true,
-            Self::LeaderStarted { .. }
-            | Self::RegisterBlob { .. }
-            | Self::Chaos(_)
-            | Self::SetDraining { .. }
-            | Self::StopJob { .. }
-            | Self::RecordTerminal { .. }
-            | Self::ReserveCheckpoints { .. }
-            | Self::CompleteCheckpoint { .. }
-            | Self::RecordNotified { .. }
-            | Self::RecordGarbageDeleted { .. }
-            | Self::RecordTakeover { .. } => false,
-        }
-    }
-
-    /// The decision's name, for logs and metrics.
+    /// Returns the name used in logs and metrics.
     #[must_use]
     pub fn name(&self) -> &'static str {
-        match self {
-            Self::LeaderStarted { .. } => "LeaderStarted",
-            Self::RegisterBlob { .. } => "RegisterBlob",
-            Self::SubmitJob { .. } => "SubmitJob",
-            Self::CancelJob { .. } => "CancelJob",
-            Self::RecordSchedule { .. } => "RecordSchedule",
-            Self::RecordTerminal { .. } => "RecordTerminal",
-            Self::FailOver { .. } => "FailOver",
-            Self::ReserveCheckpoints { .. } => "ReserveCheckpoints",
-            Self::CompleteCheckpoint { .. } => "CompleteCheckpoint",
-            Self::RecordNotified { .. } => "RecordNotified",
-            Self::RecordGarbageDeleted { .. } => "RecordGarbageDeleted",
-            Self::FailJob { .. } => "FailJob",
-            Self::StartCommitting { .. } => "StartCommitting",
-            Self::EndJob { .. } => "EndJob",
-            Self::RecordTakeover { .. } => "RecordTakeover",
-            Self::Chaos(_) => "Chaos",
-            Self::SetDraining { .. } => "SetDraining",
-            Self::Relocate { .. } => "Relocate",
-            Self::RecordStraggler { .. } => "RecordStraggler",
-            Self::StopJob { .. } => "StopJob",
+        self.describe().0
+    }
+
+    /// Returns `None` for a command that concerns no job.
+    #[must_use]
+    pub fn job(&self) -> Option<JobId> {
+        match self.describe().1 {
+            Scope::Cluster | Scope::TaskManager => None,
+            Scope::NewJob(job) | Scope::JobStatus(job) | Scope::Job(job) => Some(job),
         }
+    }
+
+    /// Tells whether the leader's actors receive the applied command. For a submission, the request's handler notifies
+    /// the dispatcher itself and waits for it.
+    #[must_use]
+    pub fn is_followed(&self) -> bool {
+        matches!(self.describe().1, Scope::TaskManager | Scope::JobStatus(_) | Scope::Job(_))
+    }
+
+    /// Tells whether the command changes a job's status, or restarts the clean-up of an ended job. A job master proposes
+    /// one such command at a time.
+    #[must_use]
+    pub fn changes_status(&self) -> bool {
+        matches!(self.describe().1, Scope::NewJob(_) | Scope::JobStatus(_))
     }
 }
 

@@ -98,6 +98,7 @@ impl LeaderHandle {
     /// # Errors
     ///
     /// When the specification is not usable, or there is no answer.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     pub async fn submit(&self, spec: JobSpec) -> Result<Accepted, Error> {
         let id = spec.id;
         spec.graph.validate().map_err(|error| Error::Refused { message: format!("submit job {id}: {error}") })?;
@@ -120,14 +121,7 @@ impl LeaderHandle {
                 by.as_secs() / 3600
             )),
             Response::BlobMissing(blob) => refused(format!("artifact {blob} has not been uploaded; upload it first")),
-            Response::Started(_)
-            | Response::Lingered
-            | Response::Stale { .. }
-            | Response::Done
-            | Response::UnknownJob
-            | Response::Chaos(_)
-            | Response::Superseded
-            | Response::Refused { .. } => refused(format!("unexpected answer: {response}")),
+            response => refused(format!("unexpected answer: {response}")),
         }
     }
 
@@ -172,6 +166,7 @@ impl LeaderHandle {
 
     /// Has an order to a job decided; answers with its place in the log. It is named by what it does, and by what a job
     /// that is ending says.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     async fn order(&self, job: JobId, (verb, refusal): (&str, &str), body: CommandBody) -> Result<u64, Error> {
         let Decided { response, log_index, .. } = self.propose(body).await?;
         match response {
@@ -180,18 +175,7 @@ impl LeaderHandle {
             Response::Refused { status } => {
                 Err(Error::Refused { message: format!("{verb} job {job}: it is {status} and {refusal}") })
             }
-            response @ (Response::Started(_)
-            | Response::Lingered
-            | Response::Stale { .. }
-            | Response::Submitted { .. }
-            | Response::Conflict
-            | Response::Expired
-            | Response::MadeAhead { .. }
-            | Response::Chaos(_)
-            | Response::Superseded
-            | Response::BlobMissing(_)) => {
-                Err(Error::Refused { message: format!("{verb} job {job}: unexpected answer: {response}") })
-            }
+            response => Err(Error::Refused { message: format!("{verb} job {job}: unexpected answer: {response}") }),
         }
     }
 
@@ -238,22 +222,12 @@ impl LeaderHandle {
     /// # Errors
     ///
     /// When there is no answer.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     pub async fn set_draining(&self, task_manager: TaskManagerId, draining: bool) -> Result<u64, Error> {
         let decided = self.propose(CommandBody::SetDraining { task_manager, draining }).await?;
         match decided.response {
             Response::Done => Ok(decided.log_index),
-            response @ (Response::Started(_)
-            | Response::Lingered
-            | Response::Stale { .. }
-            | Response::Submitted { .. }
-            | Response::Conflict
-            | Response::Expired
-            | Response::MadeAhead { .. }
-            | Response::UnknownJob
-            | Response::Chaos(_)
-            | Response::Superseded
-            | Response::Refused { .. }
-            | Response::BlobMissing(_)) => Err(Error::Refused {
+            response => Err(Error::Refused {
                 message: format!("drain task manager {task_manager}: unexpected answer: {response}"),
             }),
         }
@@ -264,22 +238,12 @@ impl LeaderHandle {
     /// # Errors
     ///
     /// When there is no answer.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     pub async fn chaos(&self, command: ChaosCommand) -> Result<(ChaosAnswer, u64), Error> {
         let Decided { response, log_index, .. } = self.propose(CommandBody::Chaos(command)).await?;
         match response {
             Response::Chaos(answer) => Ok((answer, log_index)),
-            response @ (Response::Started(_)
-            | Response::Lingered
-            | Response::Stale { .. }
-            | Response::Done
-            | Response::Submitted { .. }
-            | Response::Conflict
-            | Response::Expired
-            | Response::MadeAhead { .. }
-            | Response::BlobMissing(_)
-            | Response::UnknownJob
-            | Response::Superseded
-            | Response::Refused { .. }) => Err(Error::Refused { message: format!("unexpected answer: {response}") }),
+            response => Err(Error::Refused { message: format!("unexpected answer: {response}") }),
         }
     }
 

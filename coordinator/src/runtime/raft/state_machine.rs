@@ -60,6 +60,7 @@ impl Witness {
 }
 
 /// What is decided of checkpoints and attempts, for who follows a job from outside.
+#[expect(clippy::wildcard_enum_match_arm, reason = "few commands add fields to their event")]
 fn decided(body: &CommandBody) -> EventDecision {
     let nothing = EventDecision::default();
     match body {
@@ -72,23 +73,7 @@ fn decided(body: &CommandBody) -> EventDecision {
             let attempt = schedule.attempts.values().map(|scheduled| scheduled.attempt).max();
             EventDecision { attempt, ..nothing }
         }
-        CommandBody::LeaderStarted { .. }
-        | CommandBody::RegisterBlob { .. }
-        | CommandBody::SubmitJob { .. }
-        | CommandBody::CancelJob { .. }
-        | CommandBody::RecordTerminal { .. }
-        | CommandBody::FailOver { .. }
-        | CommandBody::FailJob { .. }
-        | CommandBody::EndJob { .. }
-        | CommandBody::ReserveCheckpoints { .. }
-        | CommandBody::RecordNotified { .. }
-        | CommandBody::RecordGarbageDeleted { .. }
-        | CommandBody::RecordTakeover { .. }
-        | CommandBody::Chaos(_)
-        | CommandBody::SetDraining { .. }
-        | CommandBody::Relocate { .. }
-        | CommandBody::RecordStraggler { .. }
-        | CommandBody::StopJob { .. } => nothing,
+        _ => nothing,
     }
 }
 

@@ -3,11 +3,10 @@
 //!
 //! All file sinks use these functions, so tests can check the order of operations.
 
-use std::fmt;
 use std::fs::{self, File};
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::{fmt, io};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;

@@ -2,11 +2,10 @@
 
 mod plan;
 
-use std::fmt;
-use std::fs;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
+use std::{fmt, fs};
 
 use encoding_rs::Encoding;
 use serde::{Deserialize, Serialize};

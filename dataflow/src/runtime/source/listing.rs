@@ -1,10 +1,9 @@
 //! Expands files, folders and glob patterns into a list of files.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use glob::{MatchOptions, glob_with};
 

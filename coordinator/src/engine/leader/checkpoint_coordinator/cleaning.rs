@@ -8,8 +8,8 @@ use tidemill_model::id::CheckpointId;
 use tidemill_model::savepoint::description;
 use tidemill_model::time::Instant;
 
-use super::{CheckpointCoordinator, Proposal, Wish};
-use crate::engine::replicated::{Checkpoints, Garbage};
+use super::{CheckpointCoordinator, Wish};
+use crate::engine::replicated::{Checkpoints, CommandBody, Garbage};
 
 /// How many files are deleted at a time.
 const DELETED_AT_ONCE: usize = 1000;
@@ -213,7 +213,7 @@ impl CheckpointCoordinator {
             }
         };
         match listed {
-            Some(garbage) => wishes.push(Wish::Propose(Proposal::Deleted(garbage))),
+            Some(garbage) => wishes.push(Wish::Propose(CommandBody::RecordGarbageDeleted { job: self.job, garbage })),
             None => self.cleaning.done(),
         }
     }

@@ -9,8 +9,8 @@ use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::time::Instant;
 
 use super::pending::Whole;
-use super::{CheckpointCoordinator, Participants, Proposal, Wish};
-use crate::engine::replicated::Checkpoints;
+use super::{CheckpointCoordinator, Participants, Wish};
+use crate::engine::replicated::{Checkpoints, CommandBody};
 
 impl CheckpointCoordinator {
     /// Has each checkpoint described that every sub-task has acknowledged.
@@ -45,7 +45,14 @@ impl CheckpointCoordinator {
         let duration = now.since(pending.triggered);
         let kind = pending.kind;
         match outcome {
-            Ok(()) => wishes.push(Wish::Propose(Proposal::Complete { id, attempts, states, duration, kind })),
+            Ok(()) => wishes.push(Wish::Propose(CommandBody::CompleteCheckpoint {
+                job: self.job,
+                id,
+                attempts,
+                states,
+                duration,
+                kind,
+            })),
             Err(reason) => self.abort(now, id, AbortReason::Undescribed(reason), wishes),
         }
     }

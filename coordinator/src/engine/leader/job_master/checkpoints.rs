@@ -10,7 +10,7 @@ use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::time::Instant;
 
 use super::{CheckpointNote, JobMaster, JobMasterAction, StorageAnswer};
-use crate::engine::leader::checkpoint_coordinator::{CheckpointActivity, Kept, Participants, Proposal, Wish};
+use crate::engine::leader::checkpoint_coordinator::{CheckpointActivity, Kept, Participants, Wish};
 use crate::engine::replicated::{CommandBody, Response};
 
 impl JobMaster {
@@ -209,14 +209,7 @@ impl JobMaster {
         let job = self.job.spec.id;
         for wish in wishes {
             match wish {
-                Wish::Propose(proposal) => actions.push(JobMasterAction::Propose(match proposal {
-                    Proposal::Reserve(upto) => CommandBody::ReserveCheckpoints { job, upto },
-                    Proposal::Complete { id, attempts, states, duration, kind } => {
-                        CommandBody::CompleteCheckpoint { job, id, attempts, states, duration, kind }
-                    }
-                    Proposal::Notified(checkpoint) => CommandBody::RecordNotified { job, checkpoint },
-                    Proposal::Deleted(garbage) => CommandBody::RecordGarbageDeleted { job, garbage },
-                })),
+                Wish::Propose(body) => actions.push(JobMasterAction::Propose(body)),
                 Wish::Trigger(id, kind) => {
                     actions.push(JobMasterAction::Note(CheckpointNote::Triggered(id)));
                     self.tell_attempts(CheckpointAction::Trigger(kind), id, |_| true, actions);

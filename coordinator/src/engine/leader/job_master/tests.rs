@@ -211,6 +211,7 @@ fn is_silent(action: &JobMasterAction) -> bool {
     matches!(action, JobMasterAction::Note(_) | JobMasterAction::Describe { .. })
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "the name describes all other commands")]
 fn describe(action: &JobMasterAction) -> String {
     match action {
         JobMasterAction::Propose(body) => match body {
@@ -237,15 +238,7 @@ fn describe(action: &JobMasterAction) -> String {
             CommandBody::StartCommitting { checkpoint: Some(id), .. } => format!("propose StartCommitting {id}"),
             CommandBody::FailJob { cause, .. } => format!("propose fail: {cause}"),
             CommandBody::EndJob { ending, .. } => format!("propose end {ending:?}"),
-            CommandBody::StartCommitting { checkpoint: None, .. }
-            | CommandBody::CancelJob { .. }
-            | CommandBody::StopJob { .. }
-            | CommandBody::LeaderStarted { .. }
-            | CommandBody::RegisterBlob { .. }
-            | CommandBody::SubmitJob { .. }
-            | CommandBody::SetDraining { .. }
-            | CommandBody::RecordStraggler { .. }
-            | CommandBody::Chaos(_) => format!("propose {}", body.name()),
+            _ => format!("propose {}", body.name()),
         },
         JobMasterAction::Ask(ResourceManagerEvent::SlotsRequested { requirements, .. }) => {
             format!("request {requirements}")

@@ -1,9 +1,8 @@
 //! Staging paths and symbolic link resolution for outputs.
 
 use std::ffi::{OsStr, OsString};
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use tidemill_model::id::{AttemptNumber, JobId};
 use tidemill_model::key::KeyBytes;
