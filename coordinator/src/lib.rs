@@ -1,7 +1,7 @@
-//! Tidemill's job manager: the control engines, the replicated state machine, and what drives them.
+//! Tidemill's coordinator: the control engines, the replicated state machine and their runtime.
 //!
-//! Without the feature `raft` this crate is the pure engines and their actors over a [`ReplicatedLog`], which is
-//! all that the embedded cluster links. With it, the log is openraft over RocksDB and the services are tonic's.
+//! Without the feature `raft`, this crate has only the pure engines and their actors over a [`ReplicatedLog`]. The
+//! embedded cluster needs nothing more. The feature adds openraft over RocksDB and the tonic services.
 //!
 //! [`ReplicatedLog`]: runtime::replicated_log::ReplicatedLog
 

@@ -1,4 +1,4 @@
-//! What observers see on the HTTP port: Raft, the log and the checksum, as JSON.
+//! Tests of the HTTP endpoints for Raft status, log entries and the state checksum.
 #![cfg(feature = "raft")]
 
 mod support;
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use support::{Cluster, eventually};
 
-/// The body of an answer that says 200.
+/// Returns the response body after asserting status 200.
 async fn body(cluster: &Cluster, index: usize, path: &str) -> String {
     let answer = cluster.http(index, path).await;
     assert!(answer.starts_with("HTTP/1.1 200"), "{path}: {answer}");
@@ -19,7 +19,7 @@ async fn json(cluster: &Cluster, index: usize, path: &str) -> Value {
     serde_json::from_str(&body(cluster, index, path).await).expect("JSON")
 }
 
-/// The whole log of a replica, by index.
+/// Fetches a replica's whole log, by index.
 async fn log(cluster: &Cluster, index: usize) -> BTreeMap<u64, Value> {
     let lines = body(cluster, index, "/raftlog?from=0&limit=10000").await;
     let entries = lines.lines().map(|line| serde_json::from_str::<Value>(line).expect("a line of JSON"));

@@ -1,4 +1,4 @@
-//! A cluster is made once, and no directory ever becomes another member than it is.
+//! Tests that a cluster is initialized only once, and that a data directory never changes identity.
 #![cfg(feature = "raft")]
 
 mod support;
@@ -48,7 +48,7 @@ async fn a_cluster_is_not_made_while_a_coordinator_is_missing() {
 async fn an_interrupted_making_is_finished_by_the_next_one() {
     let mut cluster = Cluster::of(3);
     cluster.run_all().await;
-    // As if the maker had stopped after the first directory.
+    // Simulate an initialization interrupted after the first directory.
     let first = cluster.running[&0].node().clone();
     let id = first.plan_cluster(tidemill_model::id::ClusterId(uuid::Uuid::new_v4())).await.expect("writable");
     let directory = first.identity().await.directory;
@@ -85,7 +85,7 @@ async fn a_wiped_directory_only_waits() {
     assert_eq!(cluster.init(other).await.expect("it is made"), id);
     cluster.submit().await;
     assert_eq!(cluster.running[&wiped].node().identity().await.member, None, "an empty directory must not vote");
-    let status = cluster.client(wiped).list_jobs(pb::ListJobsRequest::default()).await.expect_err("it is nobody");
+    let status = cluster.client(wiped).list_jobs(pb::ListJobsRequest::default()).await.expect_err("it is not a member");
     assert_eq!(kind(&status), ErrorKind::NotInitialized);
 }
 

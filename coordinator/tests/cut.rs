@@ -1,4 +1,4 @@
-//! A cut between coordinators that is healed is usable, although every connection over it is dead.
+//! Tests that replication resumes after a network partition that leaves half-open connections.
 #![cfg(feature = "raft")]
 
 mod support;
@@ -12,11 +12,11 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-/// Where coordinators are reached through a [`Gate`].
+/// The host on which each [`Gate`] listens.
 const GATES: &str = "127.0.0.2";
 
-/// All connections to one address. What goes over it when it is cut is dead for ever, and neither end is told: as after
-/// a firewall has forgotten its connections. New ones wait until the cut is healed.
+/// A TCP proxy for one address. A cut silently drops existing connections' traffic forever, like a firewall that lost
+/// its state. New connections wait until the cut heals.
 struct Gate {
     open: Arc<watch::Sender<bool>>,
     dead: Arc<AtomicUsize>,

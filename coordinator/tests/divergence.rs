@@ -1,5 +1,5 @@
-//! Replicas that do not have what the cluster has: a data directory that was put back from a copy, entries that were lost
-//! with it, states that differ. Each is found, stops the right one, and is said aloud.
+//! Tests of diverged replicas: restored data directories, lost entries and differing states. Each case must be detected
+//! and reported, and must stop the right replica.
 #![cfg(feature = "raft")]
 
 mod support;

@@ -1,4 +1,4 @@
-//! Logs of jobs: the leader asks the task managers that serve them, and names those that do not.
+//! Tests that the leader fetches job logs from task managers, and lists task managers that serve none.
 #![cfg(feature = "raft")]
 
 mod support;
@@ -77,6 +77,6 @@ async fn task_managers_are_asked_for_logs_and_one_that_does_not_serve_any_is_nam
     let mut other = cluster.client(0);
     let (read, ()) = tokio::join!(other.read_log(request("new")), answer);
     assert_eq!(read.expect("it has answered").into_inner(), piece);
-    let status = other.read_log(request("nobody")).await.expect_err("there is none");
+    let status = other.read_log(request("unknown")).await.expect_err("there is none");
     assert_eq!(kind(&status), ErrorKind::NotFound, "{status}");
 }

@@ -1,4 +1,4 @@
-//! Coordinators come and go while the cluster works, and none ever votes with another one's memory.
+//! Tests of membership changes in a running cluster. No coordinator may vote with another member's state.
 #![cfg(feature = "raft")]
 
 mod support;
@@ -19,7 +19,7 @@ use tidemill_proto::pb::membership_change::Change;
 use tidemill_proto::pb::{self, ErrorKind};
 use uuid::Uuid;
 
-/// Stores a blob at whoever leads.
+/// Stores a blob through the current leader.
 async fn put_blob(cluster: &Cluster, text: &'static str) -> BlobId {
     let blob = BlobId(Sha256::digest(text).into());
     let chunk = pb::BlobChunk { id: convert::blob_bytes(blob), data: Bytes::from_static(text.as_bytes()) };
@@ -37,7 +37,7 @@ async fn put_blob(cluster: &Cluster, text: &'static str) -> BlobId {
     blob
 }
 
-/// Submits jobs to whoever leads until it is told to stop; how many were accepted.
+/// Submits jobs to the current leader until `stop` is set. Returns the number accepted.
 fn load(addresses: Vec<String>, stop: Arc<AtomicBool>) -> tokio::task::JoinHandle<usize> {
     #[expect(clippy::disallowed_methods, reason = "a test's own task")]
     tokio::spawn(async move {
@@ -47,7 +47,7 @@ fn load(addresses: Vec<String>, stop: Arc<AtomicBool>) -> tokio::task::JoinHandl
             for client in &mut clients {
                 match client.submit_job(pb::SubmitJobRequest { spec: Some(job().into()) }).await {
                     Ok(_) => accepted += 1,
-                    // Without a detail it is the transport's: the coordinator was stopped.
+                    // An error without details is a transport error from a stopped coordinator.
                     Err(status) => assert!(
                         lacks_leader(&status)
                             || kind(&status) == ErrorKind::NotInitialized
@@ -70,7 +70,7 @@ fn add(cluster: &Cluster, index: usize) -> Change {
 async fn a_coordinator_that_died_while_it_was_adopted_is_added_after_all() {
     let (mut cluster, id) = Cluster::start(1).await;
     let added = cluster.run_another().await;
-    // Its database is made before its identity says whose it is, and the next attempt gives it another number.
+    // The database is created before the identity is written, and a retry assigns a different node id.
     let raft = cluster.places[added].dir.path().join("raft");
     drop(Storage::create(&raft, id, NodeId(77)).expect("an empty folder"));
     cluster.change(add(&cluster, added)).await.expect("it waits to be added");
@@ -100,7 +100,7 @@ async fn a_cluster_grows_from_one_to_five_and_shrinks_to_another_one_under_load(
     assert!(members.values().all(|node| node.voter), "{members:?}");
     cluster.assert_reached_by_all().await;
 
-    // Whoever leads is among those that go.
+    // The removed members include the leader.
     for index in 0..4 {
         cluster.change(Change::Remove(format!("c{}", index + 1))).await.expect("the others have a quorum");
         cluster.stop(index).await;
@@ -165,7 +165,7 @@ async fn a_wiped_voter_is_refused_its_old_place_and_gets_a_new_number() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_member_disturbs_nobody_and_is_told_what_it_is() {
+async fn a_removed_member_learns_of_its_removal_and_does_not_disrupt_the_cluster() {
     let (mut cluster, _) = Cluster::start(3).await;
     let removed = cluster.follower().await;
     cluster.change(Change::Remove(cluster.places[removed].name.clone())).await.expect("two are a quorum of two");
@@ -178,7 +178,7 @@ async fn a_removed_member_disturbs_nobody_and_is_told_what_it_is() {
     .await;
     cluster.submit().await;
     assert_eq!(cluster.log(leader).status().term, term, "its candidacies changed the term");
-    // Its directory is what it was, so that it may come back under its number.
+    // The data directory is unchanged, so the member may rejoin with its old node id.
     let number = cluster.log(removed).node();
     let again = cluster.change(add(&cluster, removed)).await.expect("it is added again");
     assert_eq!(NodeId(again.node_id), number);
@@ -200,21 +200,21 @@ async fn members_whose_loss_would_stop_the_cluster_are_kept() {
     let refused = cluster.change(Change::Remove(cluster.places[other].name.clone())).await;
     let refused = refused.expect_err("the leader would be left with the lost one");
     assert!(refused.message().contains("fewer than their majority"), "{refused}");
-    let unknown = cluster.change(Change::Remove("c9".to_owned())).await.expect_err("nobody");
+    let unknown = cluster.change(Change::Remove("c9".to_owned())).await.expect_err("unknown member");
     assert!(unknown.message().contains("no coordinator is called"), "{unknown}");
-    let silent = cluster.change(Change::Add("127.0.0.1:1".to_owned())).await.expect_err("nobody is there");
+    let silent = cluster.change(Change::Add("127.0.0.1:1".to_owned())).await.expect_err("the port is closed");
     assert!(silent.message().contains("no answer from 127.0.0.1:1"), "{silent}");
 
     cluster.change(Change::Remove(cluster.places[lost].name.clone())).await.expect("the lost one can go");
     let last = cluster.change(Change::Remove(cluster.places[other].name.clone())).await;
     last.expect("one is a quorum of one");
     let name = cluster.places[cluster.leader().await].name.clone();
-    let refused = cluster.change(Change::Remove(name)).await.expect_err("nobody would be left");
+    let refused = cluster.change(Change::Remove(name)).await.expect_err("it is the last member");
     assert!(refused.message().contains("last voter"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_goes_to_whoever_is_named() {
+async fn leadership_goes_to_the_named_member() {
     let (cluster, _) = Cluster::start(3).await;
     for name in ["c3", "c1", "c2", "c2"] {
         let changed = cluster.change(Change::TransferLeader(name.to_owned())).await.expect("it follows");
@@ -222,7 +222,7 @@ async fn leadership_goes_to_whoever_is_named() {
         let leader = cluster.leader().await;
         assert_eq!(cluster.places[leader].name, name);
     }
-    cluster.change(Change::TransferLeader(String::new())).await.expect("whoever is furthest");
+    cluster.change(Change::TransferLeader(String::new())).await.expect("the most up-to-date voter takes over");
     assert_ne!(cluster.places[cluster.leader().await].name, "c2");
 }
 
@@ -240,7 +240,7 @@ async fn a_leader_stays_when_a_dead_coordinator_is_to_succeed_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_adds_a_client_address_is_asked_for_the_raft_address() {
+async fn adding_a_client_address_fails_and_asks_for_the_raft_address() {
     let (mut cluster, _) = Cluster::start(1).await;
     let added = cluster.run_another().await;
     let refused = cluster.change(Change::Add(cluster.places[added].client_address())).await;
@@ -256,7 +256,7 @@ async fn an_adoption_whose_caller_went_away_is_finished() {
     let directory = node.identity().await.directory;
     let id = ClusterId(Uuid::new_v4());
     let adopting = std::pin::pin!(node.adopt(directory, id, NodeId(1)));
-    // It is polled once, and dropped.
+    // Poll the future once, then drop it.
     assert!(futures::FutureExt::now_or_never(adopting).is_none());
     eventually("a replica of the adopted directory", async || node.replica().map(drop)).await;
     node.adopt(directory, id, NodeId(1)).await.expect("adopting it again is harmless");

@@ -1,4 +1,4 @@
-//! What an operator's alerts are made of.
+//! Tests of the Prometheus metrics that alerts rely on.
 #![cfg(feature = "raft")]
 
 mod support;
@@ -49,7 +49,7 @@ async fn a_follower_knows_how_wrong_its_clock_is_and_how_much_room_it_has() {
         let name = format!("tidemill_coordinator_{name} ");
         page.lines().find_map(|line| line.strip_prefix(&name)?.parse::<f64>().ok())
     };
-    // All clocks of this cluster are the same one.
+    // All coordinators share one clock.
     assert!(value("clock_ahead_seconds").is_some_and(|ahead| ahead.abs() < 5.0), "{page}");
     assert!(value("disk_free_bytes").is_some_and(|free| free > 0.0), "{page}");
 }

@@ -1,4 +1,4 @@
-//! The real process: its ready line, its signals, its exit codes.
+//! Tests of the coordinator binary: ready line, signals and exit codes.
 #![cfg(feature = "raft")]
 
 use std::io::{BufRead, BufReader};
@@ -12,7 +12,7 @@ struct Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -65,7 +65,7 @@ fn a_closed_terminal_does_not_end_a_coordinator() {
     let mut child = command(dir.path()).spawn().expect("the program is built");
     let mut ready = String::new();
     BufReader::new(child.stdout.take().expect("piped")).read_line(&mut ready).expect("a line");
-    // From now on nothing can be logged.
+    // Closing the pipe makes every log write fail.
     drop(child.stderr.take());
     let mut running = Running { child, ready };
     for signal in ["-HUP", "-TERM"] {

@@ -1,4 +1,4 @@
-//! Reads on any replica know what was acknowledged before, or say how old they are.
+//! Tests that reads on any replica see all acknowledged writes, or report their staleness.
 #![cfg(feature = "raft")]
 
 mod support;
@@ -33,7 +33,7 @@ async fn every_replica_knows_what_was_acknowledged_before_it_was_asked() {
         let submitted = cluster.submit().await;
         for index in 0..3 {
             for consistency in [ReadConsistency::Unspecified, ReadConsistency::Linearizable, ReadConsistency::Lease] {
-                // Leadership may move on a busy machine; then a replica refuses, and never leaves the job out.
+                // During a leader change a replica may refuse the read, but must never omit the job.
                 let (known, _) = eventually("an answer", async || match jobs(&cluster, index, consistency).await {
                     Ok(answer) => Some(answer),
                     Err(status) => {

@@ -1,4 +1,4 @@
-//! A new cluster out of a survivor's directory, whatever an interrupted recovery has left there.
+//! Tests of recovery from a survivor's data directory after an interrupted recovery.
 #![cfg(feature = "raft")]
 
 mod support;
@@ -27,7 +27,7 @@ async fn a_recovery_that_was_interrupted_while_it_moved_the_database_is_repeated
     // The identity is written last.
     fs::write(dir.join("IDENTITY"), &survivor).expect("writable");
     recover(&dir).await;
-    // The new database takes its place before that.
+    // The new database is moved into place before the identity is written.
     fs::write(dir.join("IDENTITY"), &survivor).expect("writable");
     fs::rename(dir.join("raft"), dir.join("raft.new")).expect("writable");
     let begun = recover(&dir).await;

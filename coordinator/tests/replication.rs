@@ -1,4 +1,4 @@
-//! Clusters of coordinators keep what they acknowledged, whoever of them is lost.
+//! Tests that acknowledged writes survive the loss of any coordinator.
 #![cfg(feature = "raft")]
 
 mod support;
@@ -96,7 +96,7 @@ async fn a_replica_that_is_far_behind_gets_a_snapshot() {
         last = cluster.submit().await;
     }
     let leader = cluster.leader().await;
-    // At most `snapshot_every` entries stay behind a snapshot: what the replica needs is not in the log any more.
+    // At most `snapshot_every` entries are retained before a snapshot, so the replica's missing entries are purged.
     eventually("a later snapshot", async || (cluster.log(leader).status().snapshot_index > end + 60).then_some(()))
         .await;
     cluster.run(behind).await;
@@ -111,7 +111,7 @@ async fn a_replica_catches_up_over_more_large_entries_than_a_message_may_carry()
     let behind = cluster.follower().await;
     cluster.stop(behind).await;
     let mut last = job();
-    // 75 MB, where a message has at most 67.
+    // 75 MB in total, above the message limit of 67 MB.
     for _ in 0..75 {
         last = job();
         last.name = "x".repeat(1_000_000);
@@ -152,7 +152,7 @@ async fn a_follower_names_the_leader_for_what_only_the_leader_does() {
     let follower = cluster.follower().await;
     let unknown = pb::JobId::from(job().id);
     let mut client = cluster.client(follower);
-    // Leadership may move on a busy machine: what counts is that nothing but the lack of leadership is ever said.
+    // Leadership may move on a busy machine. Only leadership errors are acceptable.
     let refused = |status: &Status| {
         assert!(lacks_leader(status), "{status}");
         convert::error_detail(status).and_then(|detail| detail.leader)

@@ -1,4 +1,4 @@
-//! Blobs, sessions and watching, over the wire; and what does not follow the contract is refused without harm.
+//! Tests of blobs, sessions and watches over gRPC, including invalid requests.
 #![cfg(feature = "raft")]
 
 mod support;
@@ -27,7 +27,7 @@ async fn put(cluster: &Cluster, id: BlobId, bytes: &Bytes) -> Result<(), Status>
     let mut chunks = vec![pb::BlobChunk { id: convert::blob_bytes(id), data: Bytes::new() }];
     let pieces = bytes.chunks(1 << 20).map(|piece| pb::BlobChunk { id: Bytes::new(), data: bytes.slice_ref(piece) });
     chunks.extend(pieces);
-    eventually("whoever leads", async || {
+    eventually("a response from the leader", async || {
         let leader = cluster.leader().await;
         match cluster.client(leader).put_blob(futures::stream::iter(chunks.clone())).await {
             Err(status) if support::lacks_leader(&status) => None,
@@ -56,7 +56,7 @@ async fn a_blob_is_on_a_majority_when_it_is_acknowledged_and_is_repaired() {
 
     put(&cluster, id, &bytes).await.expect("an upload may be repeated");
 
-    // Let the remaining copy end, then lose two.
+    // Wait for the third copy, then remove two.
     eventually("the third copy", async || {
         cluster.running.values().all(|c| c.node().blobs().contains(id)).then_some(())
     })
@@ -79,7 +79,7 @@ async fn a_blob_that_is_uploaded_again_is_as_good_as_new() {
     let (cluster, _) = Cluster::start(1).await;
     let (id, bytes) = blob(1000);
     put(&cluster, id, &bytes).await.expect("alone is enough");
-    // What is old and not registered is swept, and a sweep may not have heard of this registration yet.
+    // The sweep deletes old unregistered blobs, and may not see this registration yet.
     let path = cluster.places[0].dir.path().join("blobs").join(id.to_string());
     let file = File::open(path).expect("it is there");
     file.set_modified(SystemTime::UNIX_EPOCH).expect("its owner may");
@@ -255,7 +255,7 @@ async fn the_chaos_api_writes_swaps_appends_and_reads() {
     let (cluster, _) = Cluster::start(3).await;
     let ask = async |operation: Operation| {
         let request = pb::ChaosRequest { key: "k".to_owned(), operation: Some(operation) };
-        eventually("whoever leads", async || {
+        eventually("a response from the leader", async || {
             let leader = cluster.leader().await;
             match cluster.client(leader).chaos(request.clone()).await {
                 Err(status) if support::lacks_leader(&status) => None,

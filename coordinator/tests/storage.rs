@@ -1,5 +1,4 @@
-//! Real files, damaged by hand: what was torn is cut off, what was damaged is refused by name; and the disk that a log
-//! needs is bounded.
+//! Tests of log storage on real files: torn writes are truncated, corruption is reported, and disk usage is bounded.
 #![cfg(feature = "raft")]
 
 mod support;
@@ -12,7 +11,6 @@ use tidemill_coordinator::runtime::replicated_log::ReplicatedLog;
 use tidemill_coordinator::runtime::server::Coordinator;
 use tidemill_proto::pb;
 
-/// How many jobs the only coordinator knows.
 fn jobs(cluster: &Cluster) -> usize {
     cluster.log(0).state().read(|state| state.jobs.len())
 }
@@ -21,7 +19,7 @@ fn jobs(cluster: &Cluster) -> usize {
 const BLOCK_BYTES: usize = 32 << 10;
 const RECORD_HEADER_BYTES: usize = 7;
 
-/// Where the records' contents lie in a WAL.
+/// Returns the byte ranges of a WAL's record payloads.
 fn records(wal: &[u8]) -> Vec<std::ops::Range<usize>> {
     let mut found = Vec::new();
     let mut at = 0;
@@ -39,7 +37,7 @@ fn records(wal: &[u8]) -> Vec<std::ops::Range<usize>> {
     found
 }
 
-/// A single coordinator that was stopped after some jobs, without a snapshot.
+/// Returns a single coordinator, stopped after `jobs` submissions and without a snapshot.
 async fn stopped(jobs: usize) -> Cluster {
     let (mut cluster, _) = Cluster::start(1).await;
     for _ in 0..jobs {
@@ -67,7 +65,7 @@ fn flip(path: &Path, position: usize) {
     fs::write(path, bytes).expect("writable");
 }
 
-/// Why the coordinator does not start.
+/// Returns the coordinator's startup error.
 async fn refusal(cluster: &Cluster) -> String {
     let settings = cluster.places[0].settings(cluster.join(), 10_000);
     let started = Coordinator::start(settings).await;
@@ -76,7 +74,7 @@ async fn refusal(cluster: &Cluster) -> String {
     error
 }
 
-/// The newest WAL that has anything in it.
+/// Returns the newest nonempty WAL.
 fn wal(cluster: &Cluster) -> PathBuf {
     let wals = files(cluster, "log");
     let filled = wals.into_iter().rfind(|path| fs::metadata(path).expect("there").len() > 0);
@@ -88,7 +86,7 @@ async fn a_torn_last_record_is_cut_off() {
     let mut cluster = stopped(20).await;
     let wal = wal(&cluster);
     let bytes = fs::read(&wal).expect("readable");
-    // What the machine was writing when it stopped: the beginning of a record that is longer than what follows.
+    // Append a torn record, whose declared length exceeds the remaining bytes.
     let torn = [&bytes[..], &[1, 2, 3, 4, 200, 10, 1, 7, 7, 7]].concat();
     fs::write(&wal, torn).expect("writable");
     cluster.run_all().await;
@@ -97,7 +95,7 @@ async fn a_torn_last_record_is_cut_off() {
     cluster.submit().await;
     cluster.stop_all().await;
 
-    // And one that was cut off in its middle.
+    // Truncate a real record.
     let wal = self::wal(&cluster);
     let bytes = fs::read(&wal).expect("readable");
     fs::write(&wal, &bytes[..bytes.len() - 3]).expect("writable");
@@ -140,7 +138,7 @@ async fn a_damaged_record_in_the_wal_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_block_of_a_table_is_refused() {
     let mut cluster = stopped(20).await;
-    // The next start moves what is in the WAL into tables.
+    // The next start flushes the WAL to SST files.
     cluster.run_all().await;
     cluster.leader().await;
     cluster.stop_all().await;
@@ -174,13 +172,13 @@ async fn a_lost_table_is_refused() {
     cluster.submit().await;
 }
 
-/// Everything below a folder.
+/// Returns a folder's total size in bytes.
 fn size(folder: &Path) -> u64 {
     let entries = fs::read_dir(folder).expect("readable").map_while(Result::ok);
     let sizes = entries.map(|entry| match entry.metadata() {
         Ok(metadata) if metadata.is_dir() => size(&entry.path()),
         Ok(metadata) => metadata.len(),
-        // RocksDB has just removed it.
+        // RocksDB removed the file concurrently.
         Err(_) => 0,
     });
     sizes.sum()

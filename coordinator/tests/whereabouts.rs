@@ -1,4 +1,4 @@
-//! Coordinators that are not where the cluster has them: one that moved, and a copy of a machine.
+//! Tests of coordinators at unexpected addresses: a moved coordinator and a cloned machine.
 #![cfg(feature = "raft")]
 
 mod support;

@@ -11,11 +11,11 @@ use tidemill_model::config::{Configuration, Scope};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
-/// What is logged unless `RUST_LOG` says otherwise. Openraft warns at every heartbeat that a dead coordinator does not answer,
-/// and what matters of that the coordinator says itself, once.
+/// Log filter used unless `RUST_LOG` is set. Openraft warns about a dead coordinator at every heartbeat; the
+/// coordinator itself logs that once.
 const FILTER: &str = "info,openraft=error";
 
-/// Keeps the state of a Tidemill cluster, and runs its jobs while it leads.
+/// Stores the state of a Tidemill cluster and, as leader, manages its jobs.
 #[derive(Debug, Parser)]
 #[command(version, args_conflicts_with_subcommands = true, subcommand_precedence_over_arg = true)]
 struct Arguments {
@@ -24,20 +24,20 @@ struct Arguments {
     /// A TOML file of options.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// One option, over the file's.
+    /// An option that overrides the file.
     #[arg(short = 'D', value_name = "KEY=VALUE")]
     overrides: Vec<String>,
-    /// Listen on other addresses than loopback although there is neither encryption nor authentication.
+    /// Allow listening on non-loopback addresses, without encryption or authentication.
     #[arg(long)]
     insecure: bool,
 }
 
-/// What is done to a data directory while no coordinator runs on it; `tidemill admin` is the usual door.
+/// Operations on the data directory of a stopped coordinator, usually run through `tidemill admin`.
 #[derive(Debug, Subcommand)]
 enum Offline {
-    /// Begin a new cluster from a backup, in an empty data directory.
+    /// Create a new cluster from a backup, in an empty data directory.
     Restore {
-        /// The backup.
+        /// The backup file.
         file: PathBuf,
         /// The data directory.
         #[arg(long)]
@@ -45,25 +45,25 @@ enum Offline {
         /// The coordinator's name.
         #[arg(long)]
         name: String,
-        /// Where it will listen for other coordinators.
+        /// The listen address for other coordinators.
         #[arg(long, value_name = "HOST:PORT")]
         raft: String,
-        /// Where it will listen for clients.
+        /// The listen address for clients.
         #[arg(long, value_name = "HOST:PORT")]
         client: String,
-        /// What would be typed at the prompt.
+        /// The confirmation phrase; skips the prompt.
         #[arg(long, value_name = "TEXT")]
         confirm: Option<String>,
     },
-    /// Begin a new cluster from one survivor of a quorum that is gone for good.
+    /// Create a new cluster from one surviving coordinator after permanent loss of the quorum.
     Recover {
         /// The survivor's data directory.
         #[arg(long)]
         dir: PathBuf,
-        /// Really do it; without it, only say what would happen.
+        /// Perform the recovery; without this flag, only print the plan.
         #[arg(long)]
         force_new_cluster: bool,
-        /// What would be typed at the prompt.
+        /// The confirmation phrase; skips the prompt.
         #[arg(long, value_name = "TEXT")]
         confirm: Option<String>,
     },
@@ -72,7 +72,7 @@ enum Offline {
 fn main() -> anyhow::Result<()> {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(FILTER));
     let colours = io::stderr().is_terminal();
-    // What cannot be logged, to a terminal that is closed, must not end the process: its complaint would panic.
+    // Reporting a logging error to a closed terminal would panic.
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).log_internal_errors(false);
     log.with_ansi(colours).init();
     let arguments = Arguments::parse();
@@ -134,11 +134,11 @@ fn say(text: &str) -> anyhow::Result<()> {
 async fn run(settings: CoordinatorSettings) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
-    // Heard and ignored: a terminal that is closed and a rule of logrotate end no server.
+    // Ignore SIGHUP: a closed terminal or a logrotate rule must not stop the server.
     drop(signal(SignalKind::hangup()).context("listen for SIGHUP")?);
     let coordinator = Coordinator::start(settings).await?;
     let own = coordinator.node().own();
-    // Whoever started this process waits for the line.
+    // The parent process waits for this line.
     let mut stdout = io::stdout();
     writeln!(
         stdout,
@@ -174,7 +174,7 @@ fn configuration(arguments: &Arguments) -> anyhow::Result<Configuration> {
     Configuration::parse(Scope::Coordinator, pairs, &arguments.overrides).context("read configuration")
 }
 
-/// Tables within tables become dotted keys.
+/// Converts nested tables to dotted keys.
 fn flatten(prefix: &str, table: toml::Table, pairs: &mut Vec<(String, String)>) {
     for (key, value) in table {
         let key = if prefix.is_empty() { key } else { format!("{prefix}.{key}") };
@@ -199,7 +199,7 @@ fn text(value: toml::Value) -> String {
         toml::Value::Float(number) => number.to_string(),
         toml::Value::Boolean(flag) => flag.to_string(),
         toml::Value::Datetime(time) => time.to_string(),
-        // No option takes them inside a list; the option's own check refuses them by name.
+        // No option accepts these inside a list. The option's validation rejects the placeholder.
         toml::Value::Array(_) => "a list".to_owned(),
         toml::Value::Table(_) => "a table".to_owned(),
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use nix::time::ClockId;
 use tidemill_model::time::{Instant, Timestamp};
 
-/// A process's clocks, passed to whoever needs the time.
+/// A process's monotonic and wall clocks.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
     origin: std::time::Instant,
@@ -21,22 +21,20 @@ impl Default for Clock {
 }
 
 impl Clock {
-    /// The monotonic time since this clock was made.
+    /// Returns the monotonic time since this clock was created.
     #[must_use]
     #[expect(clippy::disallowed_methods, reason = "this is the clock")]
     pub fn now(&self) -> Instant {
         Instant::from_origin(std::time::Instant::now().duration_since(self.origin))
     }
 
-    /// The time since the machine was started. Unlike [`now`](Self::now) it goes on while the machine sleeps, as the wall clock
-    /// does.
+    /// Returns the time since boot. Unlike [`now`](Self::now), it advances during suspend, as the wall clock does.
     #[must_use]
     pub fn since_boot(&self) -> Instant {
         let since = ClockId::CLOCK_BOOTTIME.now().expect("Linux has this clock");
         Instant::from_origin(Duration::from(since))
     }
 
-    /// The wall clock.
     #[must_use]
     #[expect(clippy::disallowed_methods, reason = "this is the clock")]
     pub fn wall(&self) -> Timestamp {
@@ -45,18 +43,18 @@ impl Clock {
     }
 }
 
-/// By how many milliseconds this process's wall clock was ahead of the cluster's time when that was last known.
+/// Last known offset of this process's wall clock from cluster time, in milliseconds.
 #[derive(Debug, Clone, Default)]
 pub struct Ahead(Arc<AtomicI64>);
 
 impl Ahead {
-    /// Notes what both say at one moment.
+    /// Records the offset between two simultaneous readings.
     pub fn note(&self, wall: Timestamp, time: Timestamp) {
         let millis = |from: Timestamp, to: Timestamp| i64::try_from(to.since(from).as_millis()).unwrap_or(i64::MAX);
         self.0.store(millis(time, wall) - millis(wall, time), Ordering::Relaxed);
     }
 
-    /// In seconds; negative: it was behind.
+    /// Returns the offset in seconds, negative if the wall clock was behind.
     #[must_use]
     pub fn seconds(&self) -> f64 {
         let millis = self.0.load(Ordering::Relaxed);
@@ -64,7 +62,7 @@ impl Ahead {
         if millis < 0 { -seconds } else { seconds }
     }
 
-    /// The cluster's time when the wall clock says `wall`.
+    /// Converts a wall clock reading to cluster time.
     #[must_use]
     pub fn time(&self, wall: Timestamp) -> Timestamp {
         Timestamp(wall.0.saturating_add_signed(self.0.load(Ordering::Relaxed).saturating_neg()))

@@ -1,7 +1,7 @@
-//! Durable bytes of commands and state: a version byte, then postcard of our own types.
+//! Durable encoding of commands and state: a version byte followed by postcard data.
 //!
-//! Postcard's wire format is specified and frozen since 1.0; the golden tests pin what our types make of it.
-//! A change of any type in here is a change of format: raise the version and keep reading the old one.
+//! Postcard's wire format is stable since 1.0, and golden tests pin the encoding of our types. Changing an encoded type
+//! changes the format: raise the version and keep reading the old one.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -9,42 +9,25 @@ use sha2::{Digest, Sha256};
 
 use crate::engine::replicated::ClusterState;
 
-/// The version that is written.
 const VERSION: u8 = 1;
 
-/// Bytes that cannot be read.
+/// A decoding error. `what` names the value being decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Nothing there.
     #[error("decode {what}: it is empty; the file is damaged")]
-    Empty {
-        /// What was to be read.
-        what: &'static str,
-    },
+    Empty { what: &'static str },
     /// Written by a newer release.
     #[error("decode {what}: format version {version} is newer than {VERSION}; run the release that wrote it")]
-    Version {
-        /// What was to be read.
-        what: &'static str,
-        /// The version found.
-        version: u8,
-    },
-    /// Damaged.
+    Version { what: &'static str, version: u8 },
     #[error("decode {what}: {source}; the file is damaged")]
-    Malformed {
-        /// What was to be read.
-        what: &'static str,
-        /// Where it does not fit.
-        source: postcard::Error,
-    },
+    Malformed { what: &'static str, source: postcard::Error },
 }
 
-/// Our own types as durable bytes.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     postcard::to_extend(value, vec![VERSION]).expect("our types have no unsized or non-serializable parts")
 }
 
-/// Durable bytes as our own types; `what` names them in errors.
+/// Decodes a value; `what` names it in errors.
 ///
 /// # Errors
 ///
@@ -57,7 +40,7 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
     }
 }
 
-/// A checksum over the whole replicated state: equal on every replica at the same index.
+/// Computes a checksum of the whole replicated state, equal on all replicas at the same index.
 #[must_use]
 pub fn checksum(state: &ClusterState) -> u64 {
     let digest = Sha256::digest(encode(state));

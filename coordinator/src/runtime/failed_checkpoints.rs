@@ -1,37 +1,36 @@
-//! How many checkpoints of each job have failed, whoever led: a counter must not begin anew with each leader.
+//! Per-job counters of failed checkpoints that survive leader changes.
 //!
-//! That is observed and not replicated. Followers hear it from the leader every few seconds, so that whoever leads next goes on
-//! from there; what failed since may be missing.
+//! The counters are not in the replicated state. Followers copy them from the leader every few seconds, so a new leader
+//! may miss the latest failures.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tidemill_model::id::JobId;
 
-/// Counts by job; those of jobs without a failure are 0.
+/// Failure counts by job; a missing entry means 0.
 #[derive(Debug, Clone, Default)]
 pub struct FailedCheckpoints(Arc<Mutex<BTreeMap<JobId, u64>>>);
 
 impl FailedCheckpoints {
-    /// Counts one more, and forgets jobs that are no longer there.
+    /// Counts a failure and drops other jobs for which `is_there` is false.
     pub fn count(&self, job: JobId, is_there: impl Fn(JobId) -> bool) {
         let mut counts = self.counts();
         *counts.entry(job).or_default() += 1;
         counts.retain(|&known, _| known == job || is_there(known));
     }
 
-    /// Takes over what the leader knows.
+    /// Replaces the counts with the leader's.
     pub fn replace(&self, counts: BTreeMap<JobId, u64>) {
         *self.counts() = counts;
     }
 
-    /// How many of this job's have failed.
     #[must_use]
     pub fn of(&self, job: JobId) -> u64 {
         self.counts().get(&job).copied().unwrap_or_default()
     }
 
-    /// The counts of all jobs that have any.
+    /// Returns all nonzero counts.
     #[must_use]
     pub fn all(&self) -> BTreeMap<JobId, u64> {
         self.counts().clone()

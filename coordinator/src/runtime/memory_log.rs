@@ -9,10 +9,9 @@ use tokio::sync::watch;
 use super::replicated_log::{Applied, Error, Leadership, ReplicatedLog, SharedState};
 use crate::engine::replicated::Command;
 
-/// The only term there is.
 const TERM: u64 = 1;
 
-/// A [`ReplicatedLog`] with a single replica and nothing on disk: as durable as its process, which is the cluster.
+/// A [`ReplicatedLog`] with a single in-memory replica. It lives as long as the embedded cluster's process.
 #[derive(Debug)]
 pub struct MemoryLog {
     state: SharedState,

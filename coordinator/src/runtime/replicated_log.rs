@@ -1,4 +1,4 @@
-//! The one thing that the control plane needs of consensus: an ordered, durable log of commands.
+//! The control plane's interface to consensus: an ordered, durable log of commands.
 
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
@@ -12,31 +12,25 @@ use crate::runtime::clock::Ahead;
 use crate::runtime::codec;
 use crate::runtime::failed_checkpoints::FailedCheckpoints;
 
-/// Why a proposal has no answer.
+/// A failed proposal.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// This replica does not lead; surely not applied.
+    /// This replica is not the leader; the command was not applied.
     #[error("propose command: this coordinator does not lead")]
     NotLeader {
-        /// Who does, when known.
+        /// The current leader, if known.
         leader: Option<NodeId>,
     },
     /// The answer was lost: the command may or may not be applied.
     #[error("propose command: the outcome is unknown: {reason}; read the state before trying again")]
-    Unknown {
-        /// What happened.
-        reason: String,
-    },
+    Unknown { reason: String },
     /// The log is broken or has been shut down.
     #[error("propose command: the replicated log has stopped: {reason}; see this coordinator's log")]
-    Stopped {
-        /// What happened.
-        reason: String,
-    },
+    Stopped { reason: String },
 }
 
 impl Error {
-    /// Whether the same proposal may be lawful later, perhaps elsewhere.
+    /// Returns whether a retry may succeed, possibly on another replica.
     #[must_use]
     pub fn retryable(&self) -> bool {
         match self {
@@ -46,42 +40,33 @@ impl Error {
     }
 }
 
-/// A command that has been applied here.
+/// The log index and response of a locally applied command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// Its place in the log.
     pub index: u64,
-    /// What applying it answered.
     pub response: Response,
 }
 
-/// Who leads, as this replica sees it.
+/// This replica's view of the leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Leadership {
-    /// This replica, elected in `term`, with a quorum that answers.
-    Leader {
-        /// The Raft term of the election.
-        term: u64,
-    },
-    /// Another one, or nobody that is known.
+    /// This replica was elected in Raft term `term`, and a quorum responds.
+    Leader { term: u64 },
     Follower {
-        /// Who, when known.
+        /// The current leader, if known.
         leader: Option<NodeId>,
     },
 }
 
-/// An entry as it was applied here, for the leadership that decided it.
+/// A locally applied entry, delivered to the leader's actors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppliedCommand {
-    /// Its place in the log.
     pub index: u64,
-    /// The leadership that decided it.
+    /// Epoch of the proposing leadership.
     pub epoch: LeaderEpoch,
-    /// What was decided.
     pub body: CommandBody,
-    /// The replicated clock as it stood then.
+    /// The replicated clock after this entry.
     pub now: Timestamp,
-    /// What applying it answered.
     pub response: Response,
 }
 
@@ -90,7 +75,7 @@ pub struct AppliedCommand {
 pub struct SharedState {
     state: Arc<RwLock<ClusterState>>,
     applied: watch::Sender<u64>,
-    /// The last one that was asked for, with its index.
+    /// Cached (index, checksum) of the last request.
     checksum: Arc<Mutex<Option<(u64, u64)>>>,
     follower: Arc<Mutex<Option<mpsc::Sender<AppliedCommand>>>>,
     ahead: Ahead,
@@ -121,7 +106,7 @@ impl SharedState {
         read(index, &state)
     }
 
-    /// The applied index and the checksum of the state there. Computed off the lock, and once for each index.
+    /// Returns the applied index and the state's checksum. Computes it outside the state lock, once per index.
     #[must_use]
     pub fn checksum(&self) -> (u64, u64) {
         let mut last = self.checksum.lock().unwrap_or_else(PoisonError::into_inner);
@@ -133,27 +118,26 @@ impl SharedState {
         (index, last.map_or(0, |(_, checksum)| checksum))
     }
 
-    /// How far this process's wall clock is from the time that the state is stamped with.
+    /// Returns the offset of this process's wall clock from cluster time.
     #[must_use]
     pub fn ahead(&self) -> &Ahead {
         &self.ahead
     }
 
-    /// How many checkpoints of each job have failed, as far as this replica has heard.
+    /// Returns this replica's copy of the failed checkpoint counters.
     #[must_use]
     pub fn failed_checkpoints(&self) -> &FailedCheckpoints {
         &self.failed_checkpoints
     }
 
-    /// The applied index; changes after the state does.
+    /// Subscribes to the applied index, which is updated after the state.
     #[must_use]
     pub fn applied_index(&self) -> watch::Receiver<u64> {
         self.applied.subscribe()
     }
 
-    /// Every command that [is followed](CommandBody::is_followed) and applied from now on, in the order of the log. There
-    /// is one follower, the newest: the receiver ends when another one comes, or when more than `capacity` commands wait
-    /// for it.
+    /// Subscribes to [followed](CommandBody::is_followed) commands applied from now on, in log order. The receiver
+    /// closes when a new subscriber replaces it, or when more than `capacity` commands are queued.
     #[must_use]
     pub fn follow(&self, capacity: usize) -> mpsc::Receiver<AppliedCommand> {
         let (sender, receiver) = mpsc::channel(capacity);
@@ -161,7 +145,7 @@ impl SharedState {
         receiver
     }
 
-    /// Applies the entry at `index`, appended in `term`, and tells who follows.
+    /// Applies the entry at `index`, appended in `term`, and notifies the subscriber.
     pub fn apply(&self, index: u64, term: u64, command: &Command) -> Response {
         self.write(index, |state| {
             let response = state.apply(index, term, command);
@@ -171,7 +155,7 @@ impl SharedState {
                 let body = command.body.clone();
                 let now = state.now;
                 let applied = AppliedCommand { index, epoch, body, now, response: response.clone() };
-                // Under the lock, so that the order is the log's. Whoever cannot keep up must not miss one.
+                // Sending under the lock preserves log order. Drop a slow subscriber rather than skip a command.
                 if sender.try_send(applied).is_err() {
                     *follower = None;
                 }
@@ -180,11 +164,11 @@ impl SharedState {
         })
     }
 
-    /// Changes the state and then announces the index up to which it is now applied.
+    /// Changes the state, then publishes `index` as the applied index.
     pub fn write<T>(&self, index: u64, write: impl FnOnce(&mut ClusterState) -> T) -> T {
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         let result = write(&mut state);
-        // Under the lock, so that `read_with_index` finds the two together.
+        // Publish under the lock, so that `read_with_index` sees a consistent pair.
         self.applied.send_replace(index);
         result
     }
@@ -194,27 +178,27 @@ impl SharedState {
 ///
 /// # To ensure correctness
 ///
-/// - `propose` answers only after the command is committed (on a majority, fsync'd) *and* applied to
-///   [`state`](Self::state) here: promise `durable-before-visible`.
+/// - `propose` returns only after the command is committed (fsynced on a majority) *and* applied to the local
+///   [`state`](Self::state): guarantee `durable-before-visible`.
 /// - Commands are applied in the same order on every replica, each with the term in which it was appended.
-/// - `leadership` says `Leader` only while a quorum has answered within its lease.
+/// - `leadership` reports `Leader` only while a quorum has responded within the lease.
 pub trait ReplicatedLog: Send + Sync + 'static {
-    /// Appends a command and waits until it is applied here.
+    /// Appends a command and waits until it is applied locally.
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Applied, Error>>;
 
-    /// Waits until the state here contains everything that was acknowledged anywhere before the call (`ReadIndex`).
+    /// Waits until the local state contains all writes acknowledged before the call (`ReadIndex`).
     fn linearize(&self) -> BoxFuture<'_, Result<(), Error>>;
 
-    /// The state as applied here.
+    /// Returns the locally applied state.
     fn state(&self) -> &SharedState;
 
-    /// Who leads, and each change of it.
+    /// Subscribes to leadership changes.
     fn leadership(&self) -> watch::Receiver<Leadership>;
 
-    /// This replica.
+    /// Returns this replica's id.
     fn node(&self) -> NodeId;
 
-    /// What people call this replica.
+    /// Returns this replica's display name.
     fn name(&self) -> String {
         format!("coordinator {}", self.node())
     }

@@ -5,7 +5,7 @@ use std::future::Future;
 use tokio::task::JoinHandle;
 use tracing::Instrument;
 
-/// Starts a named task. Its end by panic is logged; it is cancelled by aborting the handle.
+/// Spawns a task in a named tracing span. Aborting the handle cancels the task.
 #[expect(clippy::disallowed_methods, reason = "this is the one place")]
 pub fn spawn<F>(name: &'static str, future: F) -> JoinHandle<F::Output>
 where
@@ -15,12 +15,11 @@ where
     tokio::spawn(future.instrument(tracing::info_span!("task", name)))
 }
 
-/// A task that ends with its owner.
+/// A task that is aborted on drop.
 #[derive(Debug)]
 pub struct OwnedTask(JoinHandle<()>);
 
 impl OwnedTask {
-    /// Starts a named task.
     pub fn spawn(name: &'static str, future: impl Future<Output = ()> + Send + 'static) -> Self {
         Self(spawn(name, future))
     }

@@ -27,20 +27,20 @@ use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 use uuid::Uuid;
 
-/// Far above anything that a busy machine needs; only a defect gets here.
+/// Generous timeout that even a busy machine should never reach.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// One coordinator's place: a directory and ports that stay over restarts.
+/// One coordinator's directory and ports, stable across restarts.
 pub struct Place {
     pub name: String,
-    /// Where others reach it.
+    /// The advertised host.
     pub host: &'static str,
     pub dir: TempDir,
-    /// Bound and never listening: nobody else is given the ports while the coordinator is stopped.
+    /// Sockets that are bound but never listen. They reserve the ports while the coordinator is stopped.
     reserved: Arc<[TcpSocket; 2]>,
 }
 
-/// Some places, and the coordinators that run there.
+/// A test cluster; `running` is keyed by index into `places`.
 pub struct Cluster {
     pub places: Vec<Place>,
     pub running: BTreeMap<usize, Coordinator>,
@@ -78,18 +78,18 @@ impl Place {
         format!("127.0.0.1:{}", self.port(0))
     }
 
-    /// Another directory behind the same addresses.
+    /// Returns a place with the same addresses and an empty directory.
     pub fn with_other_dir(&self) -> Self {
         let dir = tempfile::tempdir().expect("a temporary folder");
         Self { name: self.name.clone(), host: self.host, dir, reserved: self.reserved.clone() }
     }
 
-    /// The same coordinator behind other addresses, over this directory.
+    /// Returns a place with the same name, new addresses and the directory `dir`.
     pub fn moved(&self, dir: TempDir) -> Self {
         Self { dir, ..Self::new(&self.name) }
     }
 
-    /// A copy of the data directory of a coordinator that is stopped.
+    /// Copies a stopped coordinator's data directory.
     pub fn copy(&self) -> TempDir {
         let copy = tempfile::tempdir().expect("a temporary folder");
         copy_into(self.dir.path(), copy.path());
@@ -122,13 +122,13 @@ impl Place {
 }
 
 impl Cluster {
-    /// Places for so many coordinators, none of them running.
+    /// Creates `count` places without starting their coordinators.
     pub fn of(count: usize) -> Self {
         let places = (1..=count).map(|index| Place::new(&format!("c{index}"))).collect();
         Self { places, running: BTreeMap::new(), snapshot_every: 10_000, chaos_api: ChaosApi::Open }
     }
 
-    /// A running, initialised cluster.
+    /// Starts and initializes a cluster.
     pub async fn start(count: usize) -> (Self, ClusterId) {
         let mut cluster = Self::of(count);
         cluster.run_all().await;
@@ -153,7 +153,7 @@ impl Cluster {
         }
     }
 
-    /// Ends a coordinator without handing anything over.
+    /// Stops a coordinator without transferring leadership.
     pub async fn stop(&mut self, index: usize) {
         self.running.remove(&index).expect("it runs").stop().await;
     }
@@ -177,7 +177,7 @@ impl Cluster {
         self.running[&index].node().replica().expect("a member").log
     }
 
-    /// Waits until one of the running coordinators leads, with its actors.
+    /// Waits for a leader whose actors have started.
     pub async fn leader(&self) -> usize {
         eventually("a leader", async || {
             self.running.iter().find_map(|(index, coordinator)| {
@@ -190,7 +190,6 @@ impl Cluster {
         .await
     }
 
-    /// A running coordinator that does not lead.
     pub async fn follower(&self) -> usize {
         let leader = self.leader().await;
         *self.running.keys().find(|&&index| index != leader).expect("more than one runs")
@@ -200,7 +199,7 @@ impl Cluster {
         Ok(self.client(index).cluster_status(pb::ClusterStatusRequest::default()).await?.into_inner())
     }
 
-    /// Changes the membership at whoever leads, as a client would: any refusal to lead is a reason to look again.
+    /// Changes the membership through the leader, retrying on leadership errors as a client would.
     pub async fn change(&self, change: Change) -> Result<pb::MembershipChanged, Status> {
         eventually("an answer to a change of membership", async || {
             let leader = self.leader().await;
@@ -214,7 +213,7 @@ impl Cluster {
         .await
     }
 
-    /// Another place, with a coordinator that waits there.
+    /// Adds a place and starts a coordinator that waits to join.
     pub async fn run_another(&mut self) -> usize {
         let index = self.places.len();
         self.places.push(Place::new(&format!("c{}", index + 1)));
@@ -222,14 +221,14 @@ impl Cluster {
         index
     }
 
-    /// The coordinators as the leader lists them, by name.
+    /// Returns the leader's list of members, by name.
     pub async fn members(&self) -> BTreeMap<String, pb::NodeStatus> {
         let leader = self.leader().await;
         let nodes = self.status(leader).await.expect("it answers").nodes;
         nodes.into_iter().map(|node| (node.name.clone(), node)).collect()
     }
 
-    /// Has a job accepted by whoever leads, as a client would: any refusal to lead is a reason to look again.
+    /// Submits a job to the leader, retrying on leadership errors as a client would.
     pub async fn submit(&self) -> JobId {
         let spec = job();
         let id = spec.id;
@@ -248,7 +247,7 @@ impl Cluster {
         id
     }
 
-    /// What a coordinator says that a person must look at, once there is something.
+    /// Waits until a coordinator reports alarms, and returns them.
     pub async fn alarms(&self, index: usize) -> String {
         eventually("an alarm", async || {
             let alarms = self.status(index).await.ok()?.alarms;
@@ -271,7 +270,7 @@ impl Cluster {
         assert!(checksums.iter().all(|seen| *seen == checksums[0]), "states differ at one index: {checksums:?}");
     }
 
-    /// Waits until every running replica has applied what the leader has now.
+    /// Waits until every running replica reaches the leader's current applied index.
     pub async fn assert_reached_by_all(&self) {
         let leader = self.leader().await;
         let reached = self.status(leader).await.expect("it answers").applied_index;
@@ -287,7 +286,7 @@ impl Cluster {
         self.log(index).state().read(|state| state.jobs.contains_key(&job))
     }
 
-    /// What the HTTP port answers.
+    /// Returns the raw HTTP response for `path`.
     pub async fn http(&self, index: usize, path: &str) -> String {
         http(self.running[&index].http_address(), path).await
     }
@@ -310,7 +309,7 @@ pub fn channel(address: &str) -> Channel {
     Endpoint::from_shared(format!("http://{address}")).expect("an address").connect_lazy()
 }
 
-/// A job without an artifact: it waits for slots.
+/// Returns a job without an artifact, which waits for slots.
 pub fn job() -> JobSpec {
     let operator = OperatorDescriptor { name: "source".to_owned(), uid: "source".to_owned() };
     let vertex = JobVertex {
@@ -331,7 +330,7 @@ pub fn job() -> JobSpec {
     }
 }
 
-/// Whether a refusal only says that somebody else is to be asked, or later.
+/// Returns whether the error only calls for a retry, later or on another coordinator.
 pub fn lacks_leader(status: &Status) -> bool {
     matches!(kind(status), ErrorKind::NotLeader | ErrorKind::NoLeader) || status.code() == tonic::Code::Unavailable
 }
@@ -340,7 +339,7 @@ pub fn kind(status: &Status) -> ErrorKind {
     convert::error_detail(status).map_or(ErrorKind::Unspecified, |detail| detail.kind())
 }
 
-/// Looks again until there is something.
+/// Polls `look` until it returns `Some`.
 pub async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
     let looking = async {
         loop {

@@ -1,4 +1,4 @@
-//! What all actors of one leadership share.
+//! State shared by all actors of one leadership.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,32 +14,30 @@ use crate::engine::replicated::{Command, CommandBody, JobState, Response};
 use crate::runtime::clock::Clock;
 use crate::runtime::replicated_log::{self, Leadership, ReplicatedLog};
 
-/// How many messages an actor's mailbox holds. An actor whose peer's mailbox is full gives up and is restarted from
-/// the replicated state; a task manager sends tens of messages a second, so only a stuck actor gets there.
+/// Messages per mailbox. An overflow causes a restart from the replicated state. A task manager sends tens of messages
+/// per second, so only a stuck actor overflows.
 pub(super) const MAILBOX_CAPACITY: usize = 8192;
 
-/// How many more a job master's holds for each sub-task: all of them may start, acknowledge a checkpoint or end at once, and
-/// each says so several times.
+/// Extra job master mailbox capacity per sub-task. All sub-tasks may start, acknowledge or end at once, with several
+/// messages each.
 pub(super) const MAILBOX_PER_SUBTASK: usize = 8;
 
 /// Timers and limits of a leadership.
 #[derive(Debug, Clone, Copy)]
 pub struct LeaderSettings {
-    /// How often task managers send a heartbeat.
     pub heartbeat_interval: Duration,
-    /// Silence for this long is loss of a task manager.
+    /// Silence after which a task manager is lost.
     pub heartbeat_timeout: Duration,
-    /// A broken stream is loss after this long, if the task manager's port refuses.
+    /// Time after a broken stream until the task manager is lost, if its port refuses connections.
     pub heartbeat_grace: Duration,
-    /// How long a new leader waits for silent task managers.
+    /// Time for which a new leader waits for task manager reports.
     pub reconcile_timeout: Duration,
-    /// How many ended jobs are remembered.
+    /// Number of ended jobs to retain.
     pub history_size: u32,
-    /// How long after a job's end a process of it may still write to the checkpoint storage.
+    /// Time after a job's end during which its executors may still write to checkpoint storage.
     pub late_writes: Duration,
-    /// Which free slots jobs get.
     pub placement: SlotPlacement,
-    /// How often engines are told that time has passed.
+    /// Interval between tick events to the engines.
     pub tick: Duration,
 }
 
@@ -72,14 +70,13 @@ impl LeaderSettings {
     }
 }
 
-/// A command that this leadership had decided.
+/// The result of an applied proposal.
 #[derive(Debug)]
 pub(super) struct Decided {
     pub(super) response: Response,
     pub(super) log_index: u64,
 }
 
-/// The log, the epoch, the clock, and whether it is over.
 pub(super) struct LeaderContext {
     pub(super) log: Arc<dyn ReplicatedLog>,
     pub(super) epoch: LeaderEpoch,
@@ -105,10 +102,10 @@ impl LeaderContext {
         Self { log, epoch, term, clock, settings, events, stamps, began: clock.now(), over: Notify::new() }
     }
 
-    /// Proposes under this leadership's epoch and waits until it is applied.
+    /// Proposes a command under this leadership's epoch and waits until it is applied.
     ///
-    /// A proposal without an answer ends the leadership: an actor waits for it, and only a new leadership reads from
-    /// the state what came of it. The term may last all the same, when a lease has lapsed and was renewed at once.
+    /// A failed proposal ends the leadership: an actor awaits the outcome, and only a new leadership rereads the state.
+    /// The Raft term may continue, if the lease expired and was renewed immediately.
     pub(super) async fn propose(&self, body: CommandBody) -> Result<Decided, Error> {
         let stamp = self.stamp();
         let applied = self.log.propose(Command { epoch: self.epoch, stamp, body }).await;
@@ -125,33 +122,32 @@ impl LeaderContext {
         decided
     }
 
-    /// Ends the leadership: something happened that only a new one can be sure to have seen.
+    /// Ends the leadership, so that the next one picks up any missed change from the state.
     pub(super) fn end(&self) {
         self.over.notify_one();
     }
 
-    /// Waits until the term in which this leadership began is over, or a proposal remained without an answer.
+    /// Waits until this leadership's term ends or `end` is called.
     pub(super) async fn over(&self) {
         let mut leadership = self.log.leadership();
         tokio::select! {
             biased;
-            // An error means that the log has ended, and every leadership with it.
+            // An error means that the log has stopped, which also ends the leadership.
             _ = leadership.wait_for(|now| *now != Leadership::Leader { term: self.term }) => {}
             () = self.over.notified() => {}
         }
     }
 
-    /// A job as it stands, and up to which index that is applied.
+    /// Returns the applied index and the job's state at that index, or `None` for an unknown job.
     pub(super) fn job(&self, job: JobId) -> (u64, Option<JobState>) {
         self.log.state().read_with_index(|index, state| (index, state.jobs.get(&job).cloned()))
     }
 
-    /// Whether a job has not ended, or has left something to delete.
+    /// Returns whether the job is unfinished or has garbage to delete.
     pub(super) fn needs_master(&self, job: JobId) -> bool {
         self.log.state().read(|state| state.jobs.get(&job).is_some_and(JobState::needs_master))
     }
 
-    /// Counts a checkpoint of a job that came to nothing.
     pub(super) fn count_failed_checkpoint(&self, job: JobId) {
         let goes_on =
             |job| self.log.state().read(|state| state.jobs.get(&job).is_some_and(|job| !job.status.is_terminal()));

@@ -22,19 +22,19 @@ use crate::engine::replicated::{ClusterState, CommandBody, Response};
 use crate::runtime::replicated_log::AppliedCommand;
 use crate::runtime::spawn::spawn;
 
-/// A job master that panics more often than this within [`RESTART_WINDOW`] gives up.
+/// Maximum restarts of a panicking job master within [`RESTART_WINDOW`].
 const RESTART_LIMIT: u32 = 5;
 const RESTART_WINDOW: Duration = Duration::from_secs(10);
 
-/// After this long the next master tries what the last one gave up.
+/// Delay before an abandoned job gets a new master.
 const GIVEN_UP: Duration = Duration::from_secs(10);
 
-/// The root of a leadership's job masters.
+/// Supervisor of a leadership's job masters.
 pub(super) struct Dispatcher {
     context: Arc<LeaderContext>,
     resource_manager: ActorRef<ResourceManagerActor>,
     masters: BTreeMap<JobId, Master>,
-    /// Why jobs that are ending have no master for the moment, in words.
+    /// Reasons why jobs currently have no master, for display.
     given_up: BTreeMap<JobId, String>,
 }
 
@@ -44,8 +44,8 @@ struct Master {
     retired: Retired,
 }
 
-/// A client's submission has been applied. Jobs come no other way while a leadership lasts: every submission under its
-/// epoch passes through its own handle.
+/// A client's submission was applied. This covers all new jobs, because every submission in this epoch passes through
+/// its handle.
 pub(super) struct Submitted(pub(super) JobId);
 
 /// Asks for a job's master.
@@ -54,10 +54,10 @@ pub(super) struct Find(pub(super) JobId);
 /// Asks why a job has no master.
 pub(super) struct GivenUp(pub(super) JobId);
 
-/// A job that was given up and does not fail by that gets another master.
+/// Starts a new master for an abandoned job that was not failed.
 struct BeginAgain(JobId);
 
-/// A job's master does not keep up with what it is told.
+/// A job master's mailbox is full.
 pub(super) struct Overwhelmed(pub(super) JobId);
 
 /// A job has ended and released everything.
@@ -69,20 +69,20 @@ impl Actor for Dispatcher {
 
     async fn on_start((context, resource_manager): Self::Args, me: ActorRef<Self>) -> Result<Self, Infallible> {
         let mut dispatcher = Self { context, resource_manager, masters: BTreeMap::new(), given_up: BTreeMap::new() };
-        // Before the masters read the state: what they read already they know by its index.
+        // Subscribe before the masters read the state. They skip duplicate commands by log index.
         let commands = dispatcher.context.log.state().follow(MAILBOX_CAPACITY);
         spawn("dispatcher-follow", follow(me.downgrade(), commands));
         for job in dispatcher.context.unfinished() {
             dispatcher.start(job, &me).await;
         }
         for master in dispatcher.masters.values() {
-            // It is known to the resource manager once it has started, and not before.
+            // A master registers with the resource manager during startup.
             master.actor.wait_for_startup().await;
         }
         Ok(dispatcher)
     }
 
-    /// `job-isolation`: a master that panics again and again costs its own job only.
+    /// `job-isolation`: a master that panics repeatedly affects only its own job.
     async fn on_link_died(
         &mut self,
         me: WeakActorRef<Self>,
@@ -104,8 +104,8 @@ impl Actor for Dispatcher {
     }
 }
 
-/// Job masters hear of decisions in the order in which they were applied: their copy of a job would differ from the
-/// replicas' otherwise, and with it what they restore.
+/// Forwards applied commands in log order. Otherwise a master's copy of its job, and thus the state it restores, would
+/// diverge from the replicas.
 async fn follow(dispatcher: WeakActorRef<Dispatcher>, mut commands: mpsc::Receiver<AppliedCommand>) {
     while let Some(command) = commands.recv().await {
         let Some(dispatcher) = dispatcher.upgrade() else { return };
@@ -113,7 +113,7 @@ async fn follow(dispatcher: WeakActorRef<Dispatcher>, mut commands: mpsc::Receiv
             return;
         }
     }
-    // Another leadership follows, or this one could not keep up: it ends with its dispatcher.
+    // A newer leadership subscribed, or the queue overflowed. Killing the dispatcher ends this leadership.
     if let Some(dispatcher) = dispatcher.upgrade() {
         dispatcher.kill();
     }
@@ -143,8 +143,8 @@ impl Dispatcher {
         self.masters.insert(job, Master { actor, undecided, retired });
     }
 
-    /// `job-isolation`: a master that does not keep up costs its own job only. Whatever it has missed, the next one finds in
-    /// the state and in what task managers report.
+    /// `job-isolation`: an overloaded master affects only its own job. Its successor recovers missed events from the
+    /// replicated state and task manager reports.
     fn replace(&mut self, job: JobId, me: WeakActorRef<Self>) {
         let Some(Master { actor, undecided, retired }) = self.masters.remove(&job) else { return };
         tracing::error!(job_id = %job, leader_epoch = %self.context.epoch, "job master does not keep up");
@@ -157,7 +157,7 @@ impl Dispatcher {
         self.given_up.insert(job, words);
         spawn("replace-master", async move {
             tokio::time::sleep(GIVEN_UP).await;
-            // Once it answers it is through with what it was at. Already stopped is as good.
+            // A reply means that the master has drained its mailbox. An error means that it has already stopped.
             let _ = actor.ask(job_master::Observe).await;
             let _ = actor.stop_gracefully().await;
             undecided.settled().await;
@@ -187,7 +187,7 @@ impl Dispatcher {
     }
 }
 
-/// Carries out what the engine says of a job whose master has given up.
+/// Fails the job or restarts its master after repeated panics, as [`Succession`] decides.
 async fn succeed(
     context: Arc<LeaderContext>,
     job: JobId,
@@ -195,13 +195,13 @@ async fn succeed(
     message: String,
     dispatcher: WeakActorRef<Dispatcher>,
 ) {
-    // Its last proposal may make it one that commits.
+    // The master's last proposal may move the job to `Committing`.
     undecided.settled().await;
     let (_, state) = context.job(job);
     if state.is_some_and(|state| Succession::of(&state.status) == Succession::Fail) {
         let cause = Failure { kind: FailureKind::Panic, vertex: None, operator: None, message };
         match context.propose(CommandBody::FailJob { job, cause }).await {
-            // The dispatcher hears of it from the log, and has the job's tasks end.
+            // The dispatcher sees the applied command and starts a master to stop the job's tasks.
             Ok(decided) if decided.response == Response::Done => return,
             // A cancellation came first.
             Ok(_) => {}
@@ -272,7 +272,7 @@ impl Message<AppliedCommand> for Dispatcher {
             let changed = resource_manager::Step(ResourceManagerEvent::DrainingSet { task_manager, draining });
             return deliver(self.resource_manager.tell(changed).try_send());
         }
-        // One that has no master yet will be started from a state that contains this.
+        // A master that starts later reads this command's effect from the state.
         match (body.job(), &body) {
             (Some(job), body) if calls_for_master(body, &response) && !self.masters.contains_key(&job) => {
                 self.start_missing(job, context.actor_ref()).await;
@@ -294,11 +294,11 @@ impl Message<Ended> for Dispatcher {
 
     async fn handle(&mut self, Ended(job): Ended, context: &mut Context<Self, ()>) {
         if let Some(master) = self.masters.remove(&job) {
-            // Already stopped is as good.
+            // The master may have stopped already.
             let _ = master.actor.stop_gracefully().await;
             tracing::info!(job_id = %job, leader_epoch = %self.context.epoch, "job master ended");
         }
-        // What a task manager that came back had written may have been found while the master was leaving.
+        // A returning task manager's late writes may have been recorded while the master was stopping.
         self.start_missing(job, context.actor_ref()).await;
     }
 }

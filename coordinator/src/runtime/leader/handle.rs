@@ -1,4 +1,4 @@
-//! What services may ask of the leader that lives in this process.
+//! The services' interface to the local leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,59 +22,51 @@ use crate::engine::leader::{
 use crate::engine::replicated::{ChaosAnswer, ChaosCommand, ClusterState, CommandBody, Response};
 use crate::runtime::spawn::spawn;
 
-/// How long whoever cancels a job waits for the end of a try to publish its output: less than a client waits for an answer.
+/// Time for which a cancellation waits for a running output commit. Shorter than the client's timeout.
 const LAST_TRY: Duration = Duration::from_secs(2);
 
-/// Why the leader did not do what was asked.
+/// A failed request to the leader.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The leadership is over; surely not done.
+    /// The leadership has ended; the request had no effect.
     #[error("ask the leader: this coordinator does not lead any more; ask the new leader")]
     NotLeader,
-    /// The answer was lost.
+    /// The response was lost; the request may have taken effect.
     #[error("ask the leader: the outcome is unknown: {reason}; the request may be repeated, it is idempotent")]
-    Unknown {
-        /// What happened.
-        reason: String,
-    },
-    /// The request is wrong.
+    Unknown { reason: String },
+    /// The request is invalid.
     #[error("{message}")]
     Refused {
-        /// Why, and what to do.
+        /// The cause and its remedy.
         message: String,
     },
-    /// No such job.
     #[error("find job {0}: no such job in this cluster; `tidemill list` names them")]
     UnknownJob(JobId),
     /// The replica has stopped.
     #[error("ask the leader: the coordinator has stopped: {reason}")]
-    Stopped {
-        /// Why.
-        reason: String,
-    },
+    Stopped { reason: String },
 }
 
-/// What the leader observes of a job, beside what is replicated.
+/// The leader's unreplicated observations of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct JobObservation {
-    /// Its scheduled attempts.
     pub attempts: Vec<AttemptObservation>,
-    /// Why it waits, when it does.
+    /// The reason why the job waits; `None` if it does not.
     pub waiting_reason: Option<String>,
-    /// Records that its sources emitted.
+    /// Records emitted by the sources.
     pub records_in: u64,
-    /// Records that its sinks took.
+    /// Records consumed by the sinks.
     pub records_out: u64,
-    /// What happens to its checkpoints; none: it takes none, or nobody observes it.
+    /// `None` if checkpointing is off or the job has no master.
     pub checkpoints: Option<CheckpointActivity>,
 }
 
 /// An accepted job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Accepted {
-    /// True: by this call; false: by an earlier one with the same content.
+    /// False if an earlier call already submitted the same job.
     pub created: bool,
-    /// Where that was decided.
+    /// Log index of this submission.
     pub log_index: u64,
 }
 
@@ -87,22 +79,21 @@ pub struct LeaderHandle {
 }
 
 impl LeaderHandle {
-    /// The leadership's epoch.
     #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         self.context.epoch
     }
 
-    /// Has a job accepted.
+    /// Submits a job.
     ///
     /// # Errors
     ///
-    /// When the specification is not usable, or there is no answer.
+    /// When the specification is invalid, or the proposal fails.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     pub async fn submit(&self, spec: JobSpec) -> Result<Accepted, Error> {
         let id = spec.id;
         spec.graph.validate().map_err(|error| Error::Refused { message: format!("submit job {id}: {error}") })?;
-        // A submission that is repeated gets its first answer, whatever has become of the storage.
+        // Skip the storage check for a retry, which must succeed like the first submission.
         if let Some(settings) = &spec.settings.checkpointing
             && self.context.job(id).1.is_none()
         {
@@ -125,12 +116,12 @@ impl LeaderHandle {
         }
     }
 
-    /// Has a job cancelled; answers when that is committed, with the place in the log; the job ends later. Of a job that
-    /// publishes its output a try that is under way is the last one; if it takes long, the answer comes before its end.
+    /// Cancels a job and returns the log index once the request is committed. The job ends later. A job in `Committing`
+    /// stops retrying after its current commit; the call waits only briefly for that.
     ///
     /// # Errors
     ///
-    /// When the job is unknown or ending otherwise, or there is no answer.
+    /// When the job is unknown or already ending in another way, or the proposal fails.
     pub async fn cancel(&self, job: JobId) -> Result<u64, Error> {
         let cancelled = self.order(job, ("cancel", "cannot be cancelled"), CommandBody::CancelJob { job }).await;
         if cancelled.is_ok() || !self.commits(job) {
@@ -139,24 +130,22 @@ impl LeaderHandle {
         self.tell_master(job, JobMasterEvent::CommitUnwanted).await?;
         let mut applied = self.context.log.state().applied_index();
         let decided = async { while self.commits(job) && applied.changed().await.is_ok() {} };
-        // The wish is kept in either case.
+        // The master keeps the request even after a timeout.
         let _ = tokio::time::timeout(LAST_TRY, decided).await;
         Ok(self.context.job(job).0)
     }
 
-    /// Whether a job publishes its output.
     fn commits(&self, job: JobId) -> bool {
         let commits =
             |state: &ClusterState| state.jobs.get(&job).is_some_and(|job| job.status == JobStatus::Committing);
         self.context.log.state().read(commits)
     }
 
-    /// Has a job stopped, later, without losing what it has done; answers when that wish is committed, with the place in
-    /// the log.
+    /// Requests a graceful stop and returns the log index once the request is committed. The job stops later.
     ///
     /// # Errors
     ///
-    /// When the job is unknown, ending, or takes no checkpoints to be suspended at, or there is no answer.
+    /// When the job is unknown, is ending, or is to be suspended without checkpointing; or when the proposal fails.
     pub async fn stop(&self, job: JobId, how: StopMode) -> Result<u64, Error> {
         if how == StopMode::Suspend {
             self.takes_checkpoints(job)?;
@@ -164,8 +153,7 @@ impl LeaderHandle {
         self.order(job, ("stop", "cannot be stopped any more"), CommandBody::StopJob { job, how }).await
     }
 
-    /// Has an order to a job decided; answers with its place in the log. It is named by what it does, and by what a job
-    /// that is ending says.
+    /// Proposes a job command and returns its log index. `verb` and `refusal` form the error message.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     async fn order(&self, job: JobId, (verb, refusal): (&str, &str), body: CommandBody) -> Result<u64, Error> {
         let Decided { response, log_index, .. } = self.propose(body).await?;
@@ -179,8 +167,8 @@ impl LeaderHandle {
         }
     }
 
-    /// Has the job's next checkpoint taken as a savepoint, and soon, unless there is one already that is `newer_than` some
-    /// checkpoint; nothing of the wish outlives this leadership.
+    /// Requests an early checkpoint as a savepoint, unless a savepoint after `newer_than` exists. The request is lost
+    /// when this leadership ends.
     ///
     /// # Errors
     ///
@@ -190,7 +178,7 @@ impl LeaderHandle {
         self.tell_master(job, JobMasterEvent::SavepointWanted { newer_than }).await
     }
 
-    /// Has the files of a savepoint stay while a client copies them.
+    /// Retains a savepoint's files while a client copies them.
     ///
     /// # Errors
     ///
@@ -216,12 +204,11 @@ impl LeaderHandle {
         Err(Error::Refused { message })
     }
 
-    /// Has a task manager left by what runs there, or used again; answers when that is committed, with the place in the log.
-    /// What runs there leaves later.
+    /// Starts or stops draining a task manager, and returns the log index once committed. Its tasks move later.
     ///
     /// # Errors
     ///
-    /// When there is no answer.
+    /// When the proposal fails.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     pub async fn set_draining(&self, task_manager: TaskManagerId, draining: bool) -> Result<u64, Error> {
         let decided = self.propose(CommandBody::SetDraining { task_manager, draining }).await?;
@@ -233,11 +220,11 @@ impl LeaderHandle {
         }
     }
 
-    /// Decides an operation of the chaos harness; also its place in the log.
+    /// Replicates a chaos harness operation and returns its result and log index.
     ///
     /// # Errors
     ///
-    /// When there is no answer.
+    /// When the proposal fails.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     pub async fn chaos(&self, command: ChaosCommand) -> Result<(ChaosAnswer, u64), Error> {
         let Decided { response, log_index, .. } = self.propose(CommandBody::Chaos(command)).await?;
@@ -247,20 +234,20 @@ impl LeaderHandle {
         }
     }
 
-    /// Notes that a majority holds a blob.
+    /// Records that a majority holds a blob.
     ///
     /// # Errors
     ///
-    /// When there is no answer.
+    /// When the proposal fails.
     pub async fn register_blob(&self, blob: BlobId, size_bytes: u64, holders: BTreeSet<NodeId>) -> Result<(), Error> {
         self.propose(CommandBody::RegisterBlob { blob, size_bytes, holders }).await.map(drop)
     }
 
-    /// Lets a task manager in. Its first message has to be a report, composed after it saw `Welcome`.
+    /// Opens a task manager's session. Its first message must be a report composed after `Welcome`.
     ///
     /// # Errors
     ///
-    /// When the leadership is over.
+    /// When the leadership is over, or the task manager is refused.
     pub async fn open_session(
         &self,
         hello: TaskManagerHello,
@@ -275,7 +262,7 @@ impl LeaderHandle {
         Ok(SessionInbox { session: SessionId(session), resource_manager: self.resource_manager.clone() })
     }
 
-    /// What the leader observes of an unfinished job.
+    /// Returns the leader's observations of a job, or `None` if the dispatcher does not manage it.
     pub async fn observe_job(&self, job: JobId) -> Option<JobObservation> {
         let Some(master) = self.dispatcher.ask(dispatcher::Find(job)).await.ok()? else {
             let waiting_reason = Some(self.dispatcher.ask(dispatcher::GivenUp(job)).await.ok()??);
@@ -288,13 +275,13 @@ impl LeaderHandle {
         Some(observation)
     }
 
-    /// The task managers that are here.
+    /// Returns the registered task managers.
     pub async fn task_managers(&self) -> Vec<TaskManagerObservation> {
         self.resource_manager.ask(resource_manager::Observe).await.unwrap_or_default()
     }
 
-    /// Proposes in a task of its own: a caller that goes away must not keep the dispatcher from hearing of a new job.
-    /// Masters hear what was decided from the log.
+    /// Proposes in a separate task, so that the dispatcher learns of a new job even if the caller is dropped. Job
+    /// masters receive applied commands from the log.
     async fn propose(&self, body: CommandBody) -> Result<Decided, Error> {
         let handle = self.clone();
         let proposal = spawn("propose", async move {
@@ -309,7 +296,7 @@ impl LeaderHandle {
             Ok(decided)
         });
         proposal.await.unwrap_or_else(|error| {
-            // It panicked, perhaps between the decision and the news of it.
+            // The task panicked, possibly after the commit but before notifying the dispatcher.
             self.context.end();
             Err(Error::Unknown { reason: error.to_string() })
         })

@@ -23,7 +23,7 @@ use crate::engine::leader::{CheckpointNote, JobMaster, JobMasterAction, JobMaste
 use crate::engine::replicated::{CommandBody, Garbage};
 use crate::runtime::spawn::{OwnedTask, spawn};
 
-/// What a job master is started with, and restarted.
+/// Arguments for starting and restarting a job master.
 #[derive(Clone)]
 pub(super) struct Arguments {
     pub(super) job: JobId,
@@ -34,7 +34,7 @@ pub(super) struct Arguments {
     pub(super) retired: Retired,
 }
 
-/// Set once another master is to take a job over: whatever the former one still finds in its mailbox is not for it.
+/// Set when a master is being replaced. It then ignores the events left in its mailbox.
 #[derive(Clone, Default)]
 pub(super) struct Retired(Arc<AtomicBool>);
 
@@ -48,12 +48,12 @@ impl Retired {
     }
 }
 
-/// What a job's masters have proposed and no answer has come to. One that is restarted begins only when there is nothing:
-/// it would decide the same once more, and both would be lawful.
+/// Number of a job's proposals in flight. A restarted master waits for zero; otherwise it could repeat a decision, and
+/// both would be applied.
 #[derive(Clone, Default)]
 pub(super) struct Undecided(Arc<watch::Sender<usize>>);
 
-/// One proposal, until it is dropped.
+/// Counts one proposal as in flight until dropped.
 struct Proposed(Undecided);
 
 impl Undecided {
@@ -62,9 +62,9 @@ impl Undecided {
         Proposed(self.clone())
     }
 
-    /// A proposal without an answer ends the leadership, and the masters with it.
+    /// Waits until no proposal is in flight. A failed proposal ends the leadership and its masters.
     pub(super) async fn settled(&self) {
-        // The sender lives as long as this.
+        // This cannot fail, because `self` owns the sender.
         drop(self.0.subscribe().wait_for(|count| *count == 0).await);
     }
 }
@@ -75,17 +75,17 @@ impl Drop for Proposed {
     }
 }
 
-/// One job's master: owns its engine and carries out what it wants.
+/// Owns one job's engine and performs its actions.
 pub(super) struct JobMasterActor {
     arguments: Arguments,
     engine: JobMaster,
-    /// It was started from the state as applied up to here: earlier decisions are in it.
+    /// Applied index of the engine's initial state. Commands up to this index are skipped.
     started_at: u64,
-    /// Present while the engine depends on the time. A master that is started again has ticks of its own.
+    /// `None` while the engine needs no ticks. A restarted master spawns a new tick task.
     ticks: Option<OwnedTask>,
 }
 
-/// Something happened to the job.
+/// An event for the engine.
 pub(super) struct Happened(pub(super) JobMasterEvent);
 
 /// A decision about the job has been applied, at this index.
@@ -94,7 +94,7 @@ pub(super) struct Decided {
     pub(super) event: JobMasterEvent,
 }
 
-/// Asks for what is observed.
+/// Asks for a [`JobObservation`].
 pub(super) struct Observe;
 
 impl Actor for JobMasterActor {
@@ -113,7 +113,7 @@ impl Actor for JobMasterActor {
             deliver(arguments.resource_manager.tell(started).try_send());
         }
         let mut actor = Self { arguments, engine, started_at, ticks: None };
-        // Before what its former self has left in the mailbox.
+        // Handle `Started` before any messages left in the mailbox by a restart.
         actor.step(JobMasterEvent::Started, &me);
         Ok(actor)
     }
@@ -131,9 +131,9 @@ async fn tick(master: WeakActorRef<JobMasterActor>, interval: std::time::Duratio
     }
 }
 
-/// A message that cannot be delivered because its receiver has ended is moot: the leadership ends with it. So is one
-/// to an actor that is being restarted: it starts from what is durable and has every task manager report again.
-/// One that does not fit a full mailbox must not be dropped silently: the sender panics and is restarted itself.
+/// Checks the result of a send. A stopped receiver is ignored, because the leadership ends with it. A restarting
+/// receiver is ignored, because it rereads the state and requests new reports. On a full mailbox, the sender panics and
+/// restarts rather than lose a message.
 pub(super) fn deliver<M>(outcome: Result<(), SendError<M, Infallible>>) {
     match outcome {
         Ok(()) | Err(SendError::ActorNotRunning(_) | SendError::ActorStopped | SendError::ActorRestarting(_)) => {}
@@ -142,8 +142,8 @@ pub(super) fn deliver<M>(outcome: Result<(), SendError<M, Infallible>>) {
     }
 }
 
-/// Tells a job's master something. False when its mailbox is full: `job-isolation`, the dispatcher replaces it, and whoever
-/// has something to tell it goes on.
+/// Checks the result of a send to a job master, and returns false if its mailbox is full. `job-isolation`: the
+/// dispatcher then replaces the master, and the sender continues.
 pub(super) fn keeps_up<M>(told: Result<(), SendError<M, Infallible>>) -> bool {
     let full = matches!(told, Err(SendError::MailboxFull(_)));
     if !full {
@@ -186,7 +186,7 @@ impl Message<Observe> for JobMasterActor {
 }
 
 impl JobMasterActor {
-    /// Ticks only while they can change something: of a thousand jobs most may be waiting for slots.
+    /// Runs ticks only while the engine needs them: most of a thousand jobs may be waiting for slots.
     fn keep_time(&mut self, me: &ActorRef<Self>) {
         if !self.engine.depends_on_time() {
             self.ticks = None;
@@ -276,7 +276,7 @@ impl JobMasterActor {
         }
     }
 
-    /// In a task of its own: a storage that does not answer holds up nothing else.
+    /// Runs the request in a separate task, so that unresponsive storage blocks nothing else.
     fn ask_storage(&self, request: Request, me: &ActorRef<Self>) {
         let Some(settings) = &self.engine.job().spec.settings.checkpointing else { return };
         let directory = settings.directory.clone();
@@ -306,8 +306,8 @@ fn note_deleted(events: &EventLog, job: JobId, garbage: &Garbage) {
 
 #[tracing::instrument(skip_all, fields(leader_epoch = %context.epoch, command = body.name()))]
 async fn propose(context: Arc<LeaderContext>, body: CommandBody, _proposed: Proposed) {
-    // The dispatcher hears of it when it is applied. Without an answer the leadership ends, and what came of the proposal
-    // is for the next one to see.
+    // The dispatcher receives the command once it is applied. On failure the leadership ends, and the next one reads
+    // the outcome from the state.
     if let Err(error) = context.propose(body).await {
         tracing::debug!(%error, "a proposal has no answer");
     }

@@ -1,8 +1,8 @@
 //! One leadership: its epoch, its actors, and the handle through which services reach them.
 //!
-//! The tree: a `Dispatcher` with one job master per unfinished job, and beside it the
-//! resource manager. A job master that panics is restarted from the replicated state; if the dispatcher or the
-//! resource manager ends, the leadership ends and a new epoch begins.
+//! A `Dispatcher` supervises one job master per unfinished job; the resource manager runs beside it. A job master that
+//! panics restarts from the replicated state. If the dispatcher or the resource manager stops, the leadership ends and
+//! a new epoch begins.
 
 mod context;
 mod dispatcher;

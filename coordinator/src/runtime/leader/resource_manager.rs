@@ -1,4 +1,4 @@
-//! The actor around the engine of task managers and slots; it owns the sessions' outbound halves.
+//! The actor around the resource manager engine. It owns the sessions' outbound channels.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,7 +23,7 @@ use crate::engine::leader::{
 use crate::engine::replicated::{CommandBody, JobState};
 use crate::runtime::spawn::{OwnedTask, spawn};
 
-/// How long a probe of a task manager's port may take; no answer is no proof of death.
+/// Timeout for probing a task manager's data port. A timeout does not prove that the process died.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The leadership's view of its task managers.
@@ -31,7 +31,7 @@ pub(super) struct ResourceManagerActor {
     context: Arc<LeaderContext>,
     engine: ResourceManager,
     sessions: BTreeMap<SessionId, mpsc::Sender<AddressedCommand>>,
-    /// Those that are told what happens to their jobs.
+    /// Job masters that receive events.
     masters: BTreeMap<JobId, JobStarted>,
     last_session: u64,
     _ticks: OwnedTask,
@@ -49,17 +49,16 @@ pub(super) struct Step(pub(super) ResourceManagerEvent);
 /// A session's stream has ended.
 pub(super) struct Closed(pub(super) SessionId);
 
-/// A job master runs.
+/// Registers a job master.
 pub(super) struct JobStarted {
     pub(super) job: JobId,
     pub(super) master: ActorRef<JobMasterActor>,
     pub(super) dispatcher: ActorRef<Dispatcher>,
 }
 
-/// A job has ended.
 pub(super) struct JobEnded(pub(super) JobId);
 
-/// A job master has something to say to a task manager.
+/// A job master's command for a task manager.
 pub(super) struct Send {
     pub(super) task_manager: TaskManagerId,
     pub(super) command: TaskManagerCommand,
@@ -136,7 +135,7 @@ impl ResourceManagerActor {
                 let state = self.context.log.state();
                 if state.read(|state| state.jobs.get(&job).is_some_and(JobState::cleans_up_after_stragglers)) {
                     let context = Arc::clone(&self.context);
-                    // A refusal needs no answer: the leadership is over, or the job is forgotten.
+                    // The result is ignored: a refusal means that the leadership ended or the job was removed.
                     spawn("propose", async move { drop(context.propose(CommandBody::RecordStraggler { job }).await) });
                 }
             }
@@ -154,7 +153,7 @@ impl ResourceManagerActor {
         }
     }
 
-    /// A task manager that does not drain its stream is cut off; it reconnects and reports.
+    /// Queues a command, or closes the session if its queue is full. The task manager then reconnects and reports.
     fn send(&mut self, session: SessionId, task_manager: TaskManagerId, command: TaskManagerCommand) {
         let Some(outbound) = self.sessions.get(&session) else { return };
         let addressed = AddressedCommand { epoch: self.context.epoch, task_manager, command };
@@ -173,7 +172,7 @@ async fn probe(me: ActorRef<ResourceManagerActor>, task_manager: TaskManagerId, 
 }
 
 impl Message<Open> for ResourceManagerActor {
-    /// The session, or why there is none.
+    /// The session id, or the reason for refusal.
     type Reply = Result<u64, String>;
 
     async fn handle(&mut self, open: Open, context: &mut Context<Self, Self::Reply>) -> Self::Reply {
@@ -229,7 +228,7 @@ impl Message<Send> for ResourceManagerActor {
     type Reply = ();
 
     async fn handle(&mut self, Send { task_manager, command }: Send, _: &mut Context<Self, ()>) {
-        // A task manager that is not here gets nothing: it will report, and the job master will compare.
+        // Drop commands for a disconnected task manager. The job master reconciles after its next report.
         if let Some(session) = self.engine.session(task_manager) {
             self.send(session, task_manager, command);
         }

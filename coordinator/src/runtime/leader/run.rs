@@ -1,4 +1,4 @@
-//! Leaderships follow each other for as long as the process lives.
+//! The loop that starts and stops leaderships for the lifetime of the process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,12 +20,12 @@ use crate::runtime::clock::Clock;
 use crate::runtime::replicated_log::{Applied, Leadership, ReplicatedLog};
 use crate::runtime::spawn::spawn;
 
-/// How long to wait before a leadership that failed to begin, or ended, is tried again.
+/// Delay after a leadership ends or fails to start.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// Waits for leadership, makes it a `LeaderStarted` entry, runs its actors while it lasts, and begins again.
+/// Proposes `LeaderStarted` whenever this replica leads, and runs the actors until the leadership ends.
 ///
-/// The receiver has the current leadership's handle, or none while another replica leads. It ends with the log.
+/// The receiver holds the current handle, or `None` while this replica does not lead. It closes when the log stops.
 pub fn run_leaderships(
     log: Arc<dyn ReplicatedLog>,
     settings: LeaderSettings,
@@ -39,7 +39,7 @@ pub fn run_leaderships(
         loop {
             let current = *leadership.borrow_and_update();
             if let Leadership::Leader { term } = current {
-                // In a task of its own: one that panics must not be the last.
+                // A separate task keeps a panic from ending the loop.
                 let log = log.clone();
                 let events = events.clone();
                 let published = published.clone();
@@ -51,7 +51,7 @@ pub fn run_leaderships(
                 if let Err(error) = leadership.await {
                     tracing::error!(%error, term, "a leadership panicked");
                 }
-                // One that ends again and again must not fill the log.
+                // Limits log entries from repeated failures.
                 tokio::time::sleep(RETRY).await;
             } else if leadership.changed().await.is_err() {
                 return;
@@ -64,7 +64,7 @@ pub fn run_leaderships(
     handle
 }
 
-/// The leader's engines are built when its own entry is applied.
+/// Starts the actors once `LeaderStarted` is applied. Returns `None` if the proposal fails.
 async fn begin(
     log: &Arc<dyn ReplicatedLog>,
     term: u64,
@@ -73,7 +73,7 @@ async fn begin(
     events: EventLog,
 ) -> Option<LeaderHandle> {
     let body = CommandBody::LeaderStarted { node: log.node(), term };
-    // A clock that is known to be wrong must not become the cluster's by an election.
+    // Correct for known clock skew, so that an election does not shift cluster time.
     let stamp = log.state().ahead().time(clock.wall());
     let command = Command { epoch: LeaderEpoch::default(), stamp, body };
     let applied = log.propose(command).await;
@@ -89,7 +89,7 @@ async fn begin(
         ResourceManagerActor::spawn_with_mailbox(context.clone(), mailbox::bounded(MAILBOX_CAPACITY));
     let arguments = (context.clone(), resource_manager.clone());
     let dispatcher = Dispatcher::spawn_with_mailbox(arguments, mailbox::bounded(MAILBOX_CAPACITY));
-    // Job masters must be known before task managers report, or their attempts would look unwanted.
+    // Job masters must register before task managers report, or running attempts would look unwanted.
     dispatcher.wait_for_startup().await;
     Some(LeaderHandle { context, dispatcher, resource_manager })
 }
@@ -109,7 +109,7 @@ async fn lead(handle: LeaderHandle, published: &watch::Sender<Option<LeaderHandl
             tracing::error!(leader_epoch = %epoch, "the resource manager ended");
         }
     }
-    // Sessions end with their outbound halves: task managers look for the other side. Nothing is killed.
+    // Dropping the outbound channels closes the sessions. Task managers look for the new leader; tasks keep running.
     published.send_replace(None);
     stop(&dispatcher).await;
     stop(&resource_manager).await;
@@ -118,7 +118,7 @@ async fn lead(handle: LeaderHandle, published: &watch::Sender<Option<LeaderHandl
 }
 
 async fn stop<A: kameo::Actor>(actor: &ActorRef<A>) {
-    // It may have ended already.
+    // The actor may have stopped already.
     let _ = actor.stop_gracefully().await;
     actor.wait_for_shutdown().await;
 }

@@ -1,4 +1,4 @@
-//! What a job's master asks of the checkpoint storage.
+//! Checkpoint storage operations requested by job masters.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,20 +18,19 @@ pub(super) enum Request {
     Describe {
         checkpoint: Box<Savepoint>,
         marks: Marks,
-        /// What people call this one.
+        /// This coordinator's name, for error messages.
         coordinator: String,
     },
 }
 
-/// How long a description may take: its checkpoint waits for it.
+/// Timeout for writing checkpoint metadata, which blocks the checkpoint's completion.
 const DESCRIPTION_LIMIT: Duration = Duration::from_secs(60);
 
-/// How often, and after which pause, a file is looked for that another machine has written: a network file system may take
-/// a moment to show it.
+/// Number of lookups for a file written by another machine. A network file system may show it late.
 const LOOKS: u32 = 5;
 const LOOK_AGAIN: Duration = Duration::from_millis(300);
 
-/// Carries a request out, and waits for as long as it takes.
+/// Performs a request and waits for its result.
 pub(super) async fn answer(directory: String, job: JobId, request: Request) -> StorageAnswer {
     let answered = match request {
         Request::Delete(garbage) => delete(directory, job, garbage).await,
@@ -64,7 +63,7 @@ async fn list(directory: String, job: JobId) -> Result<StorageAnswer, Error> {
     Ok(StorageAnswer::Listed(paths))
 }
 
-/// Whatever keeps a checkpoint from being described is an answer, too: it fails the checkpoint.
+/// Writes checkpoint metadata. Any error is returned in the answer and fails the checkpoint.
 async fn describe(
     directory: String,
     job: JobId,
@@ -86,7 +85,7 @@ async fn describe(
     StorageAnswer::Described(checkpoint.checkpoint, outcome)
 }
 
-/// The task managers whose files are not here.
+/// Returns the task managers whose files this coordinator cannot see.
 async fn unseen<'a>(storage: &JobStorage, files: &'a BTreeMap<TaskManagerName, String>) -> Result<Vec<&'a str>, Error> {
     let mut unseen: Vec<(&str, &String)> = files.iter().map(|(name, path)| (name.0.as_str(), path)).collect();
     for look in 0..LOOKS {
@@ -104,7 +103,7 @@ async fn unseen<'a>(storage: &JobStorage, files: &'a BTreeMap<TaskManagerName, S
     Ok(unseen.into_iter().map(|(name, _)| name).collect())
 }
 
-/// Who has another folder than the others; a coordinator is given when it has seen nobody's files.
+/// Describes which machines do not share the folder. `coordinator` is `Some` if it sees no task manager's files.
 fn other_folder(directory: &str, elsewhere: &[&str], coordinator: Option<&str>) -> String {
     let names = elsewhere.join(", ");
     match (coordinator, elsewhere.len()) {
@@ -119,10 +118,10 @@ fn other_folder(directory: &str, elsewhere: &[&str], coordinator: Option<&str>) 
     }
 }
 
-/// How long a storage may take to answer before a job is refused that would rely on it.
+/// Timeout of the storage check at submission.
 const CHECK_LIMIT: Duration = Duration::from_secs(10);
 
-/// Whether a job can keep checkpoints there: told at submission rather than by its first checkpoint; else why not.
+/// Checks that the directory is usable, so that a job fails at submission instead of at its first checkpoint.
 pub(super) async fn check(directory: &str) -> Result<(), String> {
     let check = async { open(directory.to_owned(), Patience::Short).await?.check().await };
     let checked = match tokio::time::timeout(CHECK_LIMIT, check).await {
@@ -135,7 +134,7 @@ pub(super) async fn check(directory: &str) -> Result<(), String> {
     })
 }
 
-/// Opening a folder of a file system looks at the disk, which may take its time.
+/// Opens the storage on a blocking thread, because opening a local folder accesses the disk.
 async fn open(directory: String, patience: Patience) -> Result<CheckpointStorage, Error> {
     let opened = tokio::task::spawn_blocking(move || CheckpointStorage::open_with(&directory, patience)).await;
     opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))

@@ -1,4 +1,4 @@
-//! The cluster's time, as a leadership tells it.
+//! Cluster time, as kept by the leader.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use super::context::LeaderContext;
 use super::handle::LeaderHandle;
 
 impl LeaderContext {
-    /// The stamp of what is decided now.
+    /// Returns the timestamp for a command proposed now.
     pub(super) fn stamp(&self) -> Timestamp {
         let mut stamps = self.stamps.lock().unwrap_or_else(PoisonError::into_inner);
         stamps.stamp(self.clock.since_boot(), self.clock.wall())
@@ -17,20 +17,20 @@ impl LeaderContext {
 }
 
 impl LeaderHandle {
-    /// The cluster's time, by which everything is stamped that this leadership decides.
+    /// Returns the cluster time, which stamps all commands of this leadership.
     #[must_use]
     pub fn time(&self) -> Timestamp {
         self.context.stamp()
     }
 
-    /// How long ago the cluster's time was `then`, whatever wall clocks have said meanwhile.
+    /// Returns the time elapsed since cluster time `then`, unaffected by wall clock jumps.
     #[must_use]
     pub fn age(&self, then: Timestamp) -> Duration {
         let stamps = self.context.stamps.lock().unwrap_or_else(PoisonError::into_inner);
         stamps.age(self.context.clock.since_boot(), then)
     }
 
-    /// How long this leadership has lasted.
+    /// Returns the time since this leadership began.
     #[must_use]
     pub fn lasts(&self) -> Duration {
         self.context.clock.now().since(self.context.began)

@@ -1,4 +1,4 @@
-//! Reads on any replica: the index that a read must have applied, and how old an answer without it may be.
+//! Reads on any replica: the read index for linearizable reads, and the staleness of local reads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,15 +18,15 @@ use crate::runtime::clock::Clock;
 use crate::runtime::codec;
 use crate::runtime::replicated_log::{Error, Leadership, ReplicatedLog};
 
-/// How long a follower waits for the leader's word, and then until it has applied what the word names.
+/// Timeout for fetching the leader's read index, and again for applying the log up to it.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How a leader makes sure that it still leads when it names a read index.
+/// The way a leader confirms its leadership before returning a read index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadIndexPolicy {
-    /// It asks its quorum.
+    /// Contact a quorum.
     Quorum,
-    /// It relies on its lease: right as long as clocks run about equally fast.
+    /// Rely on the lease. Correct only with bounded clock drift.
     Lease,
 }
 
@@ -39,7 +39,7 @@ impl From<ReadIndexPolicy> for ReadPolicy {
     }
 }
 
-/// When this replica last heard of a leader that is not deposed.
+/// Time of this replica's last contact with a current leader.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Heard {
     clock: Clock,
@@ -64,11 +64,11 @@ impl Heard {
 }
 
 impl RaftLog {
-    /// The applied index, once it contains everything that was acknowledged anywhere before the call.
+    /// Waits until all writes acknowledged before the call are applied locally, and returns the applied index.
     ///
     /// # Errors
     ///
-    /// When no leader can be asked, or this replica does not catch up in time.
+    /// When no leader is reachable, or this replica does not catch up in time.
     pub async fn linearize_read(&self, policy: ReadIndexPolicy) -> Result<u64, Error> {
         if mutant::active(Mutant::ReadsWithoutQuorum) {
             return Ok(*self.state().applied_index().borrow());
@@ -84,20 +84,20 @@ impl RaftLog {
         match reached {
             Ok(Ok(applied)) => Ok(*applied),
             Ok(Err(_)) => Err(Error::Stopped { reason: "the state machine has ended".to_owned() }),
-            // It lags: somebody else can answer sooner.
+            // This replica lags; another replica can answer sooner.
             Err(_) => Err(Error::NotLeader { leader: None }),
         }
     }
 
-    /// How old what is applied here may be: the time since this replica heard of a leader, or as a leader of its
-    /// quorum; none when it has not since its start.
+    /// Returns the time since the last contact with the leader or, on the leader, with a quorum. `None` means no
+    /// contact since startup.
     #[must_use]
     pub fn staleness(&self) -> Option<Duration> {
         let leads = self.leads();
         self.status().since_quorum_ack.filter(|_| leads).or_else(|| self.heard().age())
     }
 
-    /// The index that a read must have applied, as only a leader can tell.
+    /// Returns the index that must be applied before a read. Fails on a follower.
     async fn read_index(&self, policy: ReadIndexPolicy) -> Result<u64, Error> {
         let term = self.leading()?;
         let read = tokio::select! {
@@ -118,20 +118,20 @@ impl RaftLog {
     }
 
     async fn ask_read_index(&self, leader: NodeId, policy: ReadIndexPolicy) -> Result<u64, Error> {
-        let nobody = || Error::NotLeader { leader: None };
-        let member = self.members().remove(&leader).ok_or_else(nobody)?;
-        let mut client = self.channels().client(&member.raft_address).ok_or_else(nobody)?;
+        let no_leader = || Error::NotLeader { leader: None };
+        let member = self.members().remove(&leader).ok_or_else(no_leader)?;
+        let mut client = self.channels().client(&member.raft_address).ok_or_else(no_leader)?;
         let frames = self.frames_to(leader);
         let asked = client.read_index(Request::new(frames.frame(&policy)));
-        let answer = tokio::time::timeout(READ_TIMEOUT, asked).await.map_err(|_| nobody())?;
+        let answer = tokio::time::timeout(READ_TIMEOUT, asked).await.map_err(|_| no_leader())?;
         let answer = answer.map_err(|status| {
             tracing::debug!(node_id = %leader, reason = status.message(), "ask the leader for a read index");
-            nobody()
+            no_leader()
         })?;
-        codec::decode("answer to a read index", &answer.get_ref().payload).map_err(|_| nobody())
+        codec::decode("answer to a read index", &answer.get_ref().payload).map_err(|_| no_leader())
     }
 
-    /// A follower asks which index a read must have applied.
+    /// Handles a follower's request for a read index.
     ///
     /// # Errors
     ///

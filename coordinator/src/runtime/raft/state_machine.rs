@@ -1,6 +1,6 @@
 //! Openraft's state machine: the shared in-memory state, and snapshots of it in RocksDB.
 //!
-//! The state itself is not written at each apply: after a restart it is the newest snapshot plus the log.
+//! Applying an entry does not persist the state. A restart loads the newest snapshot and replays the log.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,22 +22,22 @@ use crate::engine::replicated::{ClusterState, Command, CommandBody, Response};
 use crate::runtime::codec;
 use crate::runtime::replicated_log::SharedState;
 
-/// The snapshot's description in `meta`, and its state in `snapshot`; always written together.
+/// Keys of the snapshot's metadata (in `meta`) and state (in `snapshot`). Both are written atomically.
 const DESCRIPTION: &str = "snapshot";
 const STATE: &str = "state";
 
-/// The state half of a replica's storage. Openraft calls it from one task.
+/// A replica's state machine. Openraft calls it from one task.
 #[derive(Debug, Clone)]
 pub(crate) struct StateMachine {
     storage: Storage,
     shared: SharedState,
     applied: Arc<Mutex<Applied>>,
-    /// Held while a snapshot is written: one that was built here may meet one that the leader sent.
+    /// Serializes snapshot writes: a locally built snapshot may race with one from the leader.
     writing: Arc<Mutex<()>>,
     witness: Witness,
 }
 
-/// Who applies, and where that is written down.
+/// Writes this replica's applied commands to the event log.
 #[derive(Debug, Clone)]
 pub(crate) struct Witness {
     pub(crate) node: NodeId,
@@ -59,7 +59,7 @@ impl Witness {
     }
 }
 
-/// What is decided of checkpoints and attempts, for who follows a job from outside.
+/// Extracts a command's checkpoint and attempt details for external checkers.
 #[expect(clippy::wildcard_enum_match_arm, reason = "few commands add fields to their event")]
 fn decided(body: &CommandBody) -> EventDecision {
     let nothing = EventDecision::default();
@@ -69,7 +69,7 @@ fn decided(body: &CommandBody) -> EventDecision {
         }
         CommandBody::StartCommitting { checkpoint, .. } => EventDecision { ckpt: checkpoint.map(|id| id.0), ..nothing },
         CommandBody::RecordSchedule { schedule, .. } => {
-            // What is scheduled together has one number.
+            // Attempts scheduled together share one number.
             let attempt = schedule.attempts.values().map(|scheduled| scheduled.attempt).max();
             EventDecision { attempt, ..nothing }
         }
@@ -77,14 +77,14 @@ fn decided(body: &CommandBody) -> EventDecision {
     }
 }
 
-/// What has been applied to the shared state.
+/// The last log id and membership applied to the shared state.
 #[derive(Debug, Clone, Default)]
 struct Applied {
     last_log_id: Option<LogId>,
     membership: StoredMembership,
 }
 
-/// One state, taken at one index, on its way to the disk.
+/// A copy of the state at one index, to be written as a snapshot.
 #[derive(Debug)]
 pub(crate) struct SnapshotBuilder {
     storage: Storage,
@@ -113,7 +113,7 @@ impl StateMachine {
         self.shared.write(meta.last_log_id.map_or(0, |id| id.index()), |shared| *shared = state);
     }
 
-    /// Up to where the snapshot goes that was loaded.
+    /// Returns the loaded snapshot's last index, or `None` without a snapshot.
     pub(crate) fn snapshot_index(&self) -> Option<u64> {
         self.applied().last_log_id.map(|id| id.index())
     }
@@ -207,7 +207,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = Bytes;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        // A hundred thousand jobs take a while: a worker thread that heartbeats need must not do it.
+        // Encoding 100,000 jobs is slow and must not block a worker thread needed for heartbeats.
         let state = std::mem::take(&mut self.state);
         let seal = move || Bytes::from(format::seal_bytes(&codec::encode(&state)));
         let snapshot = tokio::task::spawn_blocking(seal).await.map_err(io::Error::other)?;
@@ -220,20 +220,20 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             }
             Written::Outdated => tracing::info!(last_log_id = ?self.meta.last_log_id, "a newer snapshot is here"),
         }
-        // Openraft goes by the newest one that it was told of.
+        // Returning an outdated snapshot is safe: openraft keeps the newest one.
         Ok(Snapshot { meta: self.meta.clone(), snapshot })
     }
 }
 
-/// What became of a snapshot that was built.
+/// The outcome of storing a locally built snapshot.
 enum Written {
     Newest,
     Outdated,
 }
 
 impl SnapshotBuilder {
-    /// Writes the snapshot, unless the leader sent a newer one meanwhile: the log may be purged up to that one, and
-    /// entries between the two would be nowhere.
+    /// Writes the snapshot, unless the leader has sent a newer one. The log may be purged up to that snapshot, so
+    /// overwriting it would lose entries.
     fn write(&self, sealed: &[u8]) -> io::Result<Written> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let stored = self.storage.get::<DurableSnapshotMeta>("snapshot", DESCRIPTION)?;

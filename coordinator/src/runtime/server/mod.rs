@@ -1,6 +1,6 @@
-//! The coordinator as a process: its data directory, its replica of the log, its services.
+//! The coordinator server: data directory, log replica and services.
 //!
-//! Services are thin: they convert, call and convert. What is decided is decided in the engines.
+//! Services only convert requests and responses. The engines make all decisions.
 
 mod admin;
 mod backup;

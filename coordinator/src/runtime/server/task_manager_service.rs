@@ -1,4 +1,4 @@
-//! The service for task managers: one session each, as long as the leadership and the stream last.
+//! The gRPC service for task managers. Each has one session, which ends with its stream or the leadership.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,14 +16,11 @@ use super::{logs, refusal};
 use crate::runtime::leader::{LeaderHandle, SessionInbox};
 use crate::runtime::spawn::spawn;
 
-/// Commands that wait for one task manager: a leader's burst of deployments fits in, and one that does not read
-/// for longer is dropped by its heartbeat.
+/// Queued commands per task manager; enough for a burst of deployments. An overflow closes the session.
 const OUTBOUND_QUEUE: usize = 1024;
 
-/// How long a task manager may take to introduce itself.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What task managers may call.
 #[derive(Clone)]
 pub(super) struct TaskManagerService {
     node: Arc<Node>,
@@ -34,7 +31,8 @@ impl TaskManagerService {
         Self { node }
     }
 
-    /// Hands messages on until either side ends; a status when the task manager must be told why.
+    /// Forwards messages to the leader until either side closes. Returns the status for the task manager, or `None` if
+    /// its stream ended.
     async fn pump(
         &self,
         replica: Replica,
@@ -122,7 +120,7 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
     }
 }
 
-/// Commands until the leader drops its half, which means that the leadership is over, or the pump ends.
+/// Streams commands until the leader drops the sender or the pump ends.
 fn outgoing(
     commands: mpsc::Receiver<AddressedCommand>,
     ended: oneshot::Receiver<Option<Status>>,

@@ -1,4 +1,4 @@
-//! Leaderships over a log that loses an answer.
+//! Tests of leaderships over an in-memory log, including lost responses.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,10 +18,10 @@ use crate::runtime::leader::Error;
 use crate::runtime::memory_log::MemoryLog;
 use crate::runtime::replicated_log::{self, SharedState};
 
-/// Far more than anything here takes.
+/// Generous timeout for every wait.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Applies a command and loses its answer when told to: what a lease does that lapses and is renewed at once.
+/// A log that can apply a command but lose its response, as when a lease expires briefly.
 #[derive(Default)]
 struct ForgetfulLog {
     log: MemoryLog,
@@ -94,7 +94,7 @@ async fn what_was_written_after_a_jobs_end_is_deleted_although_its_master_has_go
     spec.settings.checkpointing = Some(CheckpointSettings { directory, ..CheckpointSettings::default() });
     let job = spec.id;
     let log = Arc::new(MemoryLog::default());
-    // An earlier leadership has led it to its end, and cleaned up.
+    // An earlier leadership ended the job and deleted its files.
     for body in [
         CommandBody::LeaderStarted { node: NodeId(1), term: 1 },
         CommandBody::SubmitJob { spec: Box::new(spec.clone()) },
@@ -120,12 +120,12 @@ async fn what_was_written_after_a_jobs_end_is_deleted_although_its_master_has_go
             applied.changed().await.expect("the log lasts");
         }
     };
-    tokio::time::timeout(LIMIT, cleaned).await.expect("somebody cleans up");
+    tokio::time::timeout(LIMIT, cleaned).await.expect("a new master cleans up");
     assert!(!late.exists());
 }
 
 #[tokio::test]
-async fn a_job_whose_master_does_not_keep_up_costs_nobody_the_leader() {
+async fn an_overloaded_job_master_does_not_end_the_leadership() {
     let log = Arc::new(MemoryLog::default());
     let mut leader = run_leaderships(log, LeaderSettings::default(), Clock::default(), EventLog::off());
     let first = next(&mut leader, None).await;
@@ -140,7 +140,7 @@ async fn a_job_whose_master_does_not_keep_up_costs_nobody_the_leader() {
     let reports_jobs = true;
     let hello = TaskManagerHello { location: task_manager(1), slots, process_id, fence, reports_jobs };
     let session = first.open_session(hello, outbound).await.expect("it leads");
-    // One message to the resource manager, and more for the master than its mailbox holds.
+    // One heartbeat produces more messages than the job master's mailbox holds.
     let progress = vec![(loud.id, 0, 0); 2 * MAILBOX_CAPACITY];
     session.deliver(TaskManagerMessage::Heartbeat { sequence: 1, progress }).await.expect("it leads");
 
@@ -183,7 +183,7 @@ async fn a_job_that_publishes_its_output_can_be_cancelled() {
         let epoch = log.state().read(|state| state.epoch);
         log.propose(Command { epoch, stamp: Timestamp(1000), body }).await.expect("it is applied");
     }
-    // No task manager is there, and none is waited for.
+    // No task manager exists, so skip the wait for reports.
     let settings = LeaderSettings { reconcile_timeout: Duration::ZERO, ..LeaderSettings::default() };
     let mut leader = run_leaderships(log.clone(), settings, Clock::default(), EventLog::off());
     let leader = next(&mut leader, None).await;

@@ -1,4 +1,4 @@
-//! The durable bytes as golden values, and what happens to damaged ones.
+//! Golden tests of the on-disk format, and tests of corruption detection.
 
 use expect_test::{Expect, expect};
 use tidemill_model::id::{JobId, JobVertexId, LeaderEpoch};
