@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::leader::place;
 
-/// A job id made at the given millisecond.
+/// Returns a job id created at the given millisecond.
 pub(crate) fn job_id(ms: u64) -> JobId {
     let timestamp =
         uuid::Timestamp::from_unix(uuid::NoContext, ms / 1000, u32::try_from(ms % 1000).unwrap() * 1_000_000);
@@ -29,7 +29,7 @@ pub(crate) fn job_id(ms: u64) -> JobId {
     JobId(Uuid::from_u128(id))
 }
 
-/// Task manager incarnation `n`, at place `tm-<n % 10>`.
+/// Returns task manager incarnation `n`, named `tm-<n % 10>`.
 pub(crate) fn task_manager(n: u128) -> TaskManagerLocation {
     TaskManagerLocation {
         id: TaskManagerId(Uuid::from_u128(n)),
@@ -60,21 +60,21 @@ pub(crate) fn spec(ms: u64) -> JobSpec {
     }
 }
 
-/// The same, with `Sum` in the slot sharing group "wide": four slots.
+/// Returns `spec` with `Sum` in the slot sharing group "wide": four slots.
 pub(crate) fn grouped_spec(ms: u64) -> JobSpec {
     let mut spec = spec(ms);
     spec.graph.vertices[1].slot_sharing_group = SlotSharingGroup("wide".into());
     spec
 }
 
-/// The job's schedule on the first slots of task managers 1 and 2.
+/// Schedules the job on the first slots of task managers 1 and 2.
 pub(crate) fn schedule(spec: &JobSpec, attempt: u32) -> Schedule {
     let locations: BTreeMap<_, _> = [1, 2].map(|n| (task_manager(n).id, task_manager(n))).into();
     let slots = [1, 2].map(|n| SlotId { task_manager: task_manager(n).id, index: 0 });
     place_all(&spec.graph, AttemptNumber(attempt), &slots, &locations)
 }
 
-/// All sub-tasks on slots that were granted for all groups at once.
+/// Places all sub-tasks on slots that were granted for all groups at once.
 pub(crate) fn place_all(
     graph: &JobGraph,
     attempt: AttemptNumber,

@@ -1,4 +1,4 @@
-//! Decisions: plain state machines that are told the time and return actions.
+//! Decision logic: state machines that take events and the time, and return actions.
 //!
 //! Architecture invariant: nothing here performs an effect, reads a clock or depends on hash order.
 

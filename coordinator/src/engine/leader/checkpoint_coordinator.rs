@@ -1,8 +1,8 @@
-//! The checkpoints of one job under one leadership: triggered, acknowledged, completed, made known, subsumed.
+//! Triggers, completes, announces and subsumes one job's checkpoints under one leader.
 //!
-//! It observes and wants; what counts is decided at apply. An id is used only after the entry that reserves it, a
-//! completion is made known only after the entry that commits it, and a file is deleted only when nothing that is
-//! committed or may still be committed builds on it.
+//! Proposals take effect only when applied. An id is used only after its reservation is committed. A completion is
+//! announced only after it is committed. A file is deleted only when no completed or still completable checkpoint
+//! builds on it.
 
 mod cleaning;
 mod copies;
@@ -37,37 +37,36 @@ use self::savepoint::SavepointWish;
 pub(super) use self::wish::Wish;
 use crate::engine::replicated::{Checkpoints, CommandBody, Response};
 
-/// How many ids are reserved with one entry.
+/// Number of ids reserved per log entry.
 const RESERVED_AT_ONCE: u64 = 64;
 
-/// Who has to confirm that it heard of a completion.
+/// A completion that attempts still have to confirm.
 #[derive(Debug)]
 struct Notification {
     id: CheckpointId,
     waiting: BTreeSet<ExecutionAttemptId>,
-    /// That nobody is waited for is being recorded.
+    /// `RecordNotified` has been proposed.
     proposed: bool,
 }
 
-/// The engine of one job's checkpoints.
 #[derive(Debug)]
 pub(super) struct CheckpointCoordinator {
     job: JobId,
     settings: CheckpointSettings,
-    /// How long after the job's end something of it may still be written.
+    /// Time after the job's end in which executors may still write files.
     late_writes: Duration,
-    /// The ids that this leadership may still use: it reserved them itself, since an earlier one may have used any other.
+    /// Unused ids that this leader reserved. An earlier leader may have used any other reserved id.
     ids: Range<u64>,
     reserving: bool,
     pending: BTreeMap<CheckpointId, PendingCheckpoint>,
-    /// What attempts say that they acknowledged of checkpoints that an earlier leadership triggered; none once that is
-    /// settled. Invariant: this leadership triggers nothing before.
+    /// Reported acknowledgements of an earlier leader's checkpoints; `None` once those checkpoints are settled.
+    /// Invariant: this leader triggers no checkpoint until then.
     inherited: Option<BTreeMap<CheckpointId, BTreeMap<ExecutionAttemptId, SubtaskState>>>,
     last_trigger: Option<Instant>,
     last_end: Option<Instant>,
-    /// How many have failed since the last one that was completed.
+    /// Number of failed checkpoints since the last completion.
     failures: u32,
-    /// When a task manager last said that its tasks had got further.
+    /// Time at which a task manager last reported progress; `None`: never.
     flowed: Option<Instant>,
     notification: Option<Notification>,
     savepoint: SavepointWish,
@@ -77,7 +76,6 @@ pub(super) struct CheckpointCoordinator {
 }
 
 impl CheckpointCoordinator {
-    /// A leadership's coordinator; nothing is pending yet.
     pub(super) fn new(job: JobId, settings: CheckpointSettings, late_writes: Duration, copies: Copies) -> Self {
         Self {
             job,
@@ -99,18 +97,18 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// The next checkpoint is to be a savepoint, and soon.
+    /// Makes the next checkpoint a savepoint, due as soon as possible.
     pub(super) fn want_savepoint(&mut self) {
         self.savepoint = SavepointWish::Next;
     }
 
-    /// An attempt that takes part says something.
+    /// Handles a participant's report.
     pub(super) fn reported(&mut self, now: Instant, report: CheckpointReport, wishes: &mut Vec<Wish>) {
         let CheckpointReport { attempt, checkpoint: id, outcome } = report;
         match outcome {
             CheckpointOutcome::Acknowledged(state) => match self.pending.get_mut(&id) {
                 Some(pending) => pending.acknowledge(now, attempt, state),
-                // Late, of one that was aborted or completed before, unless an earlier leadership triggered it.
+                // Either an earlier leader triggered the checkpoint, or it was already aborted or completed.
                 None => {
                     if let Some(inherited) = &mut self.inherited {
                         inherited.entry(id).or_default().insert(attempt, state);
@@ -130,7 +128,7 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// Attempts are being replaced: nothing that they took part in can be completed.
+    /// Aborts all pending checkpoints, which cannot complete once participants are replaced.
     pub(super) fn superseded(&mut self, now: Instant, replaced: &BTreeSet<ExecutionAttemptId>, wishes: &mut Vec<Wish>) {
         let pending: Vec<CheckpointId> = self.pending.keys().copied().collect();
         for id in pending {
@@ -144,9 +142,10 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// The stream of these attempts' task manager broke and is back, with all that they had acknowledged: what was sent
-    /// meanwhile may be lost. A completion is made known again. A checkpoint is given up, and the next one begins at once:
-    /// if its trigger is lost, it would wait for its time-out.
+    /// Handles a new session of these attempts' task manager, after its acknowledgements were processed. Messages may
+    /// have been lost, so an unconfirmed completion is announced again. A checkpoint that these attempts have not
+    /// acknowledged is aborted, because a lost trigger would stall it until its timeout. The next checkpoint does not
+    /// wait for the interval.
     pub(super) fn reconnected(
         &mut self,
         now: Instant,
@@ -172,7 +171,7 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// A decision of this leadership is applied, or refused at apply.
+    /// Handles the response to an applied command, which may be a refusal.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few commands concern checkpoints")]
     pub(super) fn applied(&mut self, now: Instant, body: &CommandBody, response: &Response, wishes: &mut Vec<Wish>) {
         let done = *response == Response::Done;
@@ -181,12 +180,12 @@ impl CheckpointCoordinator {
                 self.reserving = false;
                 if done {
                     self.ids = (upto.0 + 1).saturating_sub(RESERVED_AT_ONCE)..upto.0 + 1;
-                    // What earlier leaderships have given up is written nowhere.
+                    // Checkpoints that earlier leaders aborted are not recorded anywhere.
                     self.cleaning.suspect(CheckpointId(upto.0.saturating_sub(RESERVED_AT_ONCE)));
                 }
             }
             CommandBody::CompleteCheckpoint { id, .. } if done => self.completed(now, *id, wishes),
-            // Attempts were replaced before it was committed.
+            // Attempts were replaced before the completion was committed.
             CommandBody::CompleteCheckpoint { id, .. } => {
                 self.drop_pending(now, *id, AbortReason::Superseded, wishes);
             }
@@ -197,13 +196,13 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// Whether a savepoint is under way.
+    /// Tells whether a savepoint is requested or pending.
     pub(super) fn takes_savepoint(&self) -> bool {
         self.savepoint != SavepointWish::None
             || self.pending.values().any(|pending| pending.kind == CheckpointKind::Savepoint)
     }
 
-    /// The job has ended: nothing is pending any more, and nothing builds on anything.
+    /// Discards all pending checkpoints and notifications after the job has ended.
     pub(super) fn abandon(&mut self) {
         for (id, pending) in std::mem::take(&mut self.pending) {
             if pending.is_described() {
@@ -215,7 +214,7 @@ impl CheckpointCoordinator {
         self.notification = None;
     }
 
-    /// Persist, then act: it is committed, so whoever took part may know.
+    /// Handles a committed completion. Only now may the participants be notified.
     fn completed(&mut self, now: Instant, id: CheckpointId, wishes: &mut Vec<Wish>) {
         let pending = self.pending.remove(&id);
         pending.iter().for_each(|pending| self.history.completed(id, pending));
@@ -237,7 +236,8 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// A failure that counts, unless it is a savepoint's: the checkpoint after it shows whether the job can be saved.
+    /// Aborts a checkpoint and counts the failure. A failed savepoint does not count: the next checkpoint shows whether
+    /// snapshots still work.
     fn abort(&mut self, now: Instant, id: CheckpointId, reason: AbortReason, wishes: &mut Vec<Wish>) {
         if self.is_savepoint(id) {
             self.drop_pending(now, id, reason, wishes);
@@ -272,8 +272,8 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// Whether anything may follow from who takes part, of whom so many have finished. Every message of every sub-task comes
-    /// here; most change nothing, and must not cost a look at all the others.
+    /// Tells whether `drive` needs the participants, of which `finished` have finished. This runs for every sub-task's
+    /// message. Most messages change nothing and must not cost a scan of all sub-tasks.
     pub(super) fn asks_for_participants(&self, now: Instant, replicated: &Checkpoints, finished: usize) -> bool {
         let completed = |pending: &PendingCheckpoint| !pending.proposed && pending.missing_count() <= finished;
         let told = |notification: &Notification| {
@@ -284,7 +284,7 @@ impl CheckpointCoordinator {
         self.inherited.is_some() || tells || self.is_due(now) || self.pending.values().any(completed)
     }
 
-    /// Looks at what has come in, and wants the next steps. Without participants nothing is completed, and nothing begins.
+    /// Requests the next steps. If `participants` is `None`, no checkpoint starts or completes.
     pub(super) fn drive(
         &mut self,
         now: Instant,
@@ -301,7 +301,7 @@ impl CheckpointCoordinator {
         self.clean(now, replicated, wishes);
     }
 
-    /// A checkpoint of an earlier leadership is completed if every attempt has acknowledged it, and aborted otherwise.
+    /// Continues an earlier leader's checkpoint if every attempt has acknowledged it, and aborts it otherwise.
     fn settle_inherited(
         &mut self,
         now: Instant,
@@ -322,7 +322,7 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// Completions are made known by every leadership until all that took part have confirmed it.
+    /// Announces the latest completion. Each leader repeats this until all participants have confirmed it.
     fn make_known(&mut self, replicated: &Checkpoints, participants: &Participants, wishes: &mut Vec<Wish>) {
         let Some(latest) = replicated.latest().filter(|&latest| latest > replicated.notified) else { return };
         let known = self.notification.as_ref().is_some_and(|notification| notification.id >= latest);
@@ -330,7 +330,7 @@ impl CheckpointCoordinator {
             self.notify(latest, participants.running.values().copied().collect(), wishes);
         }
         let Some(notification) = &mut self.notification else { return };
-        // What has finished published everything with its last snapshot, which the final checkpoint commits.
+        // Finished attempts need not confirm. The final checkpoint commits everything in their last snapshots.
         notification.waiting.retain(|attempt| participants.running.get(&attempt.vertex) == Some(attempt));
         if notification.waiting.is_empty() && !std::mem::replace(&mut notification.proposed, true) {
             wishes.push(Wish::Propose(CommandBody::RecordNotified { job: self.job, checkpoint: latest }));
@@ -339,7 +339,7 @@ impl CheckpointCoordinator {
 
     fn is_due(&self, now: Instant) -> bool {
         let settings = &self.settings;
-        // After a failure even a savepoint waits: what made it fail may last.
+        // After a failure even a savepoint waits, because the cause may persist.
         let due = (self.savepoint == SavepointWish::Next && self.failures == 0)
             || self.last_trigger.is_none_or(|last| now.since(last) >= settings.interval)
                 && self.last_end.is_none_or(|last| now.since(last) >= settings.pause_min);
@@ -358,7 +358,7 @@ impl CheckpointCoordinator {
         wishes.push(Wish::Trigger(id, kind));
     }
 
-    /// Takes the next id that this leadership may use; has some reserved when there is none.
+    /// Takes the next id that this leader may use. If none is left, requests a reservation and returns `None`.
     pub(super) fn next_id(&mut self, replicated: &Checkpoints, wishes: &mut Vec<Wish>) -> Option<CheckpointId> {
         self.ids.start = self.ids.start.max(replicated.min_completable.0);
         if let Some(id) = self.ids.next() {

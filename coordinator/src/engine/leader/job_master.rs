@@ -1,7 +1,7 @@
-//! One job's life under one leadership: slots, schedule, attempts, checkpoints, failover, the end.
+//! A job's life cycle under one leader: slots, schedule, attempts, checkpoints, failover and teardown.
 //!
-//! An event changes what is observed; then [`JobMaster::drive`] compares the replicated status with the
-//! observations and wants the next step. Nothing follows from a decision before it is applied.
+//! An event updates the observations. [`JobMaster::drive`] then compares them with the replicated status and requests
+//! the next step. A command has no effect until it is applied.
 
 mod attempts;
 mod checkpoints;
@@ -41,7 +41,6 @@ use self::scheduling::Slots;
 use super::checkpoint_coordinator::{CheckpointCoordinator, Copies};
 use crate::engine::replicated::{CommandBody, JobState, Response};
 
-/// The engine of one job.
 #[derive(Debug)]
 pub struct JobMaster {
     settings: JobMasterSettings,
@@ -49,13 +48,13 @@ pub struct JobMaster {
     job: JobState,
     hosts: Hosts,
     attempts: Attempts,
-    /// A command that changes the status is under way: nothing else is decided until it is applied.
+    /// A status change has been proposed. Further decisions wait until it is applied.
     deciding: bool,
     slots: Slots,
     reconciliation: Option<Reconciliation>,
-    /// None: the job takes no checkpoints.
+    /// `None`: checkpointing is disabled.
     checkpoints: Option<CheckpointCoordinator>,
-    /// The final checkpoint, while it is being described.
+    /// The final checkpoint while its metadata is being written; otherwise `None`.
     last_described: Option<CheckpointId>,
     folders: Folders,
     committing: Committing,
@@ -63,7 +62,7 @@ pub struct JobMaster {
 }
 
 impl JobMaster {
-    /// The master of a job as the replicated state has it: new, or inherited from an earlier leadership.
+    /// Creates the master from the replicated state of a new or inherited job.
     #[must_use]
     pub fn new(settings: JobMasterSettings, job: JobState, now: Instant) -> Self {
         let attempts = Attempts::inherit(&job);
@@ -97,7 +96,7 @@ impl JobMaster {
         master
     }
 
-    /// The one door: what happened, and what is to be done.
+    /// Handles an event and returns actions.
     pub fn step(&mut self, now: Instant, event: JobMasterEvent) -> Vec<JobMasterAction> {
         let mut actions = Vec::new();
         match event {
@@ -139,24 +138,23 @@ impl JobMaster {
         actions
     }
 
-    /// Whether time alone may change something. Not while the job only waits for slots and holds none in vain: somebody must
-    /// say something first, and a tick is lost on it.
+    /// Tells whether the master needs ticks. A job that only waits for slots, and holds no unused slots, needs none.
     #[must_use]
     pub fn depends_on_time(&self) -> bool {
         let waits = matches!(self.job.status, JobStatus::Created | JobStatus::Restarting)
             && self.slots.are_awaited()
             && self.reconciliation.is_none();
-        // Last, since it looks at all attempts, and this is asked after each message.
+        // This runs after each message, so the scan of all attempts comes last.
         !waits || self.slots.hold_in_vain(self.job.schedule.as_ref())
     }
 
-    /// The replicated state as this leader knows it.
+    /// Returns this leader's copy of the replicated state.
     #[must_use]
     pub fn job(&self) -> &JobState {
         &self.job
     }
 
-    /// Each scheduled attempt as last reported.
+    /// Returns the last reported state of each scheduled attempt.
     #[must_use]
     pub fn observe(&self) -> Vec<AttemptObservation> {
         let Some(schedule) = &self.job.schedule else { return Vec::new() };
@@ -173,13 +171,13 @@ impl JobMaster {
         schedule.attempt_ids(self.job.spec.id).map(observe).collect()
     }
 
-    /// Records that sources emitted and sinks took in the executors that run now.
+    /// Returns the numbers of records that sources emitted and sinks received in the current executors.
     #[must_use]
     pub fn records(&self) -> (u64, u64) {
         self.hosts.records()
     }
 
-    /// Compares the replicated status with what is observed, and wants the next step.
+    /// Compares the replicated status with the observations and requests the next step.
     fn drive(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         self.give_up_silent(now);
         if self.deciding {
@@ -231,7 +229,7 @@ impl JobMaster {
         actions: &mut Vec<JobMasterAction>,
     ) {
         let from = self.job.status.name();
-        // Only these look back: a copy for each attempt that ends would take long in a large job.
+        // Only these commands need the old schedule. Cloning it for each ended attempt would be slow in a large job.
         let replaces = matches!(body, CommandBody::FailOver { .. } | CommandBody::Relocate { .. });
         let replaced = if replaces { self.job.schedule.clone() } else { None };
         if *response == Response::Done {
@@ -245,8 +243,9 @@ impl JobMaster {
                 }
             }
         } else {
-            // Stale: this leadership is over and its actors are about to stop. Refused: a cancellation came first, and
-            // the news of it is on its way; until then there is nothing to decide. Superseded: other ids are reserved.
+            // - `Stale`: this epoch is over, and its actors are about to stop.
+            // - `Refused`: a cancellation was applied first. Decisions wait until its event arrives.
+            // - `Superseded`: other checkpoint ids are reserved.
             tracing::debug!(job_id = %self.job.spec.id, command = body.name(), %response, "not applied");
         }
         self.checkpoints_applied(now, body, response, actions);
@@ -274,7 +273,7 @@ impl JobMaster {
                 self.teardown.reset_finalizing();
                 self.cancel_live(None, actions);
             }
-            // It was the one to stop at: nothing else is decided of the job any more.
+            // This savepoint suspended the job, so any pending status change is obsolete.
             CommandBody::CompleteCheckpoint { .. } if self.job.status == JobStatus::Cancelling => {
                 self.deciding = false;
                 self.teardown.reset_finalizing();
@@ -303,7 +302,7 @@ impl JobMaster {
         }
     }
 
-    /// Whether this exact attempt is the scheduled one.
+    /// Tells whether this exact attempt is scheduled.
     fn wants(&self, attempt: &ExecutionAttemptId) -> bool {
         let Some(schedule) = &self.job.schedule else { return false };
         if mutant::active(Mutant::AdoptsAnyAttempt) {
@@ -312,7 +311,7 @@ impl JobMaster {
         schedule.wants(attempt)
     }
 
-    /// The stable name of a task manager, for people.
+    /// Returns a task manager's stable name, for messages.
     fn name_of(&self, task_manager: TaskManagerId) -> Option<&TaskManagerName> {
         let scheduled = self.job.schedule.as_ref().and_then(|schedule| schedule.task_managers.get(&task_manager));
         self.hosts.location(task_manager).or(scheduled).map(|location| &location.name)

@@ -1,56 +1,56 @@
-//! The time that a leadership stamps its decisions with, and how long ago it gave a stamp.
+//! The clock that stamps a leader's commands and computes the age of earlier stamps.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use tidemill_model::time::{Instant, Timestamp};
 
-/// A wall clock that is further ahead than this of what has passed has jumped.
+/// A wall clock that gains more than this on the monotonic clock has jumped.
 const JUMP: Duration = Duration::from_secs(2);
 
-/// A jump counts only after this long: the replicated clock never goes back, and would be ahead long after a clock that was
-/// wrong for a moment has been set right.
+/// Time for which a forward jump must persist before it is accepted. The replicated clock never goes back, so a brief
+/// error would leave it ahead for a long time.
 const TRIAL: Duration = Duration::from_secs(60);
 
-/// How far stamps may stray from their [`Course`] before another one begins: as exact are ages.
+/// Maximum deviation of stamps from their [`Course`] before a new course begins. This is also the precision of ages.
 const STRAY: Duration = Duration::from_millis(100);
 
-/// How many courses are remembered. Another one begins when a wall clock is set, or has drifted.
+/// Number of retained courses. A new course begins when the wall clock is set or has drifted.
 const COURSES_KEPT: usize = 64;
 
-/// The wall clock, as long as it goes on; when it is set back, the time goes on from where it was.
+/// Follows the wall clock, but keeps advancing when the wall clock is set back.
 ///
-/// The replicated clock never goes back. Stamps that are behind it would have it stand still until the wall clock has caught
-/// up, perhaps for a year, and with it whatever is measured by it: restart strategies, the age of blobs. Until then it goes
-/// at half its speed, so that the two meet again.
+/// The replicated clock never goes back, so earlier stamps would stop it until the wall clock catches up. That could
+/// freeze restart strategies and blob ages for a year. Instead, this clock runs at half speed until the two clocks
+/// meet.
 #[derive(Debug, Clone)]
 pub struct LeaderClock {
-    /// When the wall clock was last ahead of this one, and what it said.
+    /// Last instant at which the wall clock was ahead of this clock, and its reading then.
     since: (Instant, Timestamp),
-    /// Since when the wall clock has been far ahead of what has passed.
+    /// Start of a forward jump that is not yet accepted; `None`: no such jump.
     trial: Option<Instant>,
-    /// Invariant: never empty, and in the order of time.
+    /// Invariant: never empty, and in chronological order.
     courses: VecDeque<Course>,
 }
 
-/// How stamps go on from a moment on.
+/// A linear mapping from instants to stamps, starting at `from`.
 #[derive(Debug, Clone, Copy)]
 struct Course {
     from: Instant,
     stamp: Timestamp,
-    /// How many seconds pass while the stamps go on by one.
+    /// Elapsed seconds per second of stamp time.
     slowness: u32,
 }
 
 impl LeaderClock {
-    /// The clock of a leadership that begins `now`, with the replicated clock at `replicated`.
+    /// Creates the clock for an epoch that begins `now`, with the replicated clock at `replicated`.
     #[must_use]
     pub fn new(now: Instant, replicated: Timestamp) -> Self {
         let course = Course { from: now, stamp: replicated, slowness: 1 };
         Self { since: (now, replicated), trial: None, courses: VecDeque::from([course]) }
     }
 
-    /// The stamp of what is decided `now`, when the wall clock says `wall`.
+    /// Returns the stamp for a command proposed `now`, given the wall clock reading `wall`.
     pub fn stamp(&mut self, now: Instant, wall: Timestamp) -> Timestamp {
         let (since, then) = self.since;
         let passed = then + now.since(since);
@@ -73,8 +73,8 @@ impl LeaderClock {
         stamp
     }
 
-    /// How long before `now` the replicated clock stood at `then`. What an earlier leadership stamped is as much older than
-    /// this leadership as its stamp says.
+    /// Returns the time elapsed since the replicated clock showed `then`. Time before this epoch is measured by the
+    /// difference of stamps.
     #[must_use]
     pub fn age(&self, now: Instant, then: Timestamp) -> Duration {
         let mut end = now;
@@ -89,7 +89,7 @@ impl LeaderClock {
         now.since(end) + earlier
     }
 
-    /// Begins a course, unless the last one leads to the same stamp.
+    /// Starts a course, unless the last course predicts the stamp within `STRAY`.
     fn keep(&mut self, course: Course) {
         let expected = self.courses.back().map(|last| last.stamp + course.from.since(last.from) / last.slowness);
         let strays = |expected: Timestamp| expected.since(course.stamp).max(course.stamp.since(expected)) > STRAY;
@@ -127,12 +127,12 @@ mod tests {
         let mut clock = LeaderClock::new(at(0), Timestamp(9000));
         assert_eq!(clock.stamp(at(1000), Timestamp(YEAR)), Timestamp(10_000));
         assert_eq!(clock.stamp(at(4000), Timestamp(YEAR + 3000)), Timestamp(13_000));
-        // It was wrong, and is set right.
+        // The wall clock is corrected.
         assert_eq!(clock.stamp(at(5000), Timestamp(14_000)), Timestamp(14_000));
         assert_eq!(clock.stamp(at(6000), Timestamp(YEAR)), Timestamp(15_000));
         assert_eq!(clock.stamp(at(65_999), Timestamp(YEAR + 59_999)), Timestamp(74_999));
         assert_eq!(clock.stamp(at(66_000), Timestamp(YEAR + 60_000)), Timestamp(YEAR + 60_000));
-        // It is set back after all: the time goes on, at half its speed.
+        // The wall clock is set back after an accepted jump, so stamps advance at half speed.
         assert_eq!(clock.stamp(at(68_000), Timestamp(77_000)), Timestamp(YEAR + 61_000));
     }
 

@@ -19,10 +19,9 @@ impl fmt::Display for SessionId {
 /// The part of a task manager's report that concerns one job.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct JobReport {
-    /// Its attempts there.
     pub attempts: Vec<AttemptReport>,
-    /// A finalization that ended there.
+    /// Outcome of a finalization on this task manager, if one has ended.
     pub finalized: Option<FinalizationReport>,
-    /// Acknowledged checkpoints of which no leader has said what became of them.
+    /// Acknowledged checkpoints whose outcome no leader has announced.
     pub checkpoints: Vec<CheckpointReport>,
 }

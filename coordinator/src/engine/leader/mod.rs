@@ -1,5 +1,5 @@
-//! The engines that only the leader runs: rebuilt at each takeover from the replicated state and from what
-//! task managers report.
+//! The engines that only the leader runs. Each takeover rebuilds them from the replicated state and task manager
+//! reports.
 
 mod checkpoint_coordinator;
 mod job_master;

@@ -1,4 +1,4 @@
-//! Which slot runs which sub-task.
+//! Assigns sub-tasks to slots.
 
 #[cfg(test)]
 mod tests;
@@ -10,19 +10,19 @@ use tidemill_model::id::{AttemptNumber, ExecutionVertexId, SubtaskIndex, TaskMan
 use tidemill_model::job_graph::{JobGraph, SlotSharingGroup};
 use tidemill_model::slot::SlotId;
 
-/// A slot of a job: which of the slots of which slot sharing group.
+/// Identifies a job's slot by slot sharing group and index.
 pub(crate) type SlotKey = (SlotSharingGroup, u32);
 
 /// The slots that a job holds.
 pub(crate) type HeldSlots = BTreeMap<SlotKey, SlotId>;
 
-/// Puts sub-task i of every vertex of a slot sharing group into the group's slot i: a record that is not re-partitioned
-/// stays in its slot. Only the sub-tasks that await an attempt are placed.
+/// Places each awaiting sub-task i in slot i of its slot sharing group. A record that is not repartitioned therefore
+/// stays in its slot.
 ///
-/// Co-location holds by construction: co-located vertices are of one slot sharing group and equal parallelism
-/// ([`JobGraph::validate`]), so that their i-th sub-tasks are in the same slot anyway.
+/// Co-location holds by construction, because co-located vertices have the same slot sharing group and parallelism
+/// ([`JobGraph::validate`]).
 ///
-/// `held` has the slot of each of these sub-tasks, `locations` its task manager.
+/// `held` must contain each awaiting sub-task's slot, and `locations` each slot's task manager.
 #[must_use]
 pub(crate) fn place(
     graph: &JobGraph,

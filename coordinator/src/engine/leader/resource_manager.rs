@@ -24,11 +24,11 @@ use super::slot_pool::{Grant, SlotPlacement, SlotPool};
 
 #[derive(Debug, Clone)]
 enum Link {
-    /// Welcomed; has not reported yet.
+    /// `Welcome` was sent, and the report is pending.
     Greeting { session: SessionId },
-    /// Reported: its slots count.
+    /// The task manager has reported, so its slots are available.
     Registered { session: SessionId },
-    /// The stream broke; it may come back within the grace.
+    /// The session broke. The task manager may reconnect within the grace period.
     Broken { since: Instant, probing: bool },
 }
 
@@ -37,18 +37,18 @@ struct TaskManager {
     hello: TaskManagerHello,
     link: Link,
     heard: Instant,
-    /// How many reports of single jobs it was asked for and has not made.
+    /// Number of unanswered `ReportJob` requests per job.
     asked: BTreeMap<JobId, u32>,
 }
 
-/// The engine over all task managers.
+/// The engine that tracks all task managers and allocates their slots.
 #[derive(Debug)]
 pub struct ResourceManager {
     settings: DetectorSettings,
     task_managers: BTreeMap<TaskManagerId, TaskManager>,
-    /// The jobs that have a master, each with the task managers that said to keep something of it.
+    /// Jobs that have a master, each with the task managers that reported hosting it.
     jobs: BTreeMap<JobId, BTreeSet<TaskManagerId>>,
-    /// Those that are to be left, whether they are here or not.
+    /// Draining task managers, connected or not.
     draining: BTreeSet<TaskManagerId>,
     pool: SlotPool,
     names: Names,
@@ -56,7 +56,7 @@ pub struct ResourceManager {
 }
 
 impl ResourceManager {
-    /// A leader's resource manager; `allocated` are the slots that unfinished jobs hold by their schedules.
+    /// Creates a resource manager. `allocated` lists the slots in the schedules of active jobs.
     #[must_use]
     pub fn new(settings: DetectorSettings, allocated: impl IntoIterator<Item = (SlotId, JobId)>) -> Self {
         let mut pool = SlotPool::default();
@@ -67,14 +67,13 @@ impl ResourceManager {
         Self { settings, task_managers, jobs, draining, pool, names: Names::default(), last_tick: None }
     }
 
-    /// Chooses slots like this.
     #[must_use]
     pub fn with_placement(mut self, placement: SlotPlacement) -> Self {
         self.pool.set_placement(placement);
         self
     }
 
-    /// The one door: what happened, and what is to be done.
+    /// Handles an event and returns actions.
     pub fn step(&mut self, now: Instant, event: ResourceManagerEvent) -> Vec<ResourceManagerAction> {
         let mut actions = Vec::new();
         match event {
@@ -100,7 +99,7 @@ impl ResourceManager {
         actions
     }
 
-    /// The sessions of a registered task manager, for messages to it.
+    /// Returns a task manager's session; `None` unless it is registered and connected.
     #[must_use]
     pub fn session(&self, task_manager: TaskManagerId) -> Option<SessionId> {
         match self.task_managers.get(&task_manager)?.link {
@@ -109,7 +108,7 @@ impl ResourceManager {
         }
     }
 
-    /// All task managers, for people.
+    /// Returns all task managers, for `status` and metrics.
     #[must_use]
     pub fn observe(&self, now: Instant) -> Vec<TaskManagerObservation> {
         let observe = |(&id, task_manager): (&TaskManagerId, &TaskManager)| TaskManagerObservation {
@@ -174,8 +173,8 @@ impl ResourceManager {
     }
 
     fn tick(&mut self, now: Instant, actions: &mut Vec<ResourceManagerAction>) {
-        // After a gap in its own ticks (a suspended host, SIGSTOP) the detector has heard nobody because it did not
-        // listen: it grants a full time-out.
+        // During a gap in its own ticks (suspended host, SIGSTOP), the detector could not receive heartbeats. Every
+        // task manager therefore gets a full timeout again.
         let gap = self.last_tick.is_some_and(|last| now.since(last) > self.settings.tick * 5);
         self.last_tick = Some(now);
         if gap && !mutant::active(Mutant::ExpiryAfterPause) {
@@ -223,7 +222,7 @@ impl ResourceManager {
 }
 
 impl TaskManager {
-    /// Its stream has ended: what it was asked for over that does not come.
+    /// Marks the session as broken and discards its unanswered report requests.
     fn break_off(&mut self, now: Instant) {
         self.link = Link::Broken { since: now, probing: false };
         self.asked.clear();

@@ -1,4 +1,4 @@
-//! The leader's view of all slots: who holds which, and who waits for how many.
+//! The leader's view of all slots, their allocations and the pending requests.
 
 #[cfg(test)]
 mod tests;
@@ -11,33 +11,31 @@ use tidemill_model::job_graph::SlotRequirements;
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::slot::SlotId;
 
-/// One request of a job for slots: its later ones have greater numbers. 0 stands for the replicated schedule, by which a
-/// job holds slots without having asked this leader.
+/// Identifies a job's slot request; later requests have higher ids. Id 0 marks slots inherited from the replicated
+/// schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct SlotRequestId(pub u64);
 
 /// Slots given to a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
-    /// To whom.
     pub job: JobId,
-    /// Which of its requests this answers.
+    /// The request that this grant answers.
     pub request: SlotRequestId,
-    /// Which.
     pub slots: Vec<SlotId>,
 }
 
-/// Which task manager gives the next slot, among those that are as close to the job.
+/// Policy for choosing among task managers with equal locality for a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum SlotPlacement {
-    /// The one with the most free slots: work is spread over all.
+    /// Prefer the task manager with the most free slots, which spreads the load.
     #[default]
     Spread,
-    /// The one with the fewest free slots: few are filled, and others can be taken away.
+    /// Prefer the task manager with the fewest free slots, so that idle task managers can be removed.
     Pack,
 }
 
-/// A job that waits: what it wants, and where the sub-tasks of each slot last were, in the order of the grant.
+/// A pending request. `former` lists the last task manager of each slot's sub-tasks, in grant order.
 #[derive(Debug, Clone)]
 struct Waiting {
     asking: Allocation,
@@ -45,7 +43,7 @@ struct Waiting {
     former: Vec<Option<TaskManagerId>>,
 }
 
-/// Who has a slot, or waits for some, and by which of its requests.
+/// The job and request that hold a slot or wait for slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Allocation {
     job: JobId,
@@ -56,39 +54,37 @@ struct Allocation {
 #[derive(Debug, Clone, Default)]
 pub struct SlotPool {
     placement: SlotPlacement,
-    /// Of task managers whose stream stands.
+    /// Slot counts of the connected, registered task managers.
     offers: BTreeMap<TaskManagerId, u32>,
-    /// Those that give no slots, whether they are here or not.
+    /// Draining task managers, connected or not.
     draining: BTreeSet<TaskManagerId>,
-    /// Task managers that could not run a job for a reason of their own, in words: it gets slots there only when nobody else
-    /// has any.
+    /// Task managers whose own faults failed a job's attempt, with the message. The job gets their slots only as a last
+    /// resort.
     unfit: BTreeMap<(JobId, TaskManagerId), String>,
     /// May name slots of task managers that have not registered with this leader yet.
     allocated: BTreeMap<SlotId, Allocation>,
-    /// What jobs want beside what they hold. Invariant: a job waits at most once.
+    /// Requests for additional slots. Invariant: at most one per job.
     waiting: VecDeque<Waiting>,
-    /// How many at the end of `waiting` have not been looked at since slots last became free.
+    /// Number of requests at the end of `waiting` that have not been tried since slots last became free.
     untried: usize,
 }
 
 impl SlotPool {
-    /// Chooses slots like this from now on.
     pub fn set_placement(&mut self, placement: SlotPlacement) {
         self.placement = placement;
     }
 
-    /// Notes that a job holds a slot, as the replicated schedule says.
+    /// Records an allocation from the replicated schedule.
     pub fn adopt(&mut self, slot: SlotId, job: JobId) {
         self.allocated.insert(slot, Allocation { job, request: SlotRequestId::default() });
     }
 
-    /// A task manager offers its slots.
     pub fn offer(&mut self, task_manager: TaskManagerId, count: u32) {
         self.offers.insert(task_manager, count);
         self.untried = self.waiting.len();
     }
 
-    /// A task manager gives no slots from now on, or gives them again. Jobs keep what they hold there.
+    /// Stops or resumes granting a task manager's slots. Existing allocations stay.
     pub fn set_draining(&mut self, task_manager: TaskManagerId, draining: bool) {
         if draining {
             self.draining.insert(task_manager);
@@ -97,7 +93,7 @@ impl SlotPool {
         }
     }
 
-    /// Learns from what has become of an attempt whether its task manager can run the job.
+    /// Updates from an attempt's report whether the task manager can run the job.
     pub fn learn(&mut self, task_manager: TaskManagerId, report: &AttemptReport) {
         let job = report.attempt.job;
         if report.state == ExecutionState::Running {
@@ -109,35 +105,35 @@ impl SlotPool {
         }
     }
 
-    /// Why a job gets slots of a task manager only when nobody else has any; none: no job is so.
+    /// Returns the reason why a job uses this task manager only as a last resort; `None` if no job does.
     #[must_use]
     pub fn avoided(&self, task_manager: TaskManagerId) -> Option<String> {
         let ((job, _), reason) = self.unfit.iter().find(|((_, unfit), _)| *unfit == task_manager)?;
         Some(format!("it could not run job {job}: {reason}"))
     }
 
-    /// The jobs that hold slots of a task manager.
+    /// Returns the jobs that hold slots on a task manager.
     #[must_use]
     pub fn jobs_on(&self, task_manager: TaskManagerId) -> BTreeSet<JobId> {
         let here = self.allocated.iter().filter(|(slot, _)| slot.task_manager == task_manager);
         here.map(|(_, holder)| holder.job).collect()
     }
 
-    /// A task manager's stream broke: jobs keep its slots, but nobody gets new ones before it has reported again. (A
-    /// job's master may not know it yet, and would only give them back.)
+    /// Stops granting a disconnected task manager's slots until it reports again. A job master might not know the task
+    /// manager yet and would return them. Existing allocations stay.
     pub fn suspend(&mut self, task_manager: TaskManagerId) {
         self.offers.remove(&task_manager);
     }
 
-    /// A task manager is gone, with its slots.
+    /// Removes a lost task manager and its allocations.
     pub fn withdraw(&mut self, task_manager: TaskManagerId) {
         self.offers.remove(&task_manager);
         self.allocated.retain(|slot, _| slot.task_manager != task_manager);
         self.unfit.retain(|(_, unfit), _| *unfit != task_manager);
     }
 
-    /// A job asks for slots beside those that it holds, for all its slot sharing groups at once or none. A later request
-    /// replaces the job's earlier one; one for no slots withdraws it.
+    /// Queues a request for additional slots, which is granted for all slot sharing groups or none. It replaces the
+    /// job's earlier request. A request for zero slots only withdraws the earlier request.
     ///
     /// `former` names for each slot, in the order of the grant, the task manager that has its sub-tasks' local state.
     pub fn request(
@@ -153,12 +149,12 @@ impl SlotPool {
             return;
         }
         self.waiting.push_back(Waiting { asking: Allocation { job, request }, requirements, former });
-        // A repeated request may have replaced one that nobody had looked at.
+        // A repeated request may have replaced an untried request.
         self.untried = (self.untried + 1).min(self.waiting.len());
     }
 
-    /// A job's master begins anew and has asked for nothing yet: what the job holds, each slot with the request that brought
-    /// it, and the last request known.
+    /// Discards a restarted job master's pending request. Returns the job's slots, each with the request that obtained
+    /// it, and the last known request id.
     pub fn begin_again(&mut self, job: JobId) -> (BTreeMap<SlotId, SlotRequestId>, SlotRequestId) {
         let own = |holder: &Allocation| (holder.job == job).then_some(holder.request);
         let held = self.allocated.iter().filter_map(|(&slot, holder)| Some((slot, own(holder)?)));
@@ -170,8 +166,8 @@ impl SlotPool {
         (held, last)
     }
 
-    /// A job gives back slots that it has no use for, each by the request that brought it: a slot that has come to it anew
-    /// meanwhile, with its task manager, is its own still.
+    /// Frees returned slots whose request id matches. The job keeps a slot that was granted again after its task
+    /// manager came back.
     pub fn give_back(&mut self, job: JobId, slots: &BTreeMap<SlotId, SlotRequestId>) {
         let held = self.allocated.len();
         let returned =
@@ -182,7 +178,7 @@ impl SlotPool {
         }
     }
 
-    /// A job gives back what it holds and stops waiting.
+    /// Frees all of a job's slots and withdraws its request.
     pub fn release(&mut self, job: JobId) {
         let held = self.allocated.len();
         let waited = self.waiting.len();
@@ -194,8 +190,8 @@ impl SlotPool {
         }
     }
 
-    /// Grants what can be granted, first come first served; a small request may overtake one that cannot be met. A job whose
-    /// master awaits reports of task managers has to wait for these: it would only give slots of unknown ones back.
+    /// Grants requests in arrival order. A small request may overtake a request that cannot be met. Skips jobs that
+    /// await task manager reports, because their masters would return slots of unknown task managers.
     pub fn grant(&mut self, awaits_reports: impl Fn(JobId) -> bool) -> Vec<Grant> {
         let mut grants = Vec::new();
         let mut unready = VecDeque::new();
@@ -204,7 +200,7 @@ impl SlotPool {
             return grants;
         }
         let mut free = self.grantable().count();
-        // The others were looked at when as many slots were free, or more.
+        // The earlier requests were already tried with at least as many free slots.
         for waiting in self.waiting.split_off(self.waiting.len() - untried) {
             if awaits_reports(waiting.asking.job) {
                 unready.push_back(waiting);
@@ -226,8 +222,8 @@ impl SlotPool {
         grants
     }
 
-    /// Up to `count` free slots: each where its sub-tasks were before, and have left their state; else on task managers that
-    /// host the job already, where its inputs are; else as the placement says. Those that could not run it come last.
+    /// Chooses up to `count` free slots. Prefers the former task manager, which has the local state, then the job's
+    /// current hosts, which have the inputs. The placement policy breaks ties. Unfit task managers come last.
     fn choose(&self, job: JobId, count: usize, former: &[Option<TaskManagerId>]) -> Vec<SlotId> {
         let hosts: BTreeSet<TaskManagerId> =
             self.allocated.iter().filter(|(_, holder)| holder.job == job).map(|(slot, _)| slot.task_manager).collect();
@@ -267,20 +263,20 @@ impl SlotPool {
             .filter(|slot| !self.allocated.contains_key(slot))
     }
 
-    /// The free slots that may be given to a job.
+    /// Returns the free slots of task managers that are not draining.
     fn grantable(&self) -> impl Iterator<Item = SlotId> + '_ {
         let drains = |slot: &SlotId| self.draining.contains(&slot.task_manager);
         self.free().filter(move |slot| !drains(slot) || mutant::active(Mutant::DrainingGivesSlots))
     }
 
-    /// How many slots of a task manager nobody holds.
+    /// Counts a task manager's free slots.
     #[must_use]
     pub fn free_of(&self, task_manager: TaskManagerId) -> u32 {
         let free = self.free().filter(|slot| slot.task_manager == task_manager).count();
         u32::try_from(free).unwrap_or(u32::MAX)
     }
 
-    /// Each waiting job with what it lacks, in words.
+    /// Returns each waiting job with a message about the slots that it lacks.
     #[must_use]
     pub fn missing(&self) -> Vec<(JobId, String)> {
         let free = self.grantable().count();

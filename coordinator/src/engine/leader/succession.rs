@@ -1,23 +1,23 @@
-//! What becomes of a job whose master panics again and again, and what has a job without a master get one.
+//! Decides how to handle a job master that panics repeatedly, and when a job needs a new master.
 
 use tidemill_model::job::JobStatus;
 use tidemill_model::mutant::{self, Mutant};
 
 use crate::engine::replicated::{CommandBody, Response};
 
-/// Who follows a master that has given up.
+/// Response to a job master's repeated panics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Succession {
-    /// Nobody who goes on with the work: the job is failed, and a last master has its tasks end.
+    /// Fail the job. A last master stops its tasks.
     Fail,
-    /// Another master, after a pause.
+    /// Start another master after a pause.
     BeginAgain,
 }
 
 impl Succession {
-    /// `job-isolation` asks that a job whose work goes on fails when its master cannot lead it: its slots are others' then.
-    /// One that is ending is not failed, and least of all one that commits: its work is done, its last checkpoint is
-    /// completed, and what its sinks prepared becomes visible, however often that has to be tried.
+    /// Chooses the response for a job's status. An active job fails, which frees its slots for other jobs
+    /// (`job-isolation`). An ending job gets a new master. In particular, a committing job has completed its final
+    /// checkpoint, so its output must be published despite the panics.
     #[must_use]
     pub fn of(status: &JobStatus) -> Self {
         match status {
@@ -33,8 +33,8 @@ impl Succession {
     }
 }
 
-/// Whether a job that has no master gets one when this has been applied: its tasks are to end, or its folder in the
-/// checkpoint storage is to be emptied once more.
+/// Tells whether an applied command requires a master for a job that has none. The master stops the job's tasks or
+/// empties its checkpoint folder again.
 #[must_use]
 pub fn calls_for_master(body: &CommandBody, response: &Response) -> bool {
     let straggler =

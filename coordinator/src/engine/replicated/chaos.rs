@@ -1,44 +1,36 @@
-//! Registers and lists that only the chaos harness uses: their operations go the way of every other decision, and their
-//! histories show whether that way is linearizable.
+//! Registers and lists for the chaos harness. They are replicated like all other commands, so their histories show
+//! whether replication is linearizable.
 //!
-//! A real metadata operation says little about the order in which it was decided; a register says everything. The
-//! option `coordinator.chaos-api` lets them in.
+//! Register operations reveal their order, which real metadata operations rarely do. The option `coordinator.chaos-api`
+//! enables them.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// How many keys there may be: a harness that runs for days must not fill the state.
+/// Bounds the state when the harness runs for days.
 const KEYS_MAX: usize = 20_000;
-/// How long one list may grow.
+/// Maximum number of elements in a list.
 const LIST_MAX: usize = 2_000;
-/// How long a key may be, in bytes.
 const KEY_BYTES_MAX: usize = 64;
 
-/// One operation that changes something. Reads are no decisions: they wait for a read index.
+/// A write operation. Reads bypass the log and wait for a read index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChaosCommand {
-    /// Sets a register.
     Write {
-        /// Which.
         key: String,
-        /// To what.
         value: i64,
     },
     /// Sets a register if it has an expected value.
     CompareAndSet {
-        /// Which.
         key: String,
-        /// What it must be; none: never written.
+        /// `None`: the register must never have been written.
         expect: Option<i64>,
-        /// To what.
         value: i64,
     },
     /// Adds to the end of a list.
     Append {
-        /// Which.
         key: String,
-        /// What.
         value: i64,
     },
 }
@@ -51,21 +43,17 @@ impl ChaosCommand {
     }
 }
 
-/// What came of an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChaosAnswer {
-    /// Done.
     Done,
-    /// The register had another value.
+    /// The register did not have the expected value.
     Mismatch {
-        /// Which.
         found: Option<i64>,
     },
-    /// A limit is reached: without effect.
+    /// A limit was reached, so the operation had no effect.
     Full,
 }
 
-/// The registers and lists.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ChaosState {
     /// Invariant: at most `KEYS_MAX`.
@@ -75,13 +63,11 @@ pub struct ChaosState {
 }
 
 impl ChaosState {
-    /// A register's value.
     #[must_use]
     pub fn register(&self, key: &str) -> Option<i64> {
         self.registers.get(key).copied()
     }
 
-    /// A list's elements.
     #[must_use]
     pub fn list(&self, key: &str) -> &[i64] {
         self.lists.get(key).map_or(&[], Vec::as_slice)

@@ -1,6 +1,6 @@
-//! One job's replicated checkpoint metadata: reserved ids, completed checkpoints, files that nothing needs any more.
+//! A job's replicated checkpoint metadata: reserved ids, completed checkpoints and garbage.
 //!
-//! Only apply orders "attempt replaced" against "checkpoint completed": whichever entry comes first wins.
+//! Log order alone decides a race between replacing an attempt and completing a checkpoint: the first entry wins.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,34 +12,31 @@ use tidemill_model::id::{CheckpointId, ExecutionVertexId};
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::time::Timestamp;
 
-/// What every replica knows of a job's checkpoints.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Checkpoints {
-    /// Ids up to this one may have been used by some leadership. Invariant: never goes back, so that no id is used twice.
+    /// Highest id that any leader may have used. Invariant: never decreases, so no id is used twice.
     pub reserved: CheckpointId,
-    /// Ids below this one are void: attempts that took part in them were replaced. Invariant: never goes back.
+    /// Lower ids are void, because participating attempts were replaced. Invariant: never decreases.
     pub min_completable: CheckpointId,
-    /// The retained ones. Invariant: ids of at most `reserved`, each with a state for every sub-task.
+    /// Retained checkpoints. Invariant: each has an id of at most `reserved` and a state for every sub-task.
     pub completed: BTreeMap<CheckpointId, CompletedCheckpoint>,
-    /// How many were ever completed.
+    /// Number of checkpoints ever completed.
     pub completed_count: u64,
-    /// Every attempt that took part has confirmed that it heard of the completion of this one.
+    /// Latest checkpoint whose completion all participants have confirmed.
     pub notified: CheckpointId,
-    /// The one whose transactions the sinks of a job that has finished its work commit.
+    /// Checkpoint whose transactions the sinks commit after all tasks have finished; `None` until then.
     pub final_checkpoint: Option<CheckpointId>,
-    /// Files to delete, and the completed checkpoint without which they were still needed. Invariant: no retained
-    /// checkpoint needs one of them.
+    /// Files to delete, each with the checkpoint that made it obsolete. Invariant: no retained checkpoint needs them.
     pub garbage: BTreeMap<String, CheckpointId>,
-    /// The job has ended and keeps nothing: its whole folder is to go. Invariant: nothing else is listed then.
+    /// The job has ended and retains nothing. Invariant: if set, `completed` and `garbage` are empty.
     pub folder_is_garbage: bool,
 }
 
-/// What is to be deleted in a job's folder of the checkpoint storage.
+/// Data to delete from a job's folder in the checkpoint storage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Garbage {
-    /// These files, by their paths in the folder.
+    /// Paths relative to the folder.
     Files(Vec<String>),
-    /// Everything.
     Folder,
 }
 
@@ -58,26 +55,26 @@ pub(super) struct Completion {
     pub(super) id: CheckpointId,
     pub(super) kind: CheckpointKind,
     pub(super) states: BTreeMap<ExecutionVertexId, SubtaskState>,
-    /// From its trigger until it was complete.
+    /// Time from trigger to completion.
     pub(super) duration: Duration,
-    /// How many are kept.
+    /// Number of checkpoints to retain.
     pub(super) retained: u32,
 }
 
 impl Checkpoints {
-    /// The newest completed one; promise `last-completed`: what a restore uses.
+    /// Returns the newest completed checkpoint, which a restore uses (guarantee `last-completed`).
     #[must_use]
     pub fn latest(&self) -> Option<CheckpointId> {
         self.completed.last_key_value().map(|(&id, _)| id)
     }
 
-    /// The newest one that was taken as a savepoint. It stays until there is another, since somebody copies it.
+    /// Returns the newest savepoint. It is retained until the next savepoint, because a client may be copying it.
     #[must_use]
     pub fn savepoint(&self) -> Option<&CompletedCheckpoint> {
         self.completed.values().rev().find(|checkpoint| checkpoint.kind == CheckpointKind::Savepoint)
     }
 
-    /// Whether a checkpoint of this id could still be completed, as far as ids go.
+    /// Tells whether `id` is reserved, not void, and newer than all completed checkpoints.
     #[must_use]
     pub fn completable(&self, id: CheckpointId) -> bool {
         let valid = id >= self.min_completable || mutant::active(Mutant::CompletionAfterFailover);
@@ -85,14 +82,14 @@ impl Checkpoints {
         valid && reserved && self.latest().is_none_or(|latest| id > latest)
     }
 
-    /// Takes ids up to `upto` into use; false when they are already.
+    /// Reserves ids up to `upto`. Returns false if they were already reserved.
     pub(super) fn reserve(&mut self, upto: CheckpointId) -> bool {
         let fresh = upto > self.reserved;
         self.reserved = self.reserved.max(upto);
         fresh
     }
 
-    /// Attempts are being replaced: whatever they acknowledged may not be completed any more, in any order of messages.
+    /// Voids all reserved ids. Acknowledgements of replaced attempts then complete nothing, in any message order.
     pub(super) fn void_pending(&mut self) {
         self.min_completable = self.reserved.next();
     }
@@ -116,8 +113,8 @@ impl Checkpoints {
         self.garbage.retain(|path, _| !needed.contains(path));
     }
 
-    /// Takes these, at least one, for the retained ones: the job's folder has them, and not what was retained here. `highest`
-    /// is the highest id that was ever used there.
+    /// Replaces the retained checkpoints with those `found` in the job's folder, of which there must be at least one.
+    /// `highest` is the highest id ever used in that folder.
     pub(super) fn replace(&mut self, found: Vec<CompletedCheckpoint>, highest: CheckpointId) {
         let former = std::mem::take(&mut self.completed);
         self.completed = found.into_iter().map(|checkpoint| (checkpoint.id, checkpoint)).collect();
@@ -131,12 +128,12 @@ impl Checkpoints {
         self.void_pending();
     }
 
-    /// The job has ended and its retained checkpoints stay: nothing builds on any other one.
+    /// Keeps an ended job's retained checkpoints. No attempt builds on older checkpoints, so all count as notified.
     pub(super) fn keep_completed(&mut self) {
         self.notified = self.reserved;
     }
 
-    /// The job has ended and its checkpoints go with it, those that were never completed among them.
+    /// Discards all checkpoints of an ended job, including incomplete ones.
     pub(super) fn discard_all(&mut self) {
         self.completed.clear();
         self.garbage.clear();
@@ -151,13 +148,12 @@ impl Checkpoints {
         }
     }
 
-    /// Whether something is left to delete.
     #[must_use]
     pub fn has_garbage(&self) -> bool {
         self.folder_is_garbage || !self.garbage.is_empty()
     }
 
-    /// Whether a retained checkpoint needs a file, or it is to be deleted at its own time.
+    /// Tells whether a file belongs to a retained checkpoint or is already listed as garbage.
     #[must_use]
     pub fn knows(&self, path: &str) -> bool {
         self.garbage.contains_key(path)

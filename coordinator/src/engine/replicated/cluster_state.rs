@@ -16,67 +16,63 @@ use super::chaos::ChaosState;
 use super::command::{Command, CommandBody, Response};
 use super::job_state::JobState;
 
-/// How many takeovers are remembered.
 const TAKEOVERS_KEPT: usize = 64;
 
-/// A blob that nothing refers to is kept this long: the job or the result that it was stored for comes after it.
+/// Retention of an unreferenced blob. A blob is registered before the job or result that refers to it.
 const UNREFERENCED_KEPT: Duration = Duration::from_secs(600);
 
-/// An id carries the time at which its client made it; one that was made further ahead of the replicated clock is refused.
-/// A wrong time zone, or a coordinator that slept, is less. It bounds how long a job can take a place in the history.
+/// Maximum lead of a job id's creation time over the replicated clock. The limit tolerates a wrong time zone or a
+/// suspended coordinator. It bounds how long such a job stays in the history.
 const AHEAD_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// How many draining task managers are remembered. Nobody can tell one that is gone for good from one that is cut off, so
-/// that those which drained first are forgotten first.
+/// Maximum number of recorded drains. A removed task manager is indistinguishable from a disconnected one, so the
+/// oldest drains are dropped first.
 const DRAINING_KEPT: usize = 1024;
 
 /// A blob that a majority holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlobState {
-    /// Its length.
     pub size_bytes: u64,
-    /// Who stored it when it was registered.
+    /// Coordinators that stored the blob at registration.
     pub holders: BTreeSet<NodeId>,
-    /// When it was last registered: what will refer to it may still be on its way.
+    /// Time of the last registration. A reference to the blob may still be in transit.
     pub registered: Timestamp,
 }
 
-/// What a leadership found of one running job.
+/// Outcome of a new leader's takeover of one running job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Takeover {
-    /// The leadership.
     pub epoch: LeaderEpoch,
-    /// The job.
     pub job: JobId,
-    /// Attempts that ran on undisturbed.
+    /// Attempts that kept running.
     pub adopted: u32,
     /// Attempts that had to be replaced.
     pub restarted: u32,
 }
 
-/// What every replica holds, byte for byte the same at the same log index.
+/// The replicated state. It is byte-identical on all replicas at the same log index.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ClusterState {
-    /// The newest leadership. Invariant: never goes back.
+    /// Invariant: never decreases.
     pub epoch: LeaderEpoch,
-    /// Who leads it.
+    /// Leader of `epoch`; `None` before the first leader.
     pub leader: Option<NodeId>,
     /// The replicated clock. Invariant: never goes back.
     pub now: Timestamp,
     /// Unfinished jobs and the kept history.
     pub jobs: BTreeMap<JobId, JobState>,
-    /// Ended jobs, oldest first. Invariant: exactly the terminal ones of `jobs`.
+    /// Ended jobs, oldest first. Invariant: exactly the terminal jobs in `jobs`.
     pub ended: VecDeque<JobId>,
-    /// Ids made up to this time may be of jobs that have been forgotten. Invariant: never ahead of `now`, or a client whose
-    /// clock is fast would keep out all others.
+    /// Ids created up to this time may belong to purged jobs. Invariant: never ahead of `now`. Otherwise a client with
+    /// a fast clock would lock out all other clients.
     pub purge_horizon_ms: u64,
     /// Blobs that jobs may refer to.
     pub blobs: BTreeMap<BlobId, BlobState>,
     /// The last takeovers, oldest first.
     pub takeovers: VecDeque<Takeover>,
-    /// What only the chaos harness uses.
+    /// State used only by the chaos harness.
     pub chaos: ChaosState,
-    /// Task manager incarnations that drain, and since when.
+    /// Draining task manager incarnations, with each drain's start time.
     pub draining: BTreeMap<TaskManagerId, Timestamp>,
 }
 
@@ -93,7 +89,7 @@ impl ClusterState {
         if let CommandBody::LeaderStarted { node, term: elected } = &command.body {
             return self.start_leadership(index, term, *node, *elected, command.stamp);
         }
-        // The fence at apply: a proposal that lingered in a queue is not lawful under a later leadership.
+        // Epoch fence: a proposal delayed in a queue must not take effect under a later leader.
         if command.epoch != self.epoch && !mutant::active(Mutant::LateProposalAccepted) {
             return Response::Stale { current: self.epoch };
         }
@@ -183,14 +179,14 @@ impl ClusterState {
         response
     }
 
-    /// Drops the oldest ended jobs and the blobs that nothing refers to, and nothing is about to.
+    /// Purges the oldest ended jobs, and unreferenced blobs older than `UNREFERENCED_KEPT`.
     fn forget_beyond(&mut self, history_size: u32) {
-        // The job that has just ended is remembered in any case: its client is about to ask how.
+        // Always retain the job that has just ended, because its client is about to request the result.
         let keep = usize::try_from(history_size).unwrap_or(usize::MAX).max(1);
         if self.ended.len() <= keep {
             return;
         }
-        // Those that have to stay take no place from others, whose clients are about to ask for their results.
+        // Unpurgeable jobs do not count against the limit. They would displace results that clients still need.
         let mut forgettable: Vec<JobId> = self.ended.iter().copied().filter(|job| self.can_forget(*job)).collect();
         forgettable.truncate(forgettable.len().saturating_sub(keep));
         if forgettable.is_empty() {
@@ -208,8 +204,8 @@ impl ClusterState {
         self.blobs.retain(|id, blob| referenced.contains(id) || fresh(blob));
     }
 
-    /// A job with files to delete is remembered until they are gone, and one that was made ahead of time until its time has
-    /// come: only then does the horizon tell its id from later ones.
+    /// Tells whether an ended job can be purged. Its garbage must be deleted, and its id's creation time must have
+    /// passed. Until then, the purge horizon cannot separate its id from later ids.
     fn can_forget(&self, job: JobId) -> bool {
         made(job) <= self.now && self.jobs.get(&job).is_none_or(|state| !state.needs_master())
     }
@@ -228,31 +224,31 @@ impl ClusterState {
         referenced
     }
 
-    /// The jobs that a leader has to look after: those that have not ended, and those that left files to delete.
+    /// Returns the jobs that need a job master: active jobs, and ended jobs with garbage.
     pub fn unfinished(&self) -> impl Iterator<Item = &JobState> + '_ {
         self.jobs.values().filter(|job| job.needs_master())
     }
 
-    /// The slots that jobs hold by their schedules. One that has ended and left files to delete has a schedule still, and
-    /// holds nothing: its slots may be others' by now.
+    /// Returns the slots in the schedules of active jobs. An ended job with garbage still has a schedule, but other
+    /// jobs may hold its slots.
     pub fn scheduled_slots(&self) -> impl Iterator<Item = (SlotId, JobId)> + '_ {
         let holders = self.jobs.values().filter(|job| !job.status.is_terminal());
         let schedules = holders.filter_map(|job| Some((job.spec.id, job.schedule.as_ref()?)));
         schedules.flat_map(|(job, schedule)| schedule.attempts.values().map(move |attempt| (attempt.slot, job)))
     }
 
-    /// The task managers in which unfinished jobs have something by their schedules.
+    /// Returns the task managers in the schedules of active jobs.
     pub fn scheduled_task_managers(&self) -> impl Iterator<Item = &TaskManagerLocation> {
         let schedules =
             self.jobs.values().filter(|job| !job.status.is_terminal()).filter_map(|job| job.schedule.as_ref());
         schedules.flat_map(|schedule| schedule.task_managers.values())
     }
 
-    /// Checks what the fields promise.
+    /// Checks the invariants documented on the fields.
     ///
     /// # Errors
     ///
-    /// The broken invariant, in words.
+    /// Returns a description of the violated invariant.
     pub fn check_invariants(&self) -> Result<(), String> {
         let ended: BTreeSet<JobId> = self.ended.iter().copied().collect();
         for (id, job) in &self.jobs {
@@ -271,7 +267,7 @@ impl ClusterState {
     }
 }
 
-/// When a job's client made its id, by that client's clock.
+/// Returns the id's creation time, by the client's clock.
 fn made(job: JobId) -> Timestamp {
     Timestamp(job.unix_ms().unwrap_or(0))
 }

@@ -1,4 +1,4 @@
-//! What can be decided, and what applying a decision answers.
+//! Replicated commands and the responses to applying them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,14 +17,13 @@ use tidemill_model::time::Timestamp;
 use super::chaos::{ChaosAnswer, ChaosCommand};
 use super::checkpoints::Garbage;
 
-/// One decision, as it stands in the log.
+/// A log entry's payload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
-    /// The leadership that decided it; refused at apply once another one has begun.
+    /// Epoch of the proposing leader. The command is refused if a newer epoch has started when it is applied.
     pub epoch: LeaderEpoch,
-    /// When the leader decided it, by its wall clock.
+    /// Proposal time, by the leader's wall clock.
     pub stamp: Timestamp,
-    /// The decision.
     pub body: CommandBody,
 }
 
@@ -36,162 +35,125 @@ pub struct Command {
 pub enum CommandBody {
     /// A leadership begins; this entry's log index is its epoch.
     LeaderStarted {
-        /// Who leads.
         node: NodeId,
-        /// The Raft term in which it was elected.
+        /// The Raft term in which the leader was elected.
         term: u64,
     },
-    /// A blob lies on these replicas' disks.
+    /// Records that a blob is stored on disk.
     RegisterBlob {
-        /// Which.
         blob: BlobId,
-        /// Its length.
         size_bytes: u64,
-        /// Who has it: a majority.
+        /// Coordinators that store the blob: a majority.
         holders: BTreeSet<NodeId>,
     },
-    /// A client wants this job.
     SubmitJob {
-        /// Everything about it.
         spec: Box<JobSpec>,
     },
-    /// A client wants this job to stop.
     CancelJob {
-        /// Which.
         job: JobId,
     },
-    /// Sub-tasks that await one get an attempt and a slot.
+    /// Assigns an attempt and a slot to each awaiting sub-task.
     RecordSchedule {
-        /// Of which job.
         job: JobId,
-        /// Where each of them runs: exactly those that await an attempt.
+        /// Placement of exactly the sub-tasks that await an attempt.
         schedule: Schedule,
     },
     /// Attempts have ended.
     RecordTerminal {
-        /// Of which job.
         job: JobId,
-        /// Which, and how.
         ended: Vec<(ExecutionAttemptId, TerminalState)>,
     },
-    /// Attempts have failed: replace the regions that they are in, or fail the job, as its restart strategy says.
+    /// Replaces the regions of failed attempts or fails the job, depending on the restart strategy.
     FailOver {
-        /// Of which job.
         job: JobId,
-        /// Which sub-tasks.
         failed: BTreeSet<ExecutionVertexId>,
-        /// Why.
         cause: Failure,
     },
-    /// A failure for good: stop the job and drop its output.
+    /// Fails the job permanently and discards its staged output.
     FailJob {
-        /// Which.
         job: JobId,
-        /// Why.
         cause: Failure,
     },
     /// Every task has finished: publish the output.
     StartCommitting {
-        /// Of which job.
         job: JobId,
-        /// The id of its final checkpoint, which consists of every task's last snapshot; none: it takes no checkpoints.
+        /// Id of the final checkpoint, composed of every task's last snapshot; `None`: checkpointing is disabled.
         checkpoint: Option<CheckpointId>,
     },
-    /// The job has ended, as its status says it would.
+    /// Moves the job to the terminal status that follows its current status.
     EndJob {
-        /// Which.
         job: JobId,
-        /// How.
         ending: Ending,
-        /// How many ended jobs to keep from now on.
+        /// Number of ended jobs to retain from now on.
         history_size: u32,
     },
-    /// Checkpoint ids come into use: none of them was ever used before.
+    /// Reserves checkpoint ids that were never used before.
     ReserveCheckpoints {
-        /// Of which job.
         job: JobId,
-        /// Up to this one.
+        /// Inclusive upper bound.
         upto: CheckpointId,
     },
     /// Every sub-task has acknowledged a checkpoint.
     CompleteCheckpoint {
-        /// Of which job.
         job: JobId,
-        /// Which.
         id: CheckpointId,
-        /// Who took part: refused unless these are still the scheduled attempts.
+        /// Participants. The command is refused unless they are still the scheduled attempts.
         attempts: BTreeMap<ExecutionVertexId, AttemptNumber>,
-        /// What each of them acknowledged.
         states: BTreeMap<ExecutionVertexId, SubtaskState>,
-        /// From its trigger until it was complete.
+        /// Time from trigger to completion.
         duration: Duration,
-        /// For what it was taken.
         kind: CheckpointKind,
     },
-    /// Every attempt that took part has heard of a checkpoint's completion.
+    /// All participants have confirmed a checkpoint's completion.
     RecordNotified {
-        /// Of which job.
         job: JobId,
-        /// Which checkpoint.
         checkpoint: CheckpointId,
     },
-    /// Files that nothing needed are gone.
     RecordGarbageDeleted {
-        /// Of which job.
         job: JobId,
-        /// Which.
         garbage: Garbage,
     },
-    /// What a new leadership found of a job that was running.
+    /// Records the outcome of a new leader's takeover of a running job.
     RecordTakeover {
-        /// Which job.
         job: JobId,
-        /// Attempts that simply ran on.
+        /// Attempts that kept running.
         adopted: u32,
         /// Attempts that had to be replaced.
         restarted: u32,
     },
     /// An operation of the chaos harness; only with `coordinator.chaos-api`.
     Chaos(ChaosCommand),
-    /// A task manager is to be left by everything that runs there and to get nothing new, or may be used again.
+    /// Starts or cancels the drain of a task manager.
     SetDraining {
-        /// Which incarnation: the next one at its place drains only when it is told to.
+        /// The incarnation. A later incarnation with the same name does not inherit the drain.
         task_manager: TaskManagerId,
-        /// Whether it is to drain.
         draining: bool,
     },
-    /// There are slots for all that has to leave draining task managers: replace its regions. That is no failure.
+    /// Replaces the regions on draining task managers, once slots are available for them. Does not count as a failure.
     Relocate {
-        /// Of which job.
         job: JobId,
-        /// The sub-tasks that have to leave.
+        /// Sub-tasks on draining task managers.
         leaving: BTreeSet<ExecutionVertexId>,
-        /// Why, in words.
+        /// Text for the job's history.
         reason: String,
     },
-    /// A task manager that had been given up has come back with something of a job that has ended: what that wrote into
-    /// the checkpoint storage since is to be deleted.
+    /// A lost task manager has returned with attempts of an ended job. The checkpoint files that they have written
+    /// since must be deleted.
     RecordStraggler {
-        /// Of which job.
         job: JobId,
     },
-    /// A client wants this job to stop without losing what it has done.
+    /// A client requested a stop that preserves the job's progress.
     StopJob {
-        /// Which.
         job: JobId,
-        /// How.
         how: StopMode,
     },
 }
 
-/// How a job ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ending {
-    /// Its output is published.
+    /// The job's output is published.
     Finished,
-    /// It was cancelled.
     Canceled,
-    /// It failed.
     Failed,
 }
 
@@ -270,45 +232,41 @@ impl fmt::Display for Command {
     }
 }
 
-/// What applying a command answers; the same on every replica.
+/// Result of applying a command; identical on every replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Response {
     /// The leadership began with this epoch.
     Started(LeaderEpoch),
-    /// A `LeaderStarted` that was appended in another term than it names: it lingered, and fences nobody.
+    /// A delayed `LeaderStarted` was appended in a different term than it names. It starts no epoch.
     Lingered,
-    /// Decided under an older leadership: without effect.
+    /// The command is from an older epoch and had no effect.
     Stale {
-        /// The leadership that has begun since.
         current: LeaderEpoch,
     },
-    /// Done.
     Done,
     /// The job is accepted.
     Submitted {
-        /// False when it had been accepted before: the submission was repeated.
+        /// False for a repeated submission.
         created: bool,
     },
-    /// The id belongs to a job with another content.
+    /// The id belongs to a job with a different spec.
     Conflict,
-    /// The id is older than the history that is kept, so that it cannot be told whether it ran.
+    /// The id is older than the retained history, so it is unknown whether the job ran.
     Expired,
     /// No majority of coordinators holds this blob.
     BlobMissing(BlobId),
-    /// There is no such job.
     UnknownJob,
-    /// The checkpoint cannot be completed any more: attempts that took part were replaced, or a newer one was completed.
+    /// The checkpoint can no longer complete: participants were replaced, or a newer checkpoint has completed.
     Superseded,
-    /// The job's status does not allow it.
+    /// The job's status does not allow the command.
     Refused {
         /// The status's name.
         status: String,
     },
-    /// What came of an operation of the chaos harness.
     Chaos(ChaosAnswer),
-    /// The id was made too far ahead of the replicated clock: the client's clock is wrong, or the coordinators' are.
+    /// The id's creation time is too far ahead of the replicated clock. The client's or the coordinators' clocks are
+    /// wrong.
     MadeAhead {
-        /// How far.
         by: Duration,
     },
 }

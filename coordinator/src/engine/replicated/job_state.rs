@@ -1,4 +1,4 @@
-//! One job's replicated state and the edges between its statuses.
+//! A job's replicated state and status transitions.
 
 mod checkpointing;
 
@@ -16,49 +16,43 @@ use tidemill_model::time::Timestamp;
 use super::checkpoints::Checkpoints;
 use super::command::{CommandBody, Ending, Response};
 
-/// The most history entries that a job keeps; the first (its submission) stays, the oldest others go.
+/// Maximum history length. The first entry (the submission) stays, and the oldest other entries are dropped.
 const HISTORY_ENTRIES: usize = 64;
 
-/// What every replica knows of one job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobState {
-    /// What was submitted.
     pub spec: JobSpec,
-    /// When it was accepted.
     pub submitted: Timestamp,
-    /// How it stands.
     pub status: JobStatus,
-    /// How it came to that.
+    /// Status transitions, oldest first.
     pub history: Vec<HistoryEntry>,
-    /// Where its attempts run or last ran; none: it never had slots.
+    /// Current or last placement of the attempts; `None`: never scheduled.
     pub schedule: Option<Schedule>,
-    /// Sub-tasks without an attempt: not yet scheduled, or failed and about to be replaced. Invariant: each sub-task is
-    /// either among these or scheduled.
+    /// Sub-tasks without an attempt: not yet scheduled, or about to be restarted. Invariant: each sub-task is either
+    /// awaiting or scheduled.
     pub awaiting: BTreeSet<ExecutionVertexId>,
-    /// The highest attempt number ever used. Invariant: never goes back (`no-zombie`).
+    /// Highest attempt number ever used; `None`: no number yet. Invariant: never decreases (`no-zombie`).
     pub last_attempt: Option<AttemptNumber>,
-    /// What the present attempt of a sub-task, or its next one, starts from; not listed: from nothing.
+    /// Checkpoint that each sub-task's current or next attempt restores. Unlisted sub-tasks restore no checkpoint.
     pub restore_from: BTreeMap<ExecutionVertexId, CheckpointId>,
-    /// Invariant: only attempts that `schedule` wants, and none of them ever changes.
+    /// Invariant: holds only attempts in `schedule`, and a recorded state never changes.
     pub terminal: BTreeMap<ExecutionVertexId, TerminalState>,
-    /// How often any part of it was started again.
+    /// Number of restarts, including partial restarts and relocations.
     pub restarts: u32,
-    /// The failures that count for its restart strategy.
+    /// Failures that the restart strategy counts.
     pub failures: FailureHistory,
-    /// How long what is awaiting waits before it is started again.
+    /// Delay before awaiting sub-tasks restart.
     pub pause: Duration,
-    /// When it was first scheduled.
+    /// `None`: never scheduled.
     pub first_scheduled: Option<Timestamp>,
-    /// Its checkpoints.
     pub checkpoints: Checkpoints,
-    /// How a client wants it stopped; it goes on until that can be done.
+    /// Stop requested by a client, if any. The job keeps running until the stop is possible.
     pub stop: Option<StopMode>,
-    /// The checkpoint at which it was suspended. Invariant: it is retained.
+    /// Checkpoint at which the job was suspended, if it was. Invariant: the checkpoint is retained.
     pub suspended_at: Option<CheckpointId>,
 }
 
 impl JobState {
-    /// A job that has just been accepted.
     #[must_use]
     pub fn new(spec: JobSpec, now: Timestamp) -> Self {
         let awaiting = spec.graph.execution_vertices().collect();
@@ -84,27 +78,26 @@ impl JobState {
         state
     }
 
-    /// The number for the attempts of the next schedule.
+    /// Returns the attempt number for the next schedule.
     #[must_use]
     pub fn next_attempt(&self) -> AttemptNumber {
         self.last_attempt.map_or_else(AttemptNumber::default, AttemptNumber::next)
     }
 
-    /// Whether every sub-task has finished.
     #[must_use]
     pub fn all_finished(&self) -> bool {
-        // The count answers for all but the last that end.
+        // Comparing counts avoids the scan until the last sub-task has ended.
         self.terminal.len() == self.spec.graph.subtask_count()
             && self.terminal.values().all(|state| matches!(state, TerminalState::Finished { .. }))
     }
 
-    /// Whether a leader has to look after it: until it has ended and nothing of it is left to delete.
+    /// Returns true until the job has ended and its garbage is deleted.
     #[must_use]
     pub fn needs_master(&self) -> bool {
         !self.status.is_terminal() || self.checkpoints.has_garbage()
     }
 
-    /// Applies a decision about this job. Deterministic; never fails.
+    /// Applies a command to this job. Deterministic; never fails.
     pub fn apply(&mut self, body: &CommandBody, now: Timestamp) -> Response {
         match body {
             CommandBody::CancelJob { .. } => self.cancel(now),
@@ -145,7 +138,7 @@ impl JobState {
         }
     }
 
-    /// A wish that outlives leaders and failures: whoever leads when the job runs carries it out.
+    /// Records a stop request, which survives leader changes and failovers. The leader performs it once the job runs.
     fn want_stop(&mut self, how: StopMode) -> Response {
         match self.status {
             JobStatus::Created | JobStatus::Running | JobStatus::Restarting
@@ -154,7 +147,7 @@ impl JobState {
                 self.stop = Some(how);
                 Response::Done
             }
-            // Repeated, after it was carried out.
+            // The request was repeated after the job was suspended.
             JobStatus::Cancelling | JobStatus::Canceled if self.suspended_at.is_some() && self.stop == Some(how) => {
                 Response::Done
             }
@@ -170,7 +163,7 @@ impl JobState {
         }
     }
 
-    /// Exactly the sub-tasks that await an attempt get one, all with the next number: one that was never used.
+    /// Records a schedule. It must cover exactly the awaiting sub-tasks and use the next, unused attempt number.
     fn record_schedule(&mut self, schedule: &Schedule, now: Timestamp) -> Response {
         let next = self.next_attempt();
         let fresh = schedule.attempts.values().all(|scheduled| scheduled.attempt == next);
@@ -198,7 +191,7 @@ impl JobState {
         }
     }
 
-    /// `no-zombie`: states of attempts that the schedule no longer wants are dropped.
+    /// Records terminal states, ignoring attempts that are no longer scheduled (`no-zombie`).
     fn record_terminal(&mut self, ended: &[(ExecutionAttemptId, TerminalState)]) -> Response {
         let Some(schedule) = &self.schedule else { return self.refused() };
         for (attempt, state) in ended {
@@ -209,7 +202,7 @@ impl JobState {
         Response::Done
     }
 
-    /// Replaces the regions of what has failed, or fails the job.
+    /// Replaces the regions of the failed sub-tasks, or fails the job.
     fn fail_over(&mut self, failed: &BTreeSet<ExecutionVertexId>, cause: &Failure, now: Timestamp) -> Response {
         if !matches!(self.status, JobStatus::Running | JobStatus::Restarting) {
             return self.refused();
@@ -217,11 +210,11 @@ impl JobState {
         if !cause.kind.recoverable() {
             return self.fail(cause, now);
         }
-        // What fails while the job is about to be started again starts with the rest: one crash ends several regions, one
-        // after the other, and none of them has had another try.
+        // A failure during a pending restart joins that restart. One crash can end several regions in turn, before any
+        // has been retried.
         if !self.recovers() {
             match self.decide_restart(&self.failures, now) {
-                // Of a job that was never started again its strategy says nothing that its user does not know.
+                // If the job never restarted, the strategy's reason tells the user nothing new.
                 RestartDecision::GiveUp(_) if self.restarts == 0 => return self.fail(cause, now),
                 RestartDecision::GiveUp(reason) => {
                     let message = format!("{}; it is not started again: {reason}", cause.message);
@@ -237,20 +230,20 @@ impl JobState {
         Response::Done
     }
 
-    /// What its restart strategy says to a failure now, after these.
+    /// Asks the restart strategy about a failure at `now`, given the earlier `failures`.
     pub(crate) fn decide_restart(&self, failures: &FailureHistory, now: Timestamp) -> RestartDecision {
         let seed = u64::try_from(self.spec.id.0.as_u128() >> 64).unwrap_or_default();
         self.spec.settings.restart.decide(failures, now, seed)
     }
 
-    /// Whether it is about to be started again because something has failed: its restart strategy has been asked, which a
-    /// relocation does not do.
+    /// Tells whether a restart after a failure is pending. Relocations do not count, because they skip the restart
+    /// strategy.
     fn recovers(&self) -> bool {
         let cause = self.history.last().and_then(|entry| entry.cause.as_ref());
         self.status == JobStatus::Restarting && cause.is_some_and(|cause| cause.kind != FailureKind::Drained)
     }
 
-    /// Replaces the regions of what has to leave its task managers. The restart strategy has no say in it.
+    /// Replaces the regions of the `leaving` sub-tasks without consulting the restart strategy.
     fn relocate(&mut self, leaving: &BTreeSet<ExecutionVertexId>, reason: &str, now: Timestamp) -> Response {
         if self.status != JobStatus::Running {
             return self.refused();
@@ -263,8 +256,8 @@ impl JobState {
         Response::Done
     }
 
-    /// Promise `last-completed`: what the next attempts start from is computed here, and whatever the replaced ones have
-    /// acknowledged becomes void in the same entry.
+    /// Unschedules a region. One log entry both selects the checkpoint to restore and voids the replaced attempts'
+    /// acknowledgements (guarantee `last-completed`).
     fn replace(&mut self, region: &BTreeSet<ExecutionVertexId>) {
         let mut latest = self.checkpoints.latest();
         if mutant::active(Mutant::RestoresSecondNewest) {
@@ -315,7 +308,8 @@ impl JobState {
         Response::Done
     }
 
-    /// Terminal means committed: `Finished` follows only `Committing`, and no edge leads out of an end.
+    /// Enters a terminal status, which never changes. `Finished` follows only `Committing`, so it implies committed
+    /// output.
     fn end(&mut self, ending: Ending, now: Timestamp) -> Response {
         let status = match (&self.status, ending) {
             (JobStatus::Committing, Ending::Finished) => JobStatus::Finished(self.result(now)),
@@ -370,7 +364,7 @@ impl JobState {
         Response::Refused { status: self.status.name().to_owned() }
     }
 
-    /// Checks what the fields promise.
+    /// Checks the invariants documented on the fields.
     pub(super) fn check_invariants(&self) -> Result<(), String> {
         let empty = BTreeMap::new();
         let scheduled = self.schedule.as_ref().map_or(&empty, |schedule| &schedule.attempts);

@@ -1,4 +1,4 @@
-//! The rules of apply, each by the entries that would break it.
+//! Tests of the state machine's rules, using log entries that would violate them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,7 +21,7 @@ struct Log {
 }
 
 impl Log {
-    /// A state whose leadership began at index 1, in term 1.
+    /// Returns a state whose epoch began at index 1, in term 1.
     fn led() -> Self {
         let mut log = Self { state: ClusterState::default(), index: 0 };
         assert_eq!(log.lead(1, 1), Response::Started(LeaderEpoch(1)));
@@ -69,7 +69,7 @@ impl Log {
     }
 }
 
-/// The first sub-task of the first vertex.
+/// Returns the first sub-task of the first vertex.
 fn one() -> BTreeSet<ExecutionVertexId> {
     [attempt(&spec(5), 0, 0, 0).vertex].into()
 }
@@ -193,7 +193,7 @@ fn a_relocation_replaces_regions_of_a_running_job_and_counts_for_no_restart_stra
     let spec = spec(5);
     log.run(&spec);
     let relocate = |leaving| CommandBody::Relocate { job: spec.id, leaving, reason: "tm-1 is draining".into() };
-    // More often than the strategy lets it fail.
+    // More relocations than the restart strategy allows failures.
     for attempt in 1..=5 {
         assert_eq!(log.apply(relocate(one())), Response::Done);
         let job = &log.state.jobs[&spec.id];
@@ -269,10 +269,10 @@ fn a_result_outlives_the_entry_that_makes_it_however_short_the_history_is() {
 }
 
 #[test]
-fn a_client_whose_clock_is_ahead_keeps_nobody_out() {
+fn a_client_whose_clock_is_ahead_does_not_lock_out_other_clients() {
     let mut log = Log::led();
     let two_hours = 2 * 3_600_000;
-    // The replicated clock says about 1000 ms.
+    // The replicated clock is at about 1000 ms.
     for ms in [two_hours, 1000, 1001, 1002] {
         let spec = spec(ms);
         assert_eq!(log.submit(&spec), Response::Submitted { created: true }, "made at {ms} ms");
@@ -297,7 +297,7 @@ fn an_id_from_more_than_a_day_ahead_is_refused_with_the_difference() {
     log.state.now = Timestamp(5000);
     assert_eq!(log.submit(&spec(5000 + day)), Response::Submitted { created: true });
     assert_eq!(log.submit(&spec(5001 + day)), Response::MadeAhead { by: Duration::from_millis(day + 1) });
-    // Nothing was decided for a week: the submission's own stamp counts.
+    // After a week without commands, the submission's own stamp advances the clock.
     let body = CommandBody::SubmitJob { spec: Box::new(spec(7 * day)) };
     let submitted = log.entry(1, Command { epoch: log.state.epoch, stamp: Timestamp(7 * day), body });
     assert_eq!(submitted, Response::Submitted { created: true });

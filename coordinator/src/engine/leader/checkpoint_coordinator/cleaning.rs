@@ -1,5 +1,4 @@
-//! What is deleted in the job's folder of the checkpoint storage: one thing at a time, and less and less often while the
-//! storage is out of order.
+//! Deletes garbage from the job's checkpoint folder, one request at a time, with backoff after storage failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,31 +10,29 @@ use tidemill_model::time::Instant;
 use super::{CheckpointCoordinator, Wish};
 use crate::engine::replicated::{Checkpoints, CommandBody, Garbage};
 
-/// How many files are deleted at a time.
+/// Maximum number of files per delete request.
 const DELETED_AT_ONCE: usize = 1000;
 
-/// The pause after the first failure; each further one is twice as long.
+/// Pause after the first failure. Each further failure doubles it.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 
-/// The longest pause.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Where the cleaning stands.
 #[derive(Debug, Default)]
 pub(super) struct Cleaning {
     step: Step,
-    /// How many steps have failed in a row.
+    /// Number of consecutive failed steps.
     failures: u32,
-    /// Checkpoints up to this one may have come to nothing, with files that no list has.
+    /// Checkpoints up to this id may have been aborted and left unlisted files; `None`: no such checkpoints.
     aborted: Option<CheckpointId>,
-    /// Checkpoints that are being described.
+    /// Checkpoints whose metadata is being written.
     describing: BTreeSet<CheckpointId>,
-    /// Files to delete that the replicated state does not list, such as descriptions, each with the completed checkpoint by
-    /// which that was decided: they go with its garbage.
+    /// Files to delete that the replicated state does not list, such as metadata files. Each maps to the checkpoint
+    /// that made it obsolete, and is deleted with that checkpoint's garbage.
     unlisted: BTreeMap<String, CheckpointId>,
-    /// The completed checkpoints that were retained when it was looked last.
+    /// Checkpoints that were retained at the last check.
     retained: BTreeSet<CheckpointId>,
-    /// The folder of the ended job was deleted once: another time, for what was written late, and then it counts.
+    /// The ended job's folder was deleted once. Only a second deletion, which catches late writes, is recorded.
     emptied: bool,
 }
 
@@ -43,7 +40,7 @@ pub(super) struct Cleaning {
 enum Step {
     #[default]
     Idle,
-    /// The storage, or Raft, has been asked for something.
+    /// A storage request or Raft proposal is pending.
     UnderWay,
     PausedUntil(Instant),
 }
@@ -57,7 +54,7 @@ impl Cleaning {
         }
     }
 
-    /// Files of checkpoints up to `id` may be in the folder without being listed.
+    /// Notes that checkpoints up to `id` may have left unlisted files.
     pub(super) fn suspect(&mut self, id: CheckpointId) {
         if id > CheckpointId::default() {
             self.aborted = self.aborted.max(Some(id));
@@ -68,22 +65,22 @@ impl Cleaning {
         self.describing.insert(id);
     }
 
-    /// It is described, or will never be.
+    /// Notes that a metadata write has succeeded or failed.
     pub(super) fn described(&mut self, id: CheckpointId) {
         self.describing.remove(&id);
     }
 
-    /// A checkpoint that describes itself came to nothing.
+    /// Marks an aborted checkpoint's metadata for deletion.
     pub(super) fn undescribe(&mut self, id: CheckpointId) {
         self.unlisted.insert(description(id), CheckpointId::default());
     }
 
-    /// The job has ended before a checkpoint was completed for which these files were written.
+    /// Marks for deletion the files of a checkpoint that was still pending when the job ended.
     pub(super) fn abandon(&mut self, paths: impl Iterator<Item = String>) {
         self.unlisted.extend(paths.map(|path| (path, CheckpointId::default())));
     }
 
-    /// Takes note of checkpoints that are retained no longer: their descriptions go with them.
+    /// Marks for deletion the metadata of checkpoints that are no longer retained.
     fn look_at_retained(&mut self, replicated: &Checkpoints) {
         if self.retained.iter().eq(replicated.completed.keys()) {
             return;
@@ -94,18 +91,18 @@ impl Cleaning {
         self.unlisted.extend(gone.difference(&self.retained).map(|id| (description(*id), latest)));
     }
 
-    /// Whether files are left to delete that the replicated state does not list, or may come.
+    /// Tells whether unlisted files await deletion, or a pending metadata write may add one.
     pub(super) fn has_unlisted(&self) -> bool {
         !self.unlisted.is_empty() || !self.describing.is_empty()
     }
 
-    /// What was under way is done.
+    /// Ends the current step and resets the backoff.
     pub(super) fn done(&mut self) {
         self.step = Step::Idle;
         self.failures = 0;
     }
 
-    /// Something may have been written since the folder was emptied.
+    /// Restarts the folder's deletion, because a straggler may have written to it.
     pub(super) fn begin_again(&mut self) {
         self.emptied = false;
     }
@@ -116,8 +113,8 @@ impl Cleaning {
         self.step = Step::PausedUntil(now + pause);
     }
 
-    /// Whether the files of checkpoints that came to nothing can be told from those that may still be needed: they are
-    /// older than everything that is retained.
+    /// Tells whether all aborted checkpoints are older than all retained ones. Only then can their files be
+    /// distinguished from files that may still be needed.
     fn can_look(&self, replicated: &Checkpoints) -> bool {
         let oldest = replicated.completed.first_key_value().map(|(&id, _)| id);
         self.aborted.is_some_and(|aborted| oldest.is_some_and(|oldest| oldest > aborted))
@@ -125,11 +122,11 @@ impl Cleaning {
 }
 
 impl CheckpointCoordinator {
-    /// Wants the next step of the cleaning, if there is one.
+    /// Requests the next clean-up step, if any.
     ///
-    /// A task builds its next snapshot on the newest completed checkpoint that it was told of. A file that only older
-    /// ones need may go when every attempt has been told of the one that made it garbage, and everything pending was
-    /// triggered after that.
+    /// A task bases its next snapshot on the newest completed checkpoint that it knows. A file is therefore deleted
+    /// only after all attempts have confirmed the checkpoint that made it garbage. All pending checkpoints must have
+    /// been triggered after that confirmation.
     pub(in crate::engine::leader) fn clean(&mut self, now: Instant, replicated: &Checkpoints, wishes: &mut Vec<Wish>) {
         self.cleaning.look_at_retained(replicated);
         if self.inherited.is_some() || !self.cleaning.is_free(now) {
@@ -142,7 +139,7 @@ impl CheckpointCoordinator {
         let unlisted = self.cleaning.unlisted.iter();
         let unlisted = unlisted.filter(|(path, since)| deletable(path, **since) && !retained(path));
         let files = replicated.garbage.iter().filter(|(path, since)| deletable(path, **since));
-        // What describes a checkpoint goes first: none is without its files.
+        // Metadata is deleted first, so it never refers to missing files.
         let paths = unlisted.chain(files).map(|(path, _)| path.clone());
         let paths: Vec<String> = paths.take(DELETED_AT_ONCE).collect();
         let wish = if replicated.folder_is_garbage {
@@ -161,7 +158,7 @@ impl CheckpointCoordinator {
         wishes.push(wish);
     }
 
-    /// These files are in the folder: those of checkpoints that came to nothing go.
+    /// Handles a folder listing by deleting the files of aborted checkpoints.
     pub(in crate::engine::leader) fn listed(
         &mut self,
         now: Instant,
@@ -187,7 +184,7 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// The runtime has deleted something; what a list has must leave it.
+    /// Removes deleted files from the local and replicated garbage lists.
     pub(in crate::engine::leader) fn deleted(
         &mut self,
         now: Instant,
@@ -218,13 +215,13 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// The storage is out of order: the same is tried again later.
+    /// Schedules a retry after a storage failure.
     pub(in crate::engine::leader) fn cleaning_failed(&mut self, now: Instant) {
         self.cleaning.failed(now);
     }
 }
 
-/// The checkpoint for which a file was written: the first part of its path.
+/// Parses the checkpoint id from a path's first component; `None` if that component is not an id.
 pub(super) fn checkpoint_of(path: &str) -> Option<CheckpointId> {
     path.split_once('/')?.0.parse().ok().map(CheckpointId)
 }

@@ -1,4 +1,4 @@
-//! Savepoints that clients are copying: what a copy reads stays until the client has done with it, or is silent for long.
+//! Leases on savepoints that clients are copying. The files stay until the client finishes or its lease expires.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,35 +10,34 @@ use uuid::Uuid;
 use super::cleaning::checkpoint_of;
 use crate::engine::replicated::JobState;
 
-/// The longest that a client may be silent: one that was killed holds up the cleaning for as long.
+/// Maximum lease duration. A killed client delays the clean-up by at most this time.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// How long a new leadership waits to hear of copies: clients repeat themselves each few seconds.
+/// Time that a new leader waits to learn of leases. Clients renew them every few seconds.
 const INHERITED: Duration = Duration::from_secs(8);
 
-/// A client's word about a savepoint that it copies.
+/// A client's lease on a savepoint that it is copying.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Kept {
-    /// What tells this copy from every other one.
+    /// Unique id of the copy operation.
     pub copy: Uuid,
-    /// The checkpoint.
     pub checkpoint: CheckpointId,
-    /// How long it is needed without another word; zero: no longer.
+    /// Lease duration; zero releases the lease.
     pub time: Duration,
 }
 
-/// The copies that this leadership knows of.
+/// The copies that this leader knows of.
 #[derive(Debug, Default)]
 pub(in crate::engine::leader) struct Copies {
-    /// What each reads, and until when that stays.
+    /// Each copy's checkpoint and lease expiry.
     under_way: BTreeMap<Uuid, (CheckpointId, Instant)>,
-    /// Until then there may be some that only an earlier leadership was told of.
+    /// Until this time, leases granted by an earlier leader may exist; `None`: there are none.
     unknown_until: Option<Instant>,
 }
 
 impl Copies {
-    /// Those of a job that another leadership may have looked after. Its newest savepoint is retained as long as anything
-    /// is: without one none was ever taken.
+    /// Allows for leases granted by an earlier leader. The newest savepoint is retained until the whole folder is
+    /// garbage. So a job with neither has never taken a savepoint.
     pub(in crate::engine::leader) fn inherit(now: Instant, job: &JobState) -> Self {
         let may_be = job.checkpoints.savepoint().is_some() || job.checkpoints.folder_is_garbage;
         Self { under_way: BTreeMap::new(), unknown_until: may_be.then(|| now + INHERITED) }
@@ -53,13 +52,13 @@ impl Copies {
         }
     }
 
-    /// Whether nothing of the job's folder is read by a copy.
+    /// Tells whether no copy can be reading the job's folder.
     pub(super) fn are_over(&self, now: Instant) -> bool {
         self.live(now).next().is_none() && !self.may_be_unknown(now)
     }
 
-    /// Whether a copy may read this file: a savepoint consists of files that were written for it, and of what sub-tasks left
-    /// that had finished before.
+    /// Tells whether a copy may read this file. A savepoint consists of its own files and the final snapshots of
+    /// sub-tasks that finished earlier.
     pub(super) fn need(&self, now: Instant, path: &str) -> bool {
         let of = checkpoint_of(path);
         self.may_be_unknown(now) || self.live(now).any(|checkpoint| of.is_none_or(|of| of == checkpoint))

@@ -1,5 +1,5 @@
-//! A checkpoint describes itself in its folder before its completion is decided: whatever counts as completed can be started
-//! from without the cluster.
+//! Writes a checkpoint's metadata before proposing its completion, so that a completed checkpoint can be restored
+//! without the cluster.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::{CheckpointCoordinator, Participants, Wish};
 use crate::engine::replicated::{Checkpoints, CommandBody};
 
 impl CheckpointCoordinator {
-    /// Has each checkpoint described that every sub-task has acknowledged.
+    /// Requests the metadata write for each fully acknowledged checkpoint.
     pub(super) fn complete(&mut self, participants: &Participants, wishes: &mut Vec<Wish>) {
         for (&id, pending) in &mut self.pending {
             if pending.proposed || !pending.is_complete(participants) {
@@ -30,7 +30,7 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// The storage has a description, or has refused it.
+    /// Handles the outcome of a metadata write.
     pub(in crate::engine::leader) fn described(
         &mut self,
         now: Instant,
@@ -40,7 +40,7 @@ impl CheckpointCoordinator {
     ) {
         self.cleaning.described(id);
         let Some(pending) = self.pending.get_mut(&id) else { return self.cleaning.undescribe(id) };
-        // None: a master that has panicked had asked for the same.
+        // `None`: a duplicate answer, requested by a job master that has since panicked.
         let Some(Whole { attempts, states }) = pending.whole.take() else { return };
         let duration = now.since(pending.triggered);
         let kind = pending.kind;
@@ -57,7 +57,7 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// Has the final checkpoint described, of what the sub-tasks left behind, as soon as there is an id for it.
+    /// Requests the final checkpoint's metadata write. Returns `None` while no id is reserved.
     pub(in crate::engine::leader) fn describe_final(
         &mut self,
         replicated: &Checkpoints,
@@ -70,7 +70,8 @@ impl CheckpointCoordinator {
         Some(id)
     }
 
-    /// The storage has answered, and the final checkpoint is to be completed, or not any more.
+    /// Handles the end of the final checkpoint's metadata write. Discards the metadata unless completion is still
+    /// `wanted`.
     pub(in crate::engine::leader) fn final_described(&mut self, id: CheckpointId, wanted: bool) {
         self.cleaning.described(id);
         if !wanted {
@@ -78,7 +79,7 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// Whether files are left to delete that the replicated state does not list.
+    /// Tells whether files that the replicated state does not list await deletion.
     pub(in crate::engine::leader) fn has_unlisted(&self) -> bool {
         self.cleaning.has_unlisted()
     }

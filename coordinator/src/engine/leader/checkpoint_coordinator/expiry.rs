@@ -1,4 +1,4 @@
-//! Checkpoints that take too long, and whether that is a failure.
+//! Expires checkpoints and decides whether an expiry counts as a failure.
 
 use std::time::Duration;
 
@@ -8,17 +8,17 @@ use tidemill_model::time::Instant;
 use super::pending::PendingCheckpoint;
 use super::{CheckpointCoordinator, Wish};
 
-/// Task managers say with their heartbeats how far their tasks are: for so long it is not known that a job stands still.
+/// Minimum time without progress before a job counts as stalled. Progress arrives only with heartbeats.
 const NEWS: Duration = Duration::from_secs(1);
 
 impl CheckpointCoordinator {
-    /// Tasks of the job get further.
+    /// Notes that the job's tasks made progress.
     pub(in crate::engine::leader) fn records_flow(&mut self, now: Instant) {
         self.flowed = Some(now);
     }
 
-    /// Gives up what has taken too long. That is a failure of a job that stands still, which may go on when its tasks are
-    /// replaced. One that is slow would lose what it has done since the last checkpoint, and be as slow again.
+    /// Aborts checkpoints that have timed out. This counts as a failure only for a stalled job, which a restart may
+    /// help. A slow job would lose its progress since the last checkpoint and remain slow.
     pub(in crate::engine::leader) fn expire(&mut self, now: Instant, wishes: &mut Vec<Wish>) {
         let timeout = self.settings.timeout;
         let late = |pending: &PendingCheckpoint| !pending.proposed && now.since(pending.triggered) >= timeout;

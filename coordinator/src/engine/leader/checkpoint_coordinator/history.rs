@@ -1,4 +1,4 @@
-//! What people are told of a job's checkpoints under this leadership: observations, bounded in number.
+//! Bounded statistics on a job's checkpoints under this leader, for display to users.
 
 use std::time::Duration;
 
@@ -9,51 +9,44 @@ use tidemill_model::time::Instant;
 use super::CheckpointCoordinator;
 use super::pending::PendingCheckpoint;
 
-/// What happens to the checkpoints of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CheckpointActivity {
-    /// The newest that came to nothing, if this leadership saw it.
+    /// `None`: this leader has seen no failed checkpoint.
     pub last_failure: Option<CheckpointFailure>,
-    /// Those that are under way, oldest first.
+    /// Oldest first.
     pub pending: Vec<PendingObservation>,
-    /// The newest that was completed, if this leadership saw it.
+    /// Newest completed checkpoint; `None`: this leader has seen no completion.
     pub newest: Option<(CheckpointId, Vec<SubtaskSnapshot>)>,
 }
 
-/// A checkpoint that came to nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckpointFailure {
-    /// Which.
     pub id: CheckpointId,
-    /// Why, in words.
     pub reason: String,
-    /// Who held it up.
+    /// Sub-tasks that declined the checkpoint or did not acknowledge it.
     pub held_up_by: Vec<ExecutionVertexId>,
 }
 
-/// A checkpoint that is under way.
+/// Status of a pending checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingObservation {
-    /// Which.
     pub id: CheckpointId,
-    /// How long ago it was triggered.
+    /// Time since the trigger.
     pub age: Duration,
-    /// Who has not acknowledged it.
+    /// Sub-tasks that have not acknowledged the checkpoint.
     pub missing: Vec<ExecutionVertexId>,
 }
 
 /// One sub-task's part of a completed checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SubtaskSnapshot {
-    /// Whose.
     pub vertex: ExecutionVertexId,
-    /// From the trigger to its acknowledgement.
+    /// Time from the trigger to the sub-task's acknowledgement.
     pub duration: Duration,
-    /// How many bytes of state it stands for.
     pub size_bytes: u64,
 }
 
-/// What is kept of checkpoints that are over.
+/// The last failed and the last completed checkpoint.
 #[derive(Debug, Default)]
 pub(super) struct History {
     last_failure: Option<CheckpointFailure>,
@@ -82,7 +75,6 @@ impl History {
 }
 
 impl CheckpointCoordinator {
-    /// What people are told.
     pub(in crate::engine::leader) fn observe(&self, now: Instant) -> CheckpointActivity {
         let pending = self.pending.iter().map(|(&id, pending)| {
             let age = now.since(pending.triggered);

@@ -1,4 +1,4 @@
-//! A checkpoint that has been triggered and not been acknowledged by all.
+//! A checkpoint between its trigger and its completion.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,28 +10,27 @@ use tidemill_model::time::Instant;
 use super::Participants;
 use super::history::SubtaskSnapshot;
 
-/// What every sub-task has acknowledged, and as which attempt.
+/// Attempts and states of a fully acknowledged checkpoint.
 #[derive(Debug)]
 pub(super) struct Whole {
     pub(super) attempts: BTreeMap<ExecutionVertexId, AttemptNumber>,
     pub(super) states: BTreeMap<ExecutionVertexId, SubtaskState>,
 }
 
-/// Who takes part, and what has come in.
 #[derive(Debug)]
 pub(super) struct PendingCheckpoint {
     pub(super) triggered: Instant,
     pub(super) kind: CheckpointKind,
-    /// What every attempt had been told of when it was triggered: nothing older is built upon.
+    /// Latest checkpoint that all attempts had confirmed at the trigger. No snapshot builds on an older checkpoint.
     pub(super) base: CheckpointId,
-    /// Its completion is being decided, or will be when it is described.
+    /// The completion has been proposed, or will be once the metadata is written.
     pub(super) proposed: bool,
-    /// What it consists of, until it is described.
+    /// The checkpoint's content while its metadata is being written; otherwise `None`.
     pub(super) whole: Option<Whole>,
-    /// The attempts that were to take a snapshot. Those that had finished by then take part by what they left.
+    /// Attempts that must take a snapshot. Attempts that finished before the trigger contribute their final snapshots.
     expected: BTreeMap<ExecutionVertexId, ExecutionAttemptId>,
     acknowledged: BTreeMap<ExecutionVertexId, SubtaskState>,
-    /// How long each took.
+    /// Time from the trigger to each acknowledgement.
     took: BTreeMap<ExecutionVertexId, Duration>,
 }
 
@@ -47,9 +46,9 @@ impl PendingCheckpoint {
         Self { triggered: now, kind, base, proposed: false, whole: None, expected, acknowledged, took: BTreeMap::new() }
     }
 
-    /// One that an earlier leadership triggered, with what the scheduled attempts say of it: those that have finished,
-    /// too. Nobody knows whether they had when it was triggered, and what they left may be of a later point than their
-    /// barrier. It may have been meant as a savepoint, which is wanted again then.
+    /// Rebuilds an earlier leader's checkpoint from reported acknowledgements. Finished attempts must have acknowledged
+    /// it too. They may have finished after the trigger, so their final snapshots may lie past the barrier. A savepoint
+    /// becomes a periodic checkpoint and must be requested again.
     pub(super) fn inherited(
         now: Instant,
         participants: &Participants,
@@ -63,12 +62,12 @@ impl PendingCheckpoint {
         pending
     }
 
-    /// Whether there is a description of it, and its completion is being decided.
+    /// Tells whether the metadata is written and the completion proposed.
     pub(super) fn is_described(&self) -> bool {
         self.proposed && self.whole.is_none()
     }
 
-    /// The files that were written for it, as far as they are known.
+    /// Returns the known files written for this checkpoint.
     pub(super) fn files(&self, id: CheckpointId) -> impl Iterator<Item = String> + '_ {
         let own = format!("{id}/");
         let paths = self.acknowledged.values().flat_map(|state| &state.0).filter_map(StateHandle::path);
@@ -79,7 +78,7 @@ impl PendingCheckpoint {
         self.expected.get(&attempt.vertex) == Some(&attempt)
     }
 
-    /// `no-zombie`: only what an attempt that takes part says counts, and only once.
+    /// Records a participant's first acknowledgement. Ignores repeats and other attempts (`no-zombie`).
     pub(super) fn acknowledge(&mut self, now: Instant, attempt: ExecutionAttemptId, state: SubtaskState) {
         if self.expects(attempt) {
             self.took.entry(attempt.vertex).or_insert(now.since(self.triggered));
@@ -87,7 +86,7 @@ impl PendingCheckpoint {
         }
     }
 
-    /// Whether every sub-task has acknowledged it or finished.
+    /// Tells whether every sub-task has acknowledged the checkpoint or finished.
     pub(super) fn is_complete(&self, participants: &Participants) -> bool {
         let there = |vertex: &ExecutionVertexId| {
             self.acknowledged.contains_key(vertex) || participants.finished.contains_key(vertex)
@@ -95,7 +94,7 @@ impl PendingCheckpoint {
         self.expected.keys().chain(participants.running.keys()).all(there)
     }
 
-    /// How many attempts have not acknowledged it.
+    /// Counts the missing acknowledgements.
     pub(super) fn missing_count(&self) -> usize {
         self.expected.len() - self.acknowledged.len()
     }
@@ -103,7 +102,7 @@ impl PendingCheckpoint {
     pub(super) fn states(&self, participants: &Participants) -> BTreeMap<ExecutionVertexId, SubtaskState> {
         let finished = participants.finished.iter().map(|(&vertex, (_, state))| (vertex, state.clone()));
         let mut states: BTreeMap<ExecutionVertexId, SubtaskState> = finished.collect();
-        // What it acknowledged before it finished is the state at this checkpoint; the rest is of later ones.
+        // An acknowledgement overrides the sub-task's final snapshot, which belongs to later checkpoints.
         states.extend(self.acknowledged.iter().map(|(&vertex, state)| (vertex, state.clone())));
         states
     }
@@ -112,7 +111,7 @@ impl PendingCheckpoint {
         self.expected.keys().filter(|vertex| !self.acknowledged.contains_key(*vertex)).copied().collect()
     }
 
-    /// What each sub-task's part took.
+    /// Returns the duration and size of each acknowledged snapshot.
     pub(super) fn snapshots(&self) -> Vec<SubtaskSnapshot> {
         let snapshot = |(vertex, state): (&ExecutionVertexId, &SubtaskState)| SubtaskSnapshot {
             vertex: *vertex,

@@ -1,22 +1,22 @@
-//! Whether somebody wants a savepoint of the job, and when it comes.
+//! Tracks a savepoint request and decides which checkpoint serves it.
 
 use tidemill_model::checkpoint::CheckpointKind;
 
-/// The wish for a savepoint; nothing of it outlives a leadership.
+/// State of a savepoint request. It does not survive a leader change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum SavepointWish {
-    /// Nobody has one, or it is being fulfilled.
+    /// No savepoint is requested, or it has already been triggered.
     #[default]
     None,
-    /// The next checkpoint is to be a savepoint, and soon.
+    /// The next checkpoint is a savepoint, due as soon as possible.
     Next,
-    /// One took too long or could not be written, and the next one may fare no better: an ordinary checkpoint comes first,
-    /// so that the job never goes without.
+    /// A savepoint timed out or could not be written, and a retry may fail too. A periodic checkpoint comes first, so
+    /// that the job still gets checkpoints.
     AfterCheckpoint,
 }
 
 impl SavepointWish {
-    /// What a checkpoint is taken as that begins now.
+    /// Returns the kind of the checkpoint being triggered, consuming a due request.
     pub(super) fn fulfil(&mut self) -> CheckpointKind {
         match self {
             Self::Next => {
@@ -27,7 +27,7 @@ impl SavepointWish {
         }
     }
 
-    /// A checkpoint is completed.
+    /// Renews a deferred request after a checkpoint completes.
     pub(super) fn completed(&mut self) {
         if *self == Self::AfterCheckpoint {
             *self = Self::Next;

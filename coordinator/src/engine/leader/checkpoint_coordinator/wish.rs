@@ -1,4 +1,4 @@
-//! What the coordinator of checkpoints wants.
+//! The checkpoint coordinator's actions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,23 +7,22 @@ use tidemill_model::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId};
 
 use crate::engine::replicated::{CommandBody, Garbage};
 
-/// What the coordinator wants.
+/// An action that the checkpoint coordinator requests from the job master.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::engine::leader) enum Wish {
-    /// Have this decided by Raft.
+    /// Propose a command to Raft.
     Propose(CommandBody),
-    /// Have every live attempt take a snapshot.
+    /// Request a snapshot from every live attempt.
     Trigger(CheckpointId, CheckpointKind),
-    /// Have the checkpoint that consists of this described in its folder.
+    /// Write the checkpoint's metadata to its folder.
     Describe(CheckpointId, BTreeMap<ExecutionVertexId, SubtaskState>),
-    /// Tell these attempts that it is committed.
+    /// Notify these attempts that the completion is committed.
     Notify(CheckpointId, BTreeSet<ExecutionAttemptId>),
-    /// Tell every live attempt that it came to nothing.
+    /// Notify every live attempt of the abort.
     Abort(CheckpointId, AbortReason),
-    /// Delete what nothing needs any more.
     Delete(Garbage),
-    /// Say which files there are.
+    /// List the job's checkpoint folder.
     ListFiles,
-    /// Too many checkpoints in a row have failed: the job has; why, in words.
+    /// Report a job failure with this message, after too many consecutive checkpoint failures.
     Fail(String),
 }

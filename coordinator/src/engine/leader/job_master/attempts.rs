@@ -1,4 +1,4 @@
-//! What is observed of single attempts: states as reported, task managers that are gone, acknowledgements.
+//! Tracks individual attempts: reported states, lost task managers and acknowledgements.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -126,8 +126,8 @@ impl JobMaster {
             return;
         }
         let Some(known) = self.attempts.executions.get_mut(&report.attempt.vertex) else { return };
-        // One that was only presumed dead, with its task manager, which is back: what has been decided about it must stop
-        // it. What was replicated, or said by the attempt itself, never changes.
+        // An attempt presumed dead is live again if its task manager returns, so that pending decisions cancel it. A
+        // terminal state that was replicated, or reported by the attempt, never changes.
         let presumed = !self.job.terminal.contains_key(&report.attempt.vertex) && !report.state.is_terminal();
         if let (ExecutionState::Terminal(_), false) = (&*known, presumed) {
             if self.job.terminal.contains_key(&report.attempt.vertex) && report.state.is_terminal() {
@@ -164,7 +164,7 @@ impl JobMaster {
         }
     }
 
-    /// A failure that is no task's own says where it happened: the machine may be the reason.
+    /// Adds the task manager's name to a failure that belongs to no task, because the machine may be the cause.
     fn locate(&mut self, attempt: ExecutionAttemptId, failure: Failure) -> Failure {
         let schedule = self.job.schedule.as_ref().filter(|_| failure.vertex.is_none());
         let host = schedule.and_then(|schedule| {
@@ -177,7 +177,7 @@ impl JobMaster {
         Failure { message: format!("on task manager {name}: {}", failure.message), ..failure }
     }
 
-    /// A failure that was replicated, but not yet what follows from it: it is still to be decided about.
+    /// Picks up replicated failures that the previous master had not yet acted on.
     pub(super) fn inherit_failure(&mut self) {
         let Some(schedule) = &self.job.schedule else { return };
         let attempts: Vec<ExecutionAttemptId> =
@@ -197,7 +197,7 @@ impl JobMaster {
         self.lose_attempts(task_manager, reason);
     }
 
-    /// What is scheduled on a task manager has to start again.
+    /// Marks all live attempts on a task manager as lost.
     pub(super) fn lose_attempts(&mut self, task_manager: TaskManagerId, reason: &str) {
         for vertex in self.live_on(task_manager) {
             let kind = FailureKind::TaskManagerLost;
@@ -206,7 +206,7 @@ impl JobMaster {
         }
     }
 
-    /// The scheduled sub-tasks of a task manager that have not ended.
+    /// Returns the scheduled sub-tasks on a task manager that have not ended.
     pub(super) fn live_on(&self, task_manager: TaskManagerId) -> Vec<ExecutionVertexId> {
         let Some(schedule) = &self.job.schedule else { return Vec::new() };
         let live = |vertex: &ExecutionVertexId| self.attempts.is_live(*vertex);

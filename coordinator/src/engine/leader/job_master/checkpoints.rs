@@ -1,4 +1,4 @@
-//! The job's checkpoints, as far as they concern attempts, task managers and the job itself.
+//! Connects the checkpoint coordinator to the job, its attempts and its task managers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ impl JobMaster {
         report: CheckpointReport,
         actions: &mut Vec<JobMasterAction>,
     ) {
-        // `no-zombie`: an attempt that was replaced takes part in nothing.
+        // `no-zombie`: a replaced attempt participates in no checkpoint.
         let wanted = self.job.schedule.as_ref().is_some_and(|schedule| schedule.wants(&report.attempt));
         let Some(checkpoints) = self.checkpoints.as_mut().filter(|_| wanted) else { return };
         tracing::trace!(job_id = %self.job.spec.id, %report);
@@ -60,7 +60,7 @@ impl JobMaster {
         self.fulfil(wishes, actions);
     }
 
-    /// A task manager's stream is new: what was sent over the former one may be lost.
+    /// Handles a task manager's new session. Messages sent over the previous session may be lost.
     pub(super) fn checkpoints_reconnected(
         &mut self,
         now: Instant,
@@ -92,7 +92,8 @@ impl JobMaster {
         self.fulfil(wishes, actions);
     }
 
-    /// All tasks have finished: what they left is the job's final checkpoint, if it takes any.
+    /// Starts the commit after all tasks have finished. With checkpointing, their final snapshots form the final
+    /// checkpoint.
     pub(super) fn start_committing(&mut self, actions: &mut Vec<JobMasterAction>) {
         let job = self.job.spec.id;
         let Some(checkpoints) = &mut self.checkpoints else {
@@ -107,7 +108,7 @@ impl JobMaster {
         self.fulfil(wishes, actions);
     }
 
-    /// The final checkpoint describes itself, or cannot: that holds up no job that has finished its work.
+    /// Handles the outcome of writing the final checkpoint's metadata. A failed write does not block the commit.
     fn last_described(&mut self, id: CheckpointId, outcome: Result<(), String>, actions: &mut Vec<JobMasterAction>) {
         let job = self.job.spec.id;
         if let Err(reason) = outcome {
@@ -122,7 +123,7 @@ impl JobMaster {
         }
     }
 
-    /// Whether an ended job has left files that the replicated state does not list.
+    /// Tells whether an ended job has left files that the replicated state does not list.
     pub(super) fn has_unlisted(&mut self) -> bool {
         self.checkpoints.as_mut().is_some_and(|checkpoints| {
             checkpoints.abandon();
@@ -130,7 +131,7 @@ impl JobMaster {
         })
     }
 
-    /// Files that an ended job has left.
+    /// Deletes an ended job's remaining files.
     pub(super) fn drive_garbage(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         let Some(checkpoints) = &mut self.checkpoints else { return };
         let mut wishes = Vec::new();
@@ -157,13 +158,14 @@ impl JobMaster {
         self.fulfil(wishes, actions);
     }
 
-    /// What happens to the job's checkpoints; none: it takes none.
+    /// Returns the job's checkpoint activity; `None` if checkpointing is disabled.
     #[must_use]
     pub fn observe_checkpoints(&self, now: Instant) -> Option<CheckpointActivity> {
         self.checkpoints.as_ref().map(|checkpoints| checkpoints.observe(now))
     }
 
-    /// How many attempts have finished; none: some neither run nor have finished, and no checkpoint can begin.
+    /// Counts finished attempts. Returns `None` if any attempt is neither running nor finished, which blocks
+    /// checkpoints.
     fn finished_of_ready(&self) -> Option<usize> {
         let finished =
             |state: &ExecutionState| matches!(state, ExecutionState::Terminal(TerminalState::Finished { .. }));
@@ -172,7 +174,7 @@ impl JobMaster {
         all().all(ready).then(|| all().filter(|state| finished(state)).count())
     }
 
-    /// Who takes part in checkpoints, when something may follow from that.
+    /// Returns the checkpoint participants; `None` if they are not needed now or not all ready.
     fn participants(&self, now: Instant) -> Option<Participants> {
         let checkpoints = self.checkpoints.as_ref()?;
         let finished = self.finished_of_ready()?;
@@ -237,8 +239,7 @@ impl JobMaster {
         }
     }
 
-    /// A savepoint is wanted, unless there is one that is newer than this checkpoint: of a job that takes none there will be
-    /// none.
+    /// Requests a savepoint, unless one newer than `newer_than` exists. Does nothing if checkpointing is disabled.
     pub(super) fn savepoint_wanted(&mut self, newer_than: Option<CheckpointId>) {
         let newest = self.job.checkpoints.savepoint().map(|savepoint| savepoint.id);
         if newer_than.is_some() && newest > newer_than {
@@ -255,7 +256,7 @@ impl JobMaster {
         }
     }
 
-    /// Tells live attempts, grouped by task manager and attempt number: each group is one executor process.
+    /// Sends a checkpoint command to live attempts, grouped by executor: task manager and attempt number.
     pub(super) fn tell_attempts(
         &self,
         action: CheckpointAction,

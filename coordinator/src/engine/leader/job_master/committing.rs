@@ -1,4 +1,4 @@
-//! How a finished job's output is published: again and again, with the pauses and limits of the job's restart strategy.
+//! Publishes a finished job's output, retrying with the delays and limits of the job's restart strategy.
 
 use std::time::Duration;
 
@@ -13,30 +13,30 @@ use tidemill_model::time::{Instant, Timestamp};
 use super::{JobMaster, JobMasterAction};
 use crate::engine::replicated::{CommandBody, Ending};
 
-/// The tries that a job has whatever its restart strategy says: each goes elsewhere, and another task manager may reach
-/// what the last one did not.
+/// Minimum number of tries, regardless of the restart strategy. Each try prefers another task manager, which may be
+/// able to reach the sink.
 const TRIES_MIN: u32 = 5;
 
 /// The pause before a try that only [`TRIES_MIN`] allows.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What has come of publishing under this leadership. The next one begins anew, and so gives up later at most.
+/// Commit progress under this leader. The next leader starts over, which can only delay giving up.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Committing {
-    /// None: this leadership has not looked at it yet.
+    /// `None`: this leader has not started the commit.
     began: Option<Instant>,
     tries_failed: u32,
-    /// What the restart strategy counts: the job's failures, and then those of publishing. None: there are none of these.
+    /// The job's failures plus commit failures, for the restart strategy; `None`: no commit has failed.
     failures: Option<FailureHistory>,
     last_failure: Option<Failure>,
-    /// The pause after the last failure ends here.
+    /// End of the pause after the last failure, if any.
     paused_until: Option<Instant>,
-    /// A client has cancelled the job: a try that is under way is the last one.
+    /// A client has cancelled the job, so the current try is the last.
     unwanted: bool,
 }
 
 impl JobMaster {
-    /// `Finished` only once the sinks have committed.
+    /// Advances the commit. The job becomes `Finished` only after the sinks have committed.
     pub(super) fn drive_committing(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         let job = self.job.spec.id;
         if mutant::active(Mutant::FinishedBeforeCommit) {
@@ -57,14 +57,14 @@ impl JobMaster {
         }
     }
 
-    /// A try has failed, and another one may not. Returns what ends the job when there is to be no other.
+    /// Handles a recoverable commit failure. Returns the job's failure cause, or `None` to retry.
     pub(super) fn commit_failed(
         &mut self,
         now: Instant,
         task_manager: TaskManagerId,
         failure: &Failure,
     ) -> Option<Failure> {
-        // Failures are counted by the replicated clock, which says when the job had finished its work.
+        // Failure times use the replicated clock, offset from the time at which the job entered `Committing`.
         let began = self.job.history.last().map_or(Timestamp::default(), |entry| entry.at);
         let stamp = began + now.since(self.committing.began.unwrap_or(now));
         let failures = self.committing.failures.get_or_insert_with(|| self.job.failures.clone());
@@ -90,28 +90,28 @@ impl JobMaster {
         None
     }
 
-    /// A client wants no more tries.
+    /// Stops commit retries at a client's request.
     pub(super) fn commit_unwanted(&mut self) {
         self.committing.unwanted = self.job.status == JobStatus::Committing;
     }
 
-    /// What ends a job that was cancelled while its output was being published. A try that is under way may still succeed.
+    /// Returns the failure cause for a job cancelled during its commit. Returns `None` while a try may still succeed.
     fn cancelled_commit(&self, now: Instant) -> Option<Failure> {
         let Committing { unwanted, began, last_failure, .. } = &self.committing;
         if !unwanted || self.teardown.is_finalizing() {
             return None;
         }
-        let nobody = || {
-            // Task managers may be on their way to a new leader.
+        let no_task_manager = || {
+            // Task managers may still be reconnecting to a new leader.
             let waited = now.since(began.unwrap_or(now)) >= self.settings.reconcile_timeout;
             let message = "no task manager is there to publish the output".to_owned();
             waited.then_some(Failure { kind: FailureKind::TaskManagerLost, vertex: None, operator: None, message })
         };
-        let cause = last_failure.clone().or_else(nobody)?;
+        let cause = last_failure.clone().or_else(no_task_manager)?;
         Some(Failure { message: format!("{}; the job was cancelled before that succeeded", cause.message), ..cause })
     }
 
-    /// Why the job has not come to its end yet, in words; none: nothing keeps it from that.
+    /// Explains why the commit is delayed; `None` if it is not.
     #[must_use]
     pub fn waiting_reason(&self) -> Option<String> {
         if self.job.status != JobStatus::Committing {

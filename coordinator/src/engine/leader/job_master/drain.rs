@@ -1,4 +1,4 @@
-//! A job that is to end as if its sources had no more input: whoever runs is told until it has finished.
+//! Drains a job: tells running attempts to finish as if their sources had no more input.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,8 @@ use tidemill_model::job::StopMode;
 use super::{JobMaster, JobMasterAction};
 
 impl JobMaster {
-    /// Tells every attempt that runs and has not been told. One that replaces it is told, too, and drains from where the
-    /// checkpoint left it.
+    /// Sends the drain command once to each running attempt. A replacement attempt also receives it, and drains from
+    /// its restored checkpoint.
     pub(super) fn drive_drain(&mut self, actions: &mut Vec<JobMasterAction>) {
         if self.job.stop != Some(StopMode::Drain) {
             return;
@@ -34,7 +34,7 @@ impl JobMaster {
         self.attempts.mark_drained(untold);
     }
 
-    /// A task manager's stream is new: what was sent over the former one may be lost.
+    /// Schedules a repeat of the drain command, which may have been lost with a task manager's previous session.
     pub(super) fn drain_again(&mut self, task_manager: TaskManagerId) {
         let Some(schedule) = &self.job.schedule else { return };
         let there = schedule.attempt_ids(self.job.spec.id).filter(|(_, slot)| slot.task_manager == task_manager);

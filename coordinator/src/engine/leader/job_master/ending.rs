@@ -1,4 +1,4 @@
-//! How a job ends: its sinks publish or drop their output, the end is replicated, everything is released.
+//! Ends a job: publishes or removes staged output, replicates the terminal status and releases all resources.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,29 +39,28 @@ impl Teardown {
     }
 }
 
-/// Where the publishing or dropping of staged output stands.
+/// Progress of publishing or removing staged output.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Finalizing {
-    /// Who is at it.
+    /// Task manager running the finalization, if any.
     running_on: Option<TaskManagerId>,
-    /// How often each task manager has failed at it.
+    /// Number of failed finalizations per task manager.
     failed_on: BTreeMap<TaskManagerId, u32>,
     outcome: Option<Result<(), Failure>>,
-    /// Nobody is there to do it: give up dropping output at this time.
+    /// Deadline for removing staged output without a task manager; `None` until that wait starts.
     give_up_at: Option<Instant>,
-    /// An attempt has lived since somebody was asked last: what came of that, or will, says nothing of what it stages.
+    /// An attempt was live after the last request, so that request may have missed staged output.
     overtaken: bool,
 }
 
-/// What an ended job has given back.
+/// Resources that an ended job has released.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Released {
-    /// Nothing yet.
     #[default]
     Nothing,
-    /// Slots and executors; files of its checkpoints may be left.
+    /// Slots and executors. Checkpoint files may remain.
     TaskManagers,
-    /// Everything: its master may go.
+    /// The job master may stop.
     Everything,
 }
 
@@ -76,20 +75,20 @@ impl Finalizing {
         self.outcome.take()
     }
 
-    /// An attempt has not stopped after all, and may stage output: whatever was removed, more is to be.
+    /// Invalidates earlier removals, because an attempt is still live and may stage more output.
     pub(super) fn overtake(&mut self) {
         *self = Self { running_on: self.running_on, overtaken: true, ..Self::default() };
     }
 }
 
 impl JobMaster {
-    /// What this status wants of the sinks.
+    /// Returns the finalization that the job's status requires, if any.
     fn wanted_finalization(&self) -> Option<FinalizationKind> {
         match self.job.status {
             JobStatus::Committing => Some(FinalizationKind::Commit),
             JobStatus::Failing(_) | JobStatus::Failed(_) if self.job.is_unpublished() => None,
             JobStatus::Cancelling | JobStatus::Failing(_) => Some(FinalizationKind::Abort),
-            // What was staged while the end was being decided.
+            // Removes output that was staged while `EndJob` was being replicated.
             JobStatus::Canceled | JobStatus::Failed(_) if self.teardown.released == Released::Nothing => {
                 Some(FinalizationKind::Abort)
             }
@@ -108,7 +107,7 @@ impl JobMaster {
         }
         let asked = self.teardown.finalizing.running_on == Some(task_manager);
         if report.kind == FinalizationKind::Abort && (!asked || self.teardown.finalizing.overtaken) {
-            // Of an earlier time: it will be asked again.
+            // The report is outdated. The abort will be requested again.
             if asked {
                 self.teardown.finalizing.lost(task_manager);
             }
@@ -116,7 +115,7 @@ impl JobMaster {
         }
         let outcome = match &report.failure {
             None => Some(Ok(())),
-            // An outcome of before this leadership asked: it will ask again.
+            // The failure predates this leader's request. The leader will request the commit again.
             Some(_) if !asked => return,
             Some(failure) => {
                 *self.teardown.finalizing.failed_on.entry(task_manager).or_default() += 1;
@@ -125,7 +124,7 @@ impl JobMaster {
                         self.commit_failed(now, task_manager, failure).map(Err)
                     }
                     FinalizationKind::Commit => Some(Err(failure.clone())),
-                    // What keeps one machine from removing, such as an artifact that it cannot run, need not keep another.
+                    // The cause may be local to one machine, such as an artifact that it cannot run.
                     FinalizationKind::Abort => {
                         tracing::warn!(
                             job_id = %self.job.spec.id, task_manager_id = %task_manager, %failure, "staged output not removed"
@@ -141,7 +140,7 @@ impl JobMaster {
         self.teardown.finalizing.outcome = outcome;
     }
 
-    /// Wait until every attempt has stopped, drop what is staged, then end. One that was given up may come back.
+    /// Waits for all attempts to stop, removes staged output, then ends the job. A lost attempt may return meanwhile.
     pub(super) fn drive_stopping(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         if self.attempts.states().any(|state| !state.is_terminal()) || self.attempts.are_stopping() {
             return self.teardown.finalizing.overtake();
@@ -167,7 +166,8 @@ impl JobMaster {
         }
     }
 
-    /// Asks one task manager: one of the job's own if possible, one that has not failed at it before if possible.
+    /// Sends the finalization to one task manager. Prefers the fewest failed finalizations, then the job's own task
+    /// managers.
     pub(super) fn finalize(&mut self, kind: FinalizationKind, actions: &mut Vec<JobMasterAction>) {
         if self.teardown.finalizing.running_on.is_some() {
             return;
@@ -187,8 +187,8 @@ impl JobMaster {
         self.send(chosen, command, actions);
     }
 
-    /// The one that is at it has a new stream: the request may have been lost with the former one. It is asked again,
-    /// and nobody else is, since it may be at it still.
+    /// Repeats the request after the finalizing task manager reconnects, since it may have been lost. No other task
+    /// manager is asked, because the finalization may still be running.
     pub(super) fn repeat_finalization(&self, task_manager: TaskManagerId, actions: &mut Vec<JobMasterAction>) {
         if self.teardown.finalizing.running_on != Some(task_manager) || self.teardown.finalizing.outcome.is_some() {
             return;
@@ -219,7 +219,7 @@ impl JobMaster {
         self.decide(CommandBody::EndJob { job, ending, history_size }, actions);
     }
 
-    /// Tells task managers to stop attempts that still live: of one, or of all.
+    /// Cancels the live attempts on the task manager `only`; `None`: on all task managers.
     pub(super) fn cancel_live(&mut self, only: Option<TaskManagerId>, actions: &mut Vec<JobMasterAction>) {
         let Some(schedule) = self.job.schedule.clone() else { return };
         for &task_manager in schedule.task_managers.keys().filter(|id| only.is_none_or(|only| **id == only)) {
@@ -239,8 +239,8 @@ impl JobMaster {
         }
     }
 
-    /// A task manager that had been given up may have come back while the end was being decided: what it staged is removed
-    /// first. That is tried once: the job has ended, and its slots are wanted.
+    /// Removes output staged by a lost task manager that returned while `EndJob` was being replicated. Tries only once,
+    /// because the job has ended and must free its slots. Returns whether a removal is running.
     fn removes_late(&mut self, actions: &mut Vec<JobMasterAction>) -> bool {
         if self.teardown.finalizing.overtaken && self.wanted_finalization() == Some(FinalizationKind::Abort) {
             self.finalize(FinalizationKind::Abort, actions);
@@ -248,7 +248,7 @@ impl JobMaster {
         self.teardown.finalizing.running_on.is_some()
     }
 
-    /// `nothing-left`: every task manager drops what it has of the job, and its slots are free.
+    /// Releases the job on every task manager and frees its slots (`nothing-left`).
     pub(super) fn release(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         let job = self.job.spec.id;
         if self.teardown.released == Released::Nothing {

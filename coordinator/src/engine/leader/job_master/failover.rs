@@ -1,4 +1,4 @@
-//! What has failed, and how the regions that it is in are replaced.
+//! Collects failures and replaces the affected failover regions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use tidemill_model::time::Instant;
 
 use super::{JobMaster, JobMasterAction};
 
-/// Failures of scheduled attempts that nothing has been decided about, in the order in which they were observed.
+/// Unhandled failures of scheduled attempts, in observation order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Failing(Vec<(ExecutionVertexId, Failure)>);
 
@@ -19,8 +19,8 @@ impl Failing {
         self.0.push((vertex, failure));
     }
 
-    /// What has failed, and why: the first failure that cannot pass, which outranks the lost connections that it caused
-    /// elsewhere, or else the first one.
+    /// Takes the failed sub-tasks and the cause: the first unrecoverable failure, or else the first failure. An
+    /// unrecoverable failure outranks the lost connections that it caused elsewhere.
     pub(super) fn take(&mut self) -> Option<(BTreeSet<ExecutionVertexId>, Failure)> {
         let failures = std::mem::take(&mut self.0);
         let lasting = failures.iter().find(|(_, failure)| !failure.kind.recoverable());
@@ -32,14 +32,14 @@ impl Failing {
         self.0.is_empty()
     }
 
-    /// `no-zombie`: what had failed meanwhile of attempts that are replaced needs no other replacement.
+    /// Discards failures of replaced attempts, which need no second failover (`no-zombie`).
     fn forget(&mut self, replaced: &BTreeSet<ExecutionVertexId>) {
         self.0.retain(|(vertex, _)| !replaced.contains(vertex));
     }
 }
 
 impl JobMaster {
-    /// An attempt is gone without having said so.
+    /// Marks an attempt as lost.
     pub(super) fn attempt_lost(&mut self, vertex: ExecutionVertexId, failure: Failure) {
         self.attempts.set_state(vertex, ExecutionState::Terminal(TerminalState::Canceled));
         if matches!(self.job.status, JobStatus::Running | JobStatus::Restarting) {
@@ -47,7 +47,7 @@ impl JobMaster {
         }
     }
 
-    /// The region's attempts are void: those that still run are told to stop, and the others may be forgotten.
+    /// Cancels the replaced attempts that still run, and acknowledges the ended ones.
     pub(super) fn failed_over(&mut self, now: Instant, before: Option<Schedule>, actions: &mut Vec<JobMasterAction>) {
         let Some(schedule) = before else { return };
         let replaced: Vec<(ExecutionAttemptId, TaskManagerId)> = schedule
@@ -89,7 +89,7 @@ impl JobMaster {
         self.checkpoints_superseded(now, &replaced, actions);
     }
 
-    /// A replaced attempt has ended, or was never there.
+    /// Acknowledges a replaced attempt that has ended or never started.
     pub(super) fn superseded_ended(
         &mut self,
         task_manager: TaskManagerId,

@@ -1,5 +1,5 @@
-//! Whether the leader sees what executors write into the job's checkpoint folder: on a machine where that is not mounted,
-//! it is another folder.
+//! Verifies that the leader and the executors share the job's checkpoint folder. A missing mount makes the same path a
+//! different folder.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,28 +7,28 @@ use tidemill_model::checkpoint::{StateHandle, SubtaskState};
 use tidemill_model::execution::Schedule;
 use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionVertexId, JobId, TaskManagerId, TaskManagerName};
 
-/// An executor process: where it runs, and of which number its attempts are.
+/// Identifies an executor.
 type Process = (TaskManagerId, AttemptNumber);
 
-/// Files by which the leader can tell whether it has the same folder as others.
+/// Files by which the leader verifies that it shares the executors' folder.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Marks {
-    /// What task managers have written of which nothing was seen yet: a file of each, whose name has a random part.
+    /// One file from each unverified task manager. File names have a random part.
     pub unseen: BTreeMap<TaskManagerName, String>,
-    /// Whether this leadership has seen files of others.
+    /// Whether this leader has already seen an executor's files.
     pub others_seen: bool,
 }
 
-/// The processes whose files this leadership has seen.
+/// Executors whose files this leader has seen.
 #[derive(Debug, Default)]
 pub(super) struct Folders {
     seen: BTreeSet<Process>,
-    /// Those that it looks for with a checkpoint's description.
+    /// Executors being verified with each checkpoint's metadata write.
     looked_for: BTreeMap<CheckpointId, BTreeSet<Process>>,
 }
 
 impl Folders {
-    /// What is to be seen before a checkpoint may be completed.
+    /// Returns the files that must be visible before a checkpoint may complete.
     pub(super) fn look_for(
         &mut self,
         job: JobId,
@@ -57,7 +57,7 @@ impl Folders {
         Marks { unseen, others_seen: !self.seen.is_empty() }
     }
 
-    /// The storage has answered: it has seen all of them, or has said which not.
+    /// Records whether the storage found all files from `look_for`.
     pub(super) fn looked(&mut self, checkpoint: CheckpointId, all_seen: bool) {
         let looked_for = self.looked_for.remove(&checkpoint).unwrap_or_default();
         if all_seen {

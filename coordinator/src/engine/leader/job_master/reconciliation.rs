@@ -1,4 +1,4 @@
-//! A new leadership meets what still runs: adopt what fits the schedule, deploy what never arrived, replace the rest.
+//! Reconciles reports with the schedule: adopts matching attempts, repeats lost deployments and replaces the rest.
 
 use tidemill_model::execution::{AttemptReport, ExecutionState, TaskManagerLocation, TerminalState};
 use tidemill_model::id::{ExecutionAttemptId, TaskManagerId};
@@ -11,10 +11,10 @@ use super::{JobMaster, JobMasterAction};
 use crate::engine::leader::message::JobReport;
 use crate::engine::replicated::CommandBody;
 
-/// What an inherited job still waits for.
+/// Progress of a job's takeover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Reconciliation {
-    /// Task managers that are silent until then are given up.
+    /// Task managers that have not reported by this time count as lost.
     deadline: Instant,
     /// Attempts found running as scheduled.
     adopted: u32,
@@ -27,8 +27,7 @@ impl Reconciliation {
         Self { deadline, adopted: 0, restarted: 0 }
     }
 
-    /// A part of the job was restarted before the takeover was complete: so many attempts, some of which had been
-    /// adopted.
+    /// Counts `attempts` that were restarted during the takeover, of which `adopted` had already been adopted.
     pub(super) fn replaced(&mut self, attempts: usize, adopted: usize) {
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         self.adopted = self.adopted.saturating_sub(count(adopted));
@@ -80,7 +79,7 @@ impl JobMaster {
         }
     }
 
-    /// Another incarnation at the same place: what the schedule wants of the former one is gone.
+    /// Marks scheduled task managers with the same name but another incarnation as lost.
     fn lose_former_incarnation(&mut self, location: &TaskManagerLocation) {
         if mutant::active(Mutant::ComparedByName) {
             return;
@@ -95,7 +94,7 @@ impl JobMaster {
         }
     }
 
-    /// The same incarnation reports: attempts are compared by id.
+    /// Compares a task manager's report with the schedule, by attempt id.
     fn reconcile(&mut self, id: TaskManagerId, report: JobReport, actions: &mut Vec<JobMasterAction>) {
         let reported: Vec<ExecutionAttemptId> = report.attempts.iter().map(|report| report.attempt).collect();
         let (wanted, unwanted): (Vec<_>, Vec<_>) =
@@ -105,7 +104,7 @@ impl JobMaster {
             self.hosts.mark_used(id);
             self.stop_superseded(id, unwanted, actions);
         } else if !unwanted.is_empty() {
-            // All of it belongs to superseded attempts. Where attempts are scheduled it would end these, too.
+            // The task manager holds only superseded attempts. Otherwise `Release` would also end scheduled attempts.
             self.attempts.retain_stopping(id, &[]);
             self.send(id, TaskManagerCommand::Release { job: self.job.spec.id }, actions);
         }
@@ -118,7 +117,7 @@ impl JobMaster {
             }
             self.attempt_changed(id, report, actions);
         }
-        // Never arrived: sent by a leader that died first, or lost with it. The same id is still the scheduled one.
+        // A deployment may have been lost with the previous leader. Repeat it under the same, still scheduled id.
         let live = self.live_on(id);
         let missing = |attempt: &ExecutionAttemptId| !reported.contains(attempt) && live.contains(&attempt.vertex);
         self.deploy_on(id, missing, actions);
@@ -127,7 +126,7 @@ impl JobMaster {
         }
     }
 
-    /// `no-zombie`: what was superseded is told to stop, and forgotten once it has ended.
+    /// Cancels superseded attempts that still run, and acknowledges the ended ones (`no-zombie`).
     fn stop_superseded(
         &mut self,
         id: TaskManagerId,
@@ -145,12 +144,12 @@ impl JobMaster {
         }
     }
 
-    /// A stopping job: take over what is reported; what is not reported is not there.
+    /// Applies a report to a stopping job. Unreported attempts count as cancelled.
     fn settle(&mut self, id: TaskManagerId, report: JobReport, actions: &mut Vec<JobMasterAction>) {
         let all: Vec<ExecutionAttemptId> = report.attempts.iter().map(|report| report.attempt).collect();
         let (wanted, unwanted): (Vec<_>, Vec<_>) =
             report.attempts.into_iter().partition(|report| self.wants(&report.attempt));
-        // Replaced just before the job was to stop: the end of it waits for them, and the order to stop may be lost.
+        // The job's end also waits for attempts replaced just before the stop. Their `Cancel` may have been lost.
         self.attempts.retain_stopping(id, &all);
         self.stop_superseded(id, unwanted, actions);
         if wanted.iter().any(|report| !report.state.is_terminal()) {
@@ -167,7 +166,7 @@ impl JobMaster {
         }
     }
 
-    /// `coordinator.reconcile-timeout` is only for task managers that stay silent.
+    /// Marks task managers that have not reported within `coordinator.reconcile-timeout` as lost.
     pub(super) fn give_up_silent(&mut self, now: Instant) {
         let Some(reconciliation) = &self.reconciliation else { return };
         if now < reconciliation.deadline {
@@ -181,7 +180,7 @@ impl JobMaster {
         }
     }
 
-    /// Once nothing is left to wait for, the takeover's figures are replicated.
+    /// Replicates the takeover statistics once reconciliation is complete.
     pub(super) fn report_takeover(&mut self, actions: &mut Vec<JobMasterAction>) {
         let Some(reconciliation) = self.reconciliation else { return };
         let open = self.attempts.are_reconciling();

@@ -1,4 +1,4 @@
-//! Task managers that drain: what runs there moves to others as soon as these have room for it.
+//! Moves attempts off draining task managers as soon as other task managers have free slots.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,6 @@ use super::{JobMaster, JobMasterAction};
 use crate::engine::replicated::CommandBody;
 
 impl JobMaster {
-    /// A task manager is to be left, or may be used again.
     pub(super) fn draining_changed(
         &mut self,
         task_manager: TaskManagerId,
@@ -19,21 +18,21 @@ impl JobMaster {
         if draining {
             self.hosts.start_draining(task_manager);
         } else if self.hosts.stop_draining(task_manager) {
-            // Slots elsewhere that the job got for a move which is off now.
+            // Return the slots obtained for the cancelled relocation.
             self.slots.hold_scheduled(&self.job);
             self.return_surplus(actions);
         }
     }
 
-    /// A slot that the job may put something into: of a task manager that is here and is not to be left.
+    /// Tells whether the slot's task manager is registered and not draining.
     pub(super) fn usable(&self, slot: SlotId) -> bool {
         self.hosts.is_registered(slot.task_manager) && !self.hosts.is_draining(slot.task_manager)
     }
 
-    /// Has what runs on draining task managers replaced, with the regions that it is in, once there are slots elsewhere for
-    /// all of it. Until then it runs on where it is.
+    /// Replaces the regions on draining task managers once slots are available for all of them. They keep running until
+    /// then.
     pub(super) fn drive_relocation(&mut self, actions: &mut Vec<JobMasterAction>) {
-        // Attempts that were adopted and then move at once would count as restarted by the takeover.
+        // Wait for the takeover to end. It would count adopted attempts that move immediately as restarted.
         let idle = !self.hosts.any_draining() && !self.slots.are_awaited();
         if idle || self.reconciliation.is_some() {
             return;
@@ -52,7 +51,7 @@ impl JobMaster {
         self.request_missing(missing, actions);
     }
 
-    /// The sub-tasks that run on draining task managers. What has finished needs no other place.
+    /// Returns the live sub-tasks on draining task managers. Finished sub-tasks need not move.
     fn leaving(&self) -> BTreeSet<ExecutionVertexId> {
         let Some(schedule) = &self.job.schedule else { return BTreeSet::new() };
         let live = |vertex: &ExecutionVertexId| self.attempts.is_live(*vertex);
@@ -60,7 +59,7 @@ impl JobMaster {
         drains.map(|(&vertex, _)| vertex).filter(live).collect()
     }
 
-    /// Which task managers these leave, in words.
+    /// Returns a message that names the task managers of the `leaving` sub-tasks.
     fn draining_names(&self, leaving: &BTreeSet<ExecutionVertexId>) -> String {
         let attempts = self.job.schedule.iter().flat_map(|schedule| &schedule.attempts);
         let hosts: BTreeSet<TaskManagerId> =

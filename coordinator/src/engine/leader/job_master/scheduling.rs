@@ -1,4 +1,4 @@
-//! Slots, the schedule, and the deployment of what is scheduled.
+//! Requests slots, builds the schedule and deploys attempts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,23 +17,23 @@ use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::leader::slot_pool::SlotRequestId;
 use crate::engine::replicated::{CommandBody, JobState};
 
-/// The slots that the job holds, and where its request for more stands.
+/// The job's slots and its pending slot request.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Slots {
     held: HeldSlots,
-    /// Every slot that the resource manager takes for the job's, with the request that brought it. Invariant: each is held,
-    /// scheduled, lost, or given back.
+    /// All slots that the resource manager assigns to the job, with the request that obtained each. Invariant: each
+    /// slot is held, scheduled, lost or being returned.
     owned: BTreeMap<SlotId, SlotRequestId>,
-    /// Those of task managers that are gone. What has finished there is scheduled there still, and holds nothing: when the
-    /// task manager comes back, they are anybody's.
+    /// Slots of lost task managers. Finished attempts remain scheduled there but hold no slot. If the task manager
+    /// returns, any job may get these slots.
     lost: BTreeSet<SlotId>,
     locations: BTreeMap<TaskManagerId, TaskManagerLocation>,
-    /// What was asked for, in the order in which it is granted; none: nothing is asked for.
+    /// Requested slots, in grant order; `None`: no pending request.
     requested: Option<Vec<SlotKey>>,
     last_request: SlotRequestId,
-    /// The task manager on which the sub-tasks of each slot last were: it may have their state.
+    /// Last task manager of each slot's sub-tasks. It may still have their state.
     former: BTreeMap<SlotKey, TaskManagerId>,
-    /// Since when something waits for slots without a break.
+    /// Start of the current wait for slots; `None`: not waiting.
     waiting_since: Option<Instant>,
     /// End of the restart delay; `None`: this master has seen no failover.
     start_at: Option<Instant>,
@@ -41,12 +41,12 @@ pub(super) struct Slots {
     unfit: BTreeSet<TaskManagerId>,
 }
 
-/// How long a job that waits for more slots holds those in which nothing of it runs. Two jobs that each hold a part of what
-/// the other needs would wait for ever; one that lets go gets the same slots again if nobody else wanted them.
+/// Time for which a job keeps unused slots while it waits for more. Without a limit, two jobs could deadlock on each
+/// other's slots. A job gets its returned slots back if no other job requested them.
 const HOLDS_IN_VAIN: Duration = Duration::from_secs(5);
 
 impl Slots {
-    /// What the replicated schedule says that the job holds.
+    /// Derives the job's slots from the replicated schedule.
     pub(super) fn inherit(job: &JobState) -> Self {
         let mut slots = Self::default();
         let Some(schedule) = &job.schedule else { return slots };
@@ -70,7 +70,7 @@ impl Slots {
         self.leave(&unfit, schedule);
     }
 
-    /// What is scheduled stays where it is, if the slot is the job's still.
+    /// Holds every scheduled slot that the job still owns.
     pub(super) fn hold_scheduled(&mut self, job: &JobState) {
         let Some(schedule) = &job.schedule else { return };
         for vertex in &job.spec.graph.vertices {
@@ -85,7 +85,7 @@ impl Slots {
         }
     }
 
-    /// What answers an earlier request than the last one serves no purpose any more.
+    /// Records a grant. Slots granted for an outdated request become surplus.
     fn granted(
         &mut self,
         request: SlotRequestId,
@@ -105,8 +105,8 @@ impl Slots {
         }
     }
 
-    /// What a master that begins anew holds: what is scheduled in slots that are the job's still. Whatever it asked for in
-    /// the meantime is asked for again, by a greater number than its former self used.
+    /// Restores a restarted master's slots: the scheduled slots that the job still owns. A pending request is repeated
+    /// later, with a higher id than the previous master used.
     fn hold_again(&mut self, slots: BTreeMap<SlotId, SlotRequestId>, last_request: SlotRequestId) {
         self.held.retain(|_, slot| slots.contains_key(slot));
         if !mutant::active(Mutant::FormerSlotsForgotten) {
@@ -116,25 +116,25 @@ impl Slots {
         self.requested = None;
     }
 
-    /// Whether there are slots in which nothing is scheduled.
+    /// Tells whether any held slot has no scheduled attempt.
     pub(super) fn hold_in_vain(&self, schedule: Option<&Schedule>) -> bool {
         let scheduled = scheduled_slots(schedule);
         self.held.values().any(|slot| !scheduled.contains(slot))
     }
 
-    /// Keeps the slots in which something is scheduled.
+    /// Stops holding slots that have no scheduled attempt.
     fn let_go(&mut self, schedule: Option<&Schedule>) {
         let scheduled = scheduled_slots(schedule);
         self.held.retain(|_, slot| scheduled.contains(slot));
     }
 
-    /// Lets go of the slots of some task managers in which nothing is scheduled.
+    /// Stops holding slots on the given task managers that have no scheduled attempt.
     fn leave(&mut self, task_managers: &BTreeSet<TaskManagerId>, schedule: Option<&Schedule>) {
         let scheduled = scheduled_slots(schedule);
         self.held.retain(|_, slot| scheduled.contains(slot) || !task_managers.contains(&slot.task_manager));
     }
 
-    /// Takes out what is neither held nor scheduled, and what is lost.
+    /// Removes and returns the slots that are lost, or neither held nor scheduled.
     fn surplus(&mut self, schedule: Option<&Schedule>) -> BTreeMap<SlotId, SlotRequestId> {
         let used: BTreeSet<SlotId> = self.held.values().copied().chain(scheduled_slots(schedule)).collect();
         let lost = std::mem::take(&mut self.lost);
@@ -145,13 +145,13 @@ impl Slots {
         surplus
     }
 
-    /// Whether some were asked for and have not been granted.
+    /// Tells whether a slot request is pending.
     pub(super) fn are_awaited(&self) -> bool {
         self.requested.is_some()
     }
 
-    /// A task manager is gone, with its slots. They are given back all the same: one that stays silent after a takeover is
-    /// given up by the job alone, and offers them to all when it comes back.
+    /// Marks a task manager's slots as lost. They must still be returned, because only the job master sees a
+    /// reconciliation timeout. A task manager that comes back offers them to all jobs.
     pub(super) fn lose(&mut self, task_manager: TaskManagerId) {
         self.held.retain(|_, slot| slot.task_manager != task_manager);
         self.lost.extend(self.owned.keys().filter(|slot| slot.task_manager == task_manager));
@@ -184,7 +184,7 @@ impl JobMaster {
         self.return_surplus(actions);
     }
 
-    /// Slots that the job has no use for are others' at once.
+    /// Returns unneeded slots to the resource manager, so that other jobs can use them immediately.
     pub(super) fn return_surplus(&mut self, actions: &mut Vec<JobMasterAction>) {
         let slots = self.slots.surplus(self.job.schedule.as_ref());
         if !slots.is_empty() {
@@ -193,7 +193,8 @@ impl JobMaster {
         }
     }
 
-    /// Once the pause is over and what is replaced has stopped, slots for what awaits an attempt, and then attempts.
+    /// Requests slots for the awaiting sub-tasks, then proposes a schedule. First waits for the restart delay and for
+    /// replaced attempts to stop.
     pub(super) fn drive_scheduling(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         if self.slots.start_at.is_some_and(|start_at| now < start_at) || self.attempts.are_stopping() {
             return;
@@ -217,7 +218,7 @@ impl JobMaster {
         self.request_missing(missing, actions);
     }
 
-    /// Asks for these slots, unless that has been done.
+    /// Requests the slots, unless the same request is pending.
     pub(super) fn request_missing(&mut self, missing: Vec<SlotKey>, actions: &mut Vec<JobMasterAction>) {
         if self.slots.requested.as_ref() == Some(&missing) {
             return;
@@ -231,7 +232,7 @@ impl JobMaster {
         self.request_slots(requirements, former, actions);
     }
 
-    /// What was asked for is not needed any more: a task manager with held slots has come back, or drains no more.
+    /// Withdraws the pending request, for example after a task manager with held slots returns or stops draining.
     pub(super) fn withdraw_request(&mut self, actions: &mut Vec<JobMasterAction>) {
         if self.slots.requested.take().is_some() {
             self.request_slots(SlotRequirements::default(), Vec::new(), actions);
@@ -250,7 +251,7 @@ impl JobMaster {
         actions.push(JobMasterAction::Ask(ResourceManagerEvent::SlotsRequested { job, request, requirements, former }));
     }
 
-    /// The slots that these sub-tasks need for their next attempts and the job does not hold, group by group.
+    /// Returns the slots that the sub-tasks' next attempts need and the job lacks, ordered by slot sharing group.
     pub(super) fn missing_slots(&self, vertices: &BTreeSet<ExecutionVertexId>) -> Vec<SlotKey> {
         let group = |id: &ExecutionVertexId| Some(self.job.spec.graph.vertex(id.vertex)?.slot_sharing_group.clone());
         let needed = vertices.iter().filter_map(|id| Some((group(id)?, id.subtask.0)));
@@ -258,7 +259,7 @@ impl JobMaster {
         needed.collect::<BTreeSet<SlotKey>>().into_iter().filter(|key| !usable(key)).collect()
     }
 
-    /// Persist, then act: the schedule is applied, so its attempts may start.
+    /// Deploys a schedule's attempts. The schedule must already be applied.
     pub(super) fn deploy_all(&mut self, schedule: &Schedule, actions: &mut Vec<JobMasterAction>) {
         for &vertex in schedule.attempts.keys() {
             self.attempts.set_state(vertex, ExecutionState::Scheduled);
@@ -269,7 +270,7 @@ impl JobMaster {
             if !self.hosts.is_registered(task_manager) {
                 self.lost(task_manager, &reason());
             } else if self.slots.lost.iter().any(|slot| slot.task_manager == task_manager) {
-                // It is back, and its slots are anybody's.
+                // The task manager was lost and has returned, so other jobs may hold its slots.
                 self.lose_attempts(task_manager, &reason());
             } else {
                 self.deploy_on(task_manager, |attempt| schedule.wants(attempt), actions);
@@ -279,7 +280,7 @@ impl JobMaster {
         self.return_surplus(actions);
     }
 
-    /// Task managers that have nothing scheduled any more drop what they have of the job.
+    /// Releases the job on task managers that no longer have scheduled attempts.
     fn release_unused_hosts(&mut self, actions: &mut Vec<JobMasterAction>) {
         let Some(schedule) = &self.job.schedule else { return };
         for task_manager in self.hosts.take_unused(schedule) {
@@ -287,8 +288,8 @@ impl JobMaster {
         }
     }
 
-    /// Sends a task manager those of its scheduled attempts that pass the filter, each attempt number by itself: all
-    /// of a region have the same one, so that each deployment names all peers of its tasks.
+    /// Deploys a task manager's scheduled attempts that pass the filter, with one deployment per attempt number. A
+    /// region's attempts share a number, so each deployment names all peers of its tasks.
     pub(super) fn deploy_on(
         &mut self,
         task_manager: TaskManagerId,

@@ -1,4 +1,4 @@
-//! The job master by whole lists of actions.
+//! Tests of the job master that compare complete action lists.
 
 mod activity;
 mod checkpoints;
@@ -43,7 +43,7 @@ struct Harness {
     spec: JobSpec,
     master: JobMaster,
     now: Duration,
-    /// The number of the last request for slots.
+    /// Id of the last slot request.
     request: SlotRequestId,
 }
 
@@ -62,7 +62,7 @@ impl Harness {
         }
     }
 
-    /// The replicated state of a job that runs by [`schedule`] with attempt 0.
+    /// Returns the replicated state of a job running on [`schedule`] with attempt 0.
     fn running_job() -> JobState {
         let mut job = JobState::new(spec(5), Timestamp(1));
         let schedule = schedule(&job.spec, 0);
@@ -71,7 +71,7 @@ impl Harness {
         job
     }
 
-    /// A running job with both task managers there and all four attempts running.
+    /// Creates a job with both task managers registered and all four attempts running.
     fn running() -> Self {
         Self::run(spec(5))
     }
@@ -127,22 +127,22 @@ impl Harness {
         self.step(granted_slots(self.request, &[(1, 0), (2, 0)]))
     }
 
-    /// These slots, each of a task manager, as the answer to the last request.
+    /// Answers the last request with these slots, given as task manager and index.
     fn grant_slots(&mut self, slots: &[(u128, u32)]) -> String {
         self.step(granted_slots(self.request, slots))
     }
 
-    /// Slots 0 and 1 of each of task managers 1 and 2, dealt out as the pool does.
+    /// Grants slots 0 and 1 of task managers 1 and 2, in the pool's order.
     fn grant_four(&mut self) -> String {
         self.step(granted_slots(self.request, &[(1, 0), (2, 0), (1, 1), (2, 1)]))
     }
 
-    /// What the master wants of its slots, with the answer to its proposal held back.
+    /// Grants two slots and returns the actions without applying proposals.
     fn grant_unapplied(&mut self) -> String {
         self.step_unapplied(granted_slots(self.request, &[(1, 0), (2, 0)]))
     }
 
-    /// What the master wants, with the answer to its proposal held back.
+    /// Handles an event and returns the actions without applying proposals.
     fn step_unapplied(&mut self, event: JobMasterEvent) -> String {
         let actions = self.master.step(Instant::from_origin(self.now), event);
         actions.iter().filter(|action| !is_silent(action)).map(|action| describe(action) + "\n").collect()
@@ -158,7 +158,7 @@ impl Harness {
         self.change(vertex, subtask, ExecutionState::Terminal(TerminalState::Failed(failure(kind))))
     }
 
-    /// Every attempt of this number that runs says that it has stopped.
+    /// Reports all attempts with this number as cancelled.
     fn stopped(&mut self, number: u32) -> String {
         let mut lines = String::new();
         for (vertex, subtask) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
@@ -188,7 +188,6 @@ impl Harness {
     }
 }
 
-/// The answer to a request.
 fn granted_slots(request: SlotRequestId, slots: &[(u128, u32)]) -> JobMasterEvent {
     let slot = |&(n, index): &(u128, u32)| SlotId { task_manager: task_manager(n).id, index };
     let slots = slots.iter().map(slot).collect();
@@ -205,8 +204,8 @@ fn name(id: TaskManagerId) -> String {
     format!("tm-{}", id.0.as_u128())
 }
 
-/// Notes repeat what other actions say, and descriptions come before each completion; `activity.rs` and `descriptions.rs`
-/// look at them.
+/// Tells whether transcripts omit the action. Notes duplicate other actions, and a metadata write precedes every
+/// completion. `activity.rs` and `descriptions.rs` test both.
 fn is_silent(action: &JobMasterAction) -> bool {
     matches!(action, JobMasterAction::Note(_) | JobMasterAction::Describe { .. })
 }

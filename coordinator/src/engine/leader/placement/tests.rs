@@ -1,4 +1,4 @@
-//! Who shares a slot with whom.
+//! Tests of slot sharing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use tidemill_model::slot::SlotId;
 use crate::engine::fixture::{place_all, spec, task_manager};
 use crate::engine::leader::slot_pool::{SlotPool, SlotRequestId};
 
-/// A vertex of each given group and parallelism, unconnected.
+/// Builds a graph of unconnected vertices, one for each group and parallelism.
 fn graph(vertices: &[(&str, u32)]) -> JobGraph {
     let template = spec(5).graph.vertices[0].clone();
     let vertex = |(id, &(group, parallelism)): (u32, &(&str, u32))| JobVertex {
@@ -23,7 +23,7 @@ fn graph(vertices: &[(&str, u32)]) -> JobGraph {
     JobGraph { vertices: (0..).zip(vertices).map(vertex).collect(), edges: vec![] }
 }
 
-/// The graph on what a pool grants of `count` slots on each of task managers 1 to `hosts`.
+/// Schedules the graph on a pool with `count` slots on each of task managers 1 to `hosts`.
 fn schedule(graph: &JobGraph, hosts: u128, count: u32) -> Schedule {
     let mut pool = SlotPool::default();
     (1..=hosts).for_each(|n| pool.offer(task_manager(n).id, count));
@@ -33,7 +33,7 @@ fn schedule(graph: &JobGraph, hosts: u128, count: u32) -> Schedule {
     place_all(graph, AttemptNumber(0), &grants[0].slots, &locations)
 }
 
-/// The groups that have sub-tasks in each slot, with the sub-tasks' indices.
+/// Returns the groups and sub-task indices in each slot.
 fn tenants(graph: &JobGraph, schedule: &Schedule) -> BTreeMap<SlotId, BTreeSet<(SlotSharingGroup, SubtaskIndex)>> {
     let mut tenants: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
     for (vertex, scheduled) in &schedule.attempts {

@@ -1,4 +1,4 @@
-//! Task managers that are to be left: who is told, and how a job hears why it waits.
+//! Tracks draining task managers, notifies job masters and explains why jobs wait for slots.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::{ResourceManager, ResourceManagerAction};
 use crate::engine::leader::job_master::JobMasterEvent;
 
 impl ResourceManager {
-    /// These drain already.
+    /// Sets the task managers that are already draining.
     #[must_use]
     pub fn with_draining(mut self, draining: impl IntoIterator<Item = TaskManagerId>) -> Self {
         for task_manager in draining {
@@ -18,7 +18,8 @@ impl ResourceManager {
         self
     }
 
-    /// Why each waiting job waits. One that runs waits to leave task managers that drain.
+    /// Returns the reason why each waiting job lacks slots. A running job waits for slots to leave draining task
+    /// managers.
     #[must_use]
     pub fn waiting(&self) -> BTreeMap<JobId, String> {
         let here = self.draining.iter().filter_map(|id| self.task_managers.get(id));

@@ -1,4 +1,4 @@
-//! What can happen to the resource manager, and what it can want.
+//! The resource manager's events, actions and settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,14 +13,14 @@ use crate::engine::leader::job_master::JobMasterEvent;
 use crate::engine::leader::message::SessionId;
 use crate::engine::leader::slot_pool::SlotRequestId;
 
-/// When a silent task manager is given up.
+/// Settings of the failure detector for task managers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DetectorSettings {
-    /// Silence for this long is loss.
+    /// Time without a message after which a task manager is lost.
     pub timeout: Duration,
-    /// A closed stream is loss after this long, if the task manager's port refuses.
+    /// Time after a session closes until the data port is probed. A refused probe marks the task manager as lost.
     pub grace: Duration,
-    /// How often [`ResourceManagerEvent::Tick`] comes.
+    /// Interval of [`ResourceManagerEvent::Tick`].
     pub tick: Duration,
 }
 
@@ -30,116 +30,86 @@ impl Default for DetectorSettings {
     }
 }
 
-/// Everything that can happen to the resource manager.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ResourceManagerEvent {
     /// A task manager opened a session.
     Hello {
-        /// The session.
         session: SessionId,
-        /// Who it is.
         hello: TaskManagerHello,
     },
-    /// It says something. Messages of superseded sessions are ignored.
+    /// A task manager sent a message. Messages of superseded sessions are ignored.
     Message {
-        /// The session.
         session: SessionId,
-        /// What.
         message: TaskManagerMessage,
     },
-    /// A session's stream ended.
     SessionClosed {
-        /// The session.
         session: SessionId,
     },
-    /// What came of [`ResourceManagerAction::ProbePort`].
+    /// Result of [`ResourceManagerAction::ProbePort`].
     PortProbed {
-        /// Whose port.
         task_manager: TaskManagerId,
-        /// Whether the machine answered that nobody listens.
+        /// The host refused the connection, so no process listens on the port.
         refused: bool,
     },
-    /// A job needs slots.
     SlotsRequested {
-        /// Which job.
         job: JobId,
-        /// Which of its requests; a later one replaces it.
+        /// A later request from the same job replaces this request.
         request: SlotRequestId,
-        /// How many for which slot sharing group; none withdraws what it had asked for.
+        /// Slots per slot sharing group. Empty requirements withdraw the pending request.
         requirements: SlotRequirements,
-        /// Where the sub-tasks of each slot last were, in the order of the grant.
+        /// Last task manager of each slot's sub-tasks, in grant order; `None`: unknown.
         former: Vec<Option<TaskManagerId>>,
     },
-    /// A job has no use for some of its slots.
+    /// A job returned some of its slots.
     SlotsReturned {
-        /// Which job.
         job: JobId,
-        /// Which slots, each with the request that brought it.
+        /// Each slot with the request that obtained it.
         slots: BTreeMap<SlotId, SlotRequestId>,
     },
-    /// A job needs no slots any more.
+    /// A job released all its slots.
     SlotsReleased {
-        /// Which job.
         job: JobId,
     },
-    /// A task manager is to be left and to get nothing new, or may be used again.
+    /// A task manager started or stopped draining.
     DrainingSet {
-        /// Which.
         task_manager: TaskManagerId,
-        /// Whether it drains.
         draining: bool,
     },
-    /// A job master runs from now on; it is told of every registered task manager.
+    /// A job master started and must learn of every registered task manager.
     JobStarted {
-        /// Which job.
         job: JobId,
     },
-    /// A job has ended.
     JobEnded {
-        /// Which job.
         job: JobId,
     },
-    /// Time has passed.
     Tick,
 }
 
-/// Everything that the resource manager can want.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ResourceManagerAction {
-    /// Send to a task manager over its session.
     Send {
-        /// The session.
         session: SessionId,
-        /// Whom it is for.
         task_manager: TaskManagerId,
-        /// What.
         command: TaskManagerCommand,
     },
-    /// End a session's stream.
     Close {
-        /// The session.
         session: SessionId,
     },
     /// Deliver an event to a job's master.
     Tell(JobId, JobMasterEvent),
-    /// Tell every job master that a task manager is gone.
+    /// Notify every job master that a task manager is lost.
     Lost {
-        /// Which.
         task_manager: TaskManagerId,
-        /// Why, in words.
         reason: String,
     },
-    /// A task manager has something of a job that nobody looks after any more: if it has ended and keeps no checkpoint,
-    /// its folder is to be emptied once more.
+    /// A task manager still hosts a job that has no master. If the job has ended and retains no checkpoint, its folder
+    /// must be emptied again.
     Straggled {
-        /// The job.
         job: JobId,
     },
     /// Try to connect to a task manager's data port and report back.
     ProbePort {
-        /// Whose.
         task_manager: TaskManagerId,
-        /// Where.
         data_address: String,
     },
 }
@@ -147,18 +117,14 @@ pub enum ResourceManagerAction {
 /// One task manager, for `status` and metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TaskManagerObservation {
-    /// Who and where.
     pub location: TaskManagerLocation,
-    /// What it offers.
     pub slots: SlotOffer,
-    /// How many of its slots nobody holds.
     pub free_slots: u32,
-    /// How long it has been silent.
+    /// Time since the task manager's last message.
     pub heartbeat_age: Duration,
     /// The agent's process id.
     pub process_id: u32,
-    /// Whether it is to be left and gets nothing new.
     pub draining: bool,
-    /// The jobs that hold slots of it.
+    /// Jobs that hold slots on this task manager.
     pub jobs: BTreeSet<JobId>,
 }

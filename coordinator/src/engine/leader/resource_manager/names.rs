@@ -1,4 +1,4 @@
-//! Two task managers with one name: the newer one has it.
+//! Resolves name conflicts between task managers: the newer task manager keeps the name.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,20 +8,20 @@ use tidemill_model::protocol::TaskManagerHello;
 
 use super::ResourceManager;
 
-/// How many former holders of a name are known: more than run at a time, however often one is started again.
+/// Number of former holders retained per name. It exceeds the number that run concurrently, regardless of restarts.
 const FORMER_MAX: usize = 16;
 
-/// Who has which name, beside those that are here.
+/// Holders of names, in addition to the connected task managers.
 #[derive(Debug, Default)]
 pub(super) struct Names {
-    /// Who lost its name to a newer task manager.
+    /// Task managers that lost their name to a newer task manager.
     former: BTreeMap<TaskManagerName, VecDeque<TaskManagerId>>,
-    /// Those in which something was scheduled when this leadership began: they may be on their way to it.
+    /// Task managers with scheduled attempts at the start of this epoch. They may still be reconnecting.
     scheduled: BTreeMap<TaskManagerId, TaskManagerLocation>,
 }
 
 impl Names {
-    /// Another task manager came with the name of this one.
+    /// Records that another task manager took the name of `from`.
     pub(super) fn taken(&mut self, name: &TaskManagerName, from: TaskManagerId) {
         let former = self.former.entry(name.clone()).or_default();
         former.retain(|id| *id != from);
@@ -37,15 +37,15 @@ impl Names {
 }
 
 impl ResourceManager {
-    /// In these, jobs have something by their schedules.
+    /// Sets the task managers that appear in the schedules of active jobs.
     #[must_use]
     pub fn with_scheduled(mut self, task_managers: impl IntoIterator<Item = TaskManagerLocation>) -> Self {
         self.names.scheduled = task_managers.into_iter().map(|location| (location.id, location)).collect();
         self
     }
 
-    /// Why a task manager may not come: a newer one has its name, and is here or holds slots. Were it let in, the two would
-    /// throw each other out for ever, and their tasks with them.
+    /// Returns the reason to refuse a registration, or `None` to accept it. Refuses if a newer task manager with the
+    /// same name is present or has allocated slots. Otherwise the two would evict each other and their tasks forever.
     #[must_use]
     pub fn refusal(&self, hello: &TaskManagerHello) -> Option<String> {
         let location = &hello.location;

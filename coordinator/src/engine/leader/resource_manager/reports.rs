@@ -1,4 +1,4 @@
-//! What task managers say of jobs, and which job masters hear it.
+//! Routes task manager messages and reports to job masters.
 
 use std::collections::BTreeMap;
 
@@ -69,7 +69,7 @@ impl ResourceManager {
         }
     }
 
-    /// The masters of these jobs are told their shares of a report. What it has of jobs without a master is released.
+    /// Passes each job's part of a report to its master. Releases reported jobs that have no master.
     fn reported(
         &mut self,
         session: SessionId,
@@ -125,14 +125,13 @@ impl ResourceManager {
         if !self.jobs.contains_key(&job) {
             release_straggler(session, task_manager, job, actions);
         } else if !self.task_managers.get(&task_manager).is_some_and(|known| known.asked.contains_key(&job)) {
-            // While a report of the job is on its way, all that comes before it is in it.
+            // Events are dropped while a job report is pending, because that report will include them.
             actions.push(ResourceManagerAction::Tell(job, event));
         }
     }
 
-    /// A job master starts from the replicated state; what registered task managers have reported of an unknown
-    /// job was released, so they run nothing of it. Of a known job, whose master starts again, only new reports can say
-    /// what they run.
+    /// Tells a starting job master about the task managers. Registered task managers run nothing of an unknown job,
+    /// because it was released if they reported it. A known job's master has restarted and needs new reports.
     pub(super) fn job_started(&mut self, now: Instant, job: JobId, actions: &mut Vec<ResourceManagerAction>) {
         let draining = |&task_manager| {
             ResourceManagerAction::Tell(job, JobMasterEvent::DrainingChanged { task_manager, draining: true })
@@ -154,10 +153,11 @@ impl ResourceManager {
         }
     }
 
-    /// `job-isolation`: other jobs notice nothing, unless a task manager is of a release that reports once a session only.
+    /// Requests new reports for one job without affecting other jobs (`job-isolation`). The exception is a task manager
+    /// whose version reports only once per session: it must reconnect.
     fn ask_for_reports(&mut self, now: Instant, job: JobId, actions: &mut Vec<ResourceManagerAction>) {
         for (&id, known) in &mut self.task_managers {
-            // One that has not reported to this leader yet is about to report everything.
+            // An unregistered task manager will send a full report anyway.
             let Link::Registered { session } = known.link else { continue };
             if known.hello.reports_jobs && !mutant::active(Mutant::StreamsClosedByPanic) {
                 *known.asked.entry(job).or_default() += 1;
@@ -171,8 +171,8 @@ impl ResourceManager {
         }
     }
 
-    /// `nothing-left`: a report may have crossed the end of the job's master, which had released it only where it knew of
-    /// a task manager.
+    /// Releases the job on every task manager that reported it (`nothing-left`). A report may have raced with the job
+    /// master's end, so the master may have missed that task manager.
     pub(super) fn job_ended(&mut self, job: JobId, actions: &mut Vec<ResourceManagerAction>) {
         self.pool.release(job);
         for task_manager in self.jobs.remove(&job).unwrap_or_default() {
@@ -184,8 +184,8 @@ impl ResourceManager {
 }
 
 impl TaskManager {
-    /// Whether this answers the last request for a report of the job. What a former master sent after an earlier request
-    /// may be missing from the answer to that.
+    /// Counts a job report and tells whether it answers the last request. Earlier answers may miss commands that a
+    /// previous master sent afterwards.
     fn has_answered(&mut self, job: JobId) -> bool {
         let Some(open) = self.asked.get_mut(&job) else { return false };
         *open -= 1;
@@ -197,7 +197,7 @@ impl TaskManager {
     }
 }
 
-/// `nothing-left`: of a job that has ended, what is left on a task manager goes, and so does what it wrote since.
+/// Releases an ended job on a task manager and requests deletion of its late writes (`nothing-left`).
 fn release_straggler(
     session: SessionId,
     task_manager: TaskManagerId,

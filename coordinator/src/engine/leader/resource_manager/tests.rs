@@ -1,4 +1,4 @@
-//! The resource manager by whole lists of actions.
+//! Tests of the resource manager that compare complete action lists.
 
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ fn registered(location: TaskManagerLocation, attempts: Vec<AttemptReport>) -> Ac
     )
 }
 
-/// Ticks every 100 ms from `from` to `to`; the last list of actions that is not empty.
+/// Ticks every 100 ms from `from` to `to`, and returns the last non-empty action list.
 fn ticks(manager: &mut ResourceManager, from: u64, to: u64) -> Vec<Action> {
     (from..=to)
         .step_by(100)
@@ -87,7 +87,7 @@ fn a_task_manager_is_welcomed_first_and_counts_only_after_its_report() {
     );
 }
 
-/// What is left of a job goes, and what it may have written since.
+/// Returns the actions that release a job and delete its late writes.
 fn released(n: u128, job: u64) -> Vec<Action> {
     let release = TaskManagerCommand::Release { job: job_id(job) };
     vec![send(1, n, release), Action::Straggled { job: job_id(job) }]
@@ -121,7 +121,7 @@ fn a_report_that_crosses_the_end_of_the_job_s_master_is_answered_by_a_release() 
     let hosts = Event::Message { session: SessionId(1), message: report_message(vec![], vec![job_id(5)]) };
     assert_eq!(manager.step(at(1), hosts), vec![registered(task_manager(1), vec![])]);
     assert_eq!(manager.step(at(1), reported(2, vec![])), vec![registered(task_manager(2), vec![])]);
-    // The master has decided to go, and hears of no report any more.
+    // The job master is already stopping and processes no more reports.
     assert_eq!(manager.step(at(2), Event::JobEnded { job: job_id(5) }), released(1, 5));
 }
 
@@ -319,7 +319,7 @@ fn the_restarted_master_of_a_job_learns_what_runs_from_fresh_reports_and_other_j
     assert_eq!(told[0], registered(task_manager(1), vec![running]));
     assert!(matches!(&told[1..], [Action::Tell(_, JobMasterEvent::SlotsGranted { .. })]), "{told:?}");
     assert!(matches!(&manager.step(at(4), changed(5))[..], [Action::Tell(_, JobMasterEvent::AttemptChanged { .. })]));
-    assert_eq!(manager.step(at(4), answer(vec![])), vec![], "nobody has asked");
+    assert_eq!(manager.step(at(4), answer(vec![])), vec![], "no report was requested");
 }
 
 #[test]

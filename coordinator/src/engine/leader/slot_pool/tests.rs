@@ -1,4 +1,4 @@
-//! The pool by its grants.
+//! Tests of the slot pool's grants.
 
 use expect_test::expect;
 use tidemill_model::execution::{ExecutionState, FailureKind, TerminalState};
@@ -109,7 +109,7 @@ fn a_slot_that_is_given_back_goes_to_who_waits_for_it() {
     pool.request(job(2), FIRST, slots(1), vec![]);
     assert_eq!(pool.grant(|_| false).len(), 1);
     pool.give_back(job(2), &[(slot(1, 1), FIRST)].into());
-    assert_eq!(pool.grant(|_| false), vec![], "nobody gives back what another one holds");
+    assert_eq!(pool.grant(|_| false), vec![], "a job cannot return the slot of another job");
     pool.give_back(job(1), &[(slot(1, 1), FIRST)].into());
     assert_eq!(pool.grant(|_| false), vec![Grant { job: job(2), request: FIRST, slots: vec![slot(1, 1)] }]);
 }
@@ -249,7 +249,7 @@ fn a_slot_is_taken_again_where_its_sub_tasks_left_their_state_if_it_is_free() {
     (1..=3).for_each(|n| pool.offer(tm(n), 2));
     pool.adopt(slot(2, 0), job(2));
     pool.adopt(slot(2, 1), job(2));
-    // The third was on a task manager that is full by now, and the fourth nowhere.
+    // The third slot's former task manager is full, and the fourth slot has no former task manager.
     pool.request(job(1), FIRST, slots(4), vec![Some(tm(3)), Some(tm(1)), Some(tm(2)), None]);
     let chosen = vec![slot(3, 0), slot(1, 0), slot(1, 1), slot(3, 1)];
     assert_eq!(pool.grant(|_| false), vec![Grant { job: job(1), request: FIRST, slots: chosen }]);

@@ -1,4 +1,4 @@
-//! The commands about a job's checkpoints.
+//! Applies the commands that concern a job's checkpoints.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::JobState;
 use crate::engine::replicated::checkpoints::{Completion, Garbage};
 use crate::engine::replicated::command::Response;
 
-/// More than a job is started again between a backup and the loss of its cluster.
+/// Exceeds the number of restarts that a job can have between a backup and the loss of its cluster.
 const ATTEMPTS_SKIPPED: u32 = 1_000_000;
 
 impl JobState {
@@ -28,8 +28,8 @@ impl JobState {
         if self.checkpoints.reserve(upto) { Response::Done } else { Response::Superseded }
     }
 
-    /// Refused when an attempt that took part is not the scheduled one, or the id was voided: a completion that was
-    /// decided before a failover and applied after it must not become what a later restore uses.
+    /// Completes a checkpoint, unless a participant was replaced or the id is void. A completion proposed before a
+    /// failover and applied after it must never be restored.
     pub(super) fn complete_checkpoint(
         &mut self,
         (id, kind): (CheckpointId, CheckpointKind),
@@ -51,7 +51,7 @@ impl JobState {
         }
         let retained = settings.retained;
         self.checkpoints.complete(Completion { id, kind, states: states.clone(), duration, retained }, now);
-        // The same entry completes it and begins the end: no attempt is replaced and goes on from it in between.
+        // One entry completes the savepoint and starts cancelling, so no failover can restore the savepoint in between.
         if kind == CheckpointKind::Savepoint && self.stop == Some(StopMode::Suspend) {
             self.suspended_at = Some(id);
             self.enter(JobStatus::Cancelling, None, now);
@@ -59,7 +59,7 @@ impl JobState {
         Response::Done
     }
 
-    /// What the sub-tasks that have finished left behind.
+    /// Returns the final snapshots of the finished sub-tasks.
     #[must_use]
     pub fn last_states(&self) -> BTreeMap<ExecutionVertexId, SubtaskState> {
         let last = |(&vertex, state): (&ExecutionVertexId, &TerminalState)| match state {
@@ -69,8 +69,7 @@ impl JobState {
         self.terminal.iter().filter_map(last).collect()
     }
 
-    /// The final checkpoint of a job whose tasks have all finished consists of what they left behind. False when the id
-    /// cannot be used.
+    /// Composes the final checkpoint from all sub-tasks' final snapshots. Returns false if the id cannot be used.
     pub(super) fn complete_final_checkpoint(&mut self, id: CheckpointId, now: Timestamp) -> bool {
         let Some(settings) = &self.spec.settings.checkpointing else { return false };
         if !self.checkpoints.completable(id) {
@@ -85,7 +84,8 @@ impl JobState {
         true
     }
 
-    /// How many checkpoints it keeps, if it would go on from the newest when its tasks are gone.
+    /// Returns the number of checkpoints to retain; `None` if the job would not restore a checkpoint after losing its
+    /// tasks.
     #[must_use]
     pub fn goes_on(&self) -> Option<usize> {
         let runs = matches!(self.status, JobStatus::Created | JobStatus::Running | JobStatus::Restarting);
@@ -93,15 +93,16 @@ impl JobState {
         Some(usize::try_from(settings.retained.max(1)).unwrap_or(usize::MAX))
     }
 
-    /// Numbers its next attempts beyond all that were made since this state was written: what they left has their numbers.
+    /// Skips all attempt numbers that may have been used since this state was written. Leftover files carry those
+    /// numbers.
     pub fn skip_attempts(&mut self) {
         self.last_attempt =
             Some(AttemptNumber(self.last_attempt.unwrap_or_default().0.saturating_add(ATTEMPTS_SKIPPED)));
     }
 
-    /// Goes on from the newest of these checkpoints that lie in its folder, in a cluster that begins anew: every task that ran
-    /// is gone. `highest` is the highest id that was ever used there. False when none is newer than what is known here, or
-    /// they are of another graph.
+    /// Resumes from the newest checkpoint `found` in the job's folder, in a rebuilt cluster with no surviving tasks.
+    /// `highest` is the highest id ever used in that folder. Returns false if no checkpoint is newer than the known
+    /// ones, or if they belong to another graph.
     pub fn go_on_from(&mut self, found: &[Savepoint], highest: CheckpointId) -> bool {
         let completed = |savepoint: &Savepoint| {
             let id = savepoint.checkpoint;
@@ -130,8 +131,8 @@ impl JobState {
         Response::Done
     }
 
-    /// Whether a task that goes on after the job's end may leave files that nobody would look for: those of a job that
-    /// keeps a checkpoint stay in its folder, and that is the user's by then.
+    /// Tells whether the leader must delete files that tasks write after the job's end. If the job retains a
+    /// checkpoint, its folder belongs to the user and such files stay.
     #[must_use]
     pub fn cleans_up_after_stragglers(&self) -> bool {
         let writes = self.spec.settings.checkpointing.is_some() && self.schedule.is_some();
@@ -146,8 +147,8 @@ impl JobState {
         Response::Done
     }
 
-    /// Whether the retained checkpoints outlive the job: a finished one needs none, another one may want to keep them, and
-    /// a suspended one is gone on from.
+    /// Tells whether the retained checkpoints outlive the job. A finished job needs none, and a suspended job needs
+    /// them to resume. Other jobs can retain them by configuration.
     fn keeps_checkpoints(&self, end: &JobStatus) -> bool {
         let Some(settings) = &self.spec.settings.checkpointing else { return false };
         let wanted = match settings.externalized {
@@ -155,15 +156,15 @@ impl JobState {
             ExternalizedRetention::RetainOnEnd => true,
             ExternalizedRetention::RetainOnFailure => matches!(end, JobStatus::Failed(_)),
         };
-        // An older one is all that is left to such a job, and to take it is an operator's decision.
+        // After a failed restore only older checkpoints are usable, and an operator must decide whether to use them.
         let damaged = matches!(end, JobStatus::Failed(cause) if cause.kind == FailureKind::Restore);
         damaged
             || self.is_unpublished()
             || (wanted || self.suspended_at.is_some()) && !matches!(end, JobStatus::Finished(_))
     }
 
-    /// Whether staged output outlives a job that is ending, or has ended, without having finished: a checkpoint that does
-    /// has the names of its files. A savepoint has their text.
+    /// Tells whether staged output outlives a job that ends without finishing. A retained checkpoint refers to staged
+    /// files by name, whereas a savepoint contains their content.
     #[must_use]
     pub fn keeps_staged(&self) -> bool {
         let end = match &self.status {
@@ -180,29 +181,29 @@ impl JobState {
         self.keeps_checkpoints(&end) && newest.is_some_and(|newest| newest.kind == CheckpointKind::Periodic)
     }
 
-    /// What becomes of the retained checkpoints at the end.
+    /// Retains or discards the checkpoints when the job ends.
     pub(super) fn drop_checkpoints(&mut self, end: &JobStatus) {
         if self.spec.settings.checkpointing.is_none() {
             return;
         }
-        // Where none was completed, files of those that came to nothing may be left.
+        // Even without a completed checkpoint, aborted checkpoints may have left files.
         if self.keeps_checkpoints(end) && self.checkpoints.latest().is_some() {
             self.checkpoints.keep_completed();
         } else if self.schedule.is_some() {
-            // What never ran has left nothing.
+            // A job that was never scheduled has no files.
             self.checkpoints.discard_all();
         }
     }
 
-    /// Whether it failed because its sinks could not commit what its final checkpoint has, and nothing else has: a job that
-    /// starts from that checkpoint does.
+    /// Tells whether the job failed because its sinks could not commit the final checkpoint. Only that checkpoint holds
+    /// the transactions, and a job restored from it commits them.
     #[must_use]
     pub fn is_unpublished(&self) -> bool {
         matches!(self.status, JobStatus::Failing(_) | JobStatus::Failed(_))
             && self.checkpoints.final_checkpoint.is_some()
     }
 
-    /// What every sub-task left, when the job has finished its work: its sinks commit the transactions in it.
+    /// Returns the final checkpoint, whose transactions the sinks commit; `None` before all tasks have finished.
     #[must_use]
     pub fn final_checkpoint(&self) -> Option<RestoreFrom> {
         let checkpoint = self.checkpoints.final_checkpoint?;
@@ -210,21 +211,21 @@ impl JobState {
         Some(RestoreFrom { checkpoint, states })
     }
 
-    /// The newest completed checkpoint: what its sinks have prepared is to be visible, however the job ends.
+    /// Returns the newest completed checkpoint. Its prepared transactions must be committed however the job ends.
     #[must_use]
     pub fn newest_checkpoint(&self) -> Option<RestoreFrom> {
         let (&checkpoint, completed) = self.checkpoints.completed.last_key_value()?;
         Some(RestoreFrom { checkpoint, states: completed.states.clone() })
     }
 
-    /// What scheduled sub-tasks of one attempt number start from; none: from nothing. All of one number start from one
-    /// checkpoint (`last-completed`): between the entry that voids an attempt and the one that replaces it, none can
-    /// be completed.
+    /// Returns the state that scheduled sub-tasks of one attempt number restore; `None`: no checkpoint. They all
+    /// restore the same checkpoint (`last-completed`), because none can complete between voiding and replacing an
+    /// attempt.
     ///
     /// # Errors
     ///
-    /// The checkpoint that they started from, when it is retained no longer. They took part in a later one since, so
-    /// they must not be started from it again, and least of all from nothing.
+    /// Returns the checkpoint's id if it is no longer retained. The attempts have since participated in a later
+    /// checkpoint. They must not start again from the old checkpoint or from empty state.
     pub fn restore(&self, vertices: &[ExecutionVertexId]) -> Result<Option<RestoreFrom>, CheckpointId> {
         let Some(&checkpoint) = vertices.iter().find_map(|vertex| self.restore_from.get(vertex)) else {
             return Ok(None);

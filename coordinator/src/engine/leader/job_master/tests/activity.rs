@@ -1,4 +1,4 @@
-//! What people and checkers hear of a job's checkpoints.
+//! Tests of the checkpoint activity reported to users and checkers.
 
 use tidemill_model::checkpoint::{AbortReason, CheckpointOutcome, CheckpointReport};
 use tidemill_model::id::CheckpointId;
@@ -43,7 +43,7 @@ fn what_is_under_way_what_failed_and_what_each_part_took_is_told() {
 }
 
 #[test]
-fn each_turn_is_noted_before_anybody_else_hears_of_it() {
+fn each_transition_is_noted_before_task_managers_are_notified() {
     let mut harness = Harness::run(checkpointed());
     ALL.iter().for_each(|&place| drop(harness.acknowledge(place, 0, 1)));
     harness.now += SECOND;

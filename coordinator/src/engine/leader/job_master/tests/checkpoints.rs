@@ -1,4 +1,4 @@
-//! Checkpoints as a job's master coordinates them.
+//! Tests of checkpoint coordination.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub(super) fn checkpointed() -> JobSpec {
     spec
 }
 
-/// A sub-task's file of its own for a checkpoint.
+/// Returns a state with one file, unique to the sub-task and checkpoint.
 fn state(vertex: u32, subtask: u32, id: u64) -> SubtaskState {
     let path = format!("{id}/{vertex}-{subtask}");
     SubtaskState(vec![StateHandle::File { path, offset: 0, length: 8, checksum: 7 }])
@@ -59,7 +59,7 @@ impl Harness {
         self.step(self.acknowledgement(place, number, id))
     }
 
-    /// All attempts of number 0 acknowledge a checkpoint whose state stands in its metadata, and confirm its completion.
+    /// Acknowledges a checkpoint with inline state and confirms its completion, for all attempts of number 0.
     pub(super) fn complete_inline(&mut self, id: u64) -> String {
         for place in ALL {
             let outcome = CheckpointOutcome::Acknowledged(SubtaskState(vec![StateHandle::Inline(vec![1])]));
@@ -74,7 +74,7 @@ impl Harness {
         self.step(JobMasterEvent::CheckpointReported { report })
     }
 
-    /// All attempts of number 0 acknowledge it and confirm its completion.
+    /// Acknowledges a checkpoint and confirms its completion, for all attempts of number 0.
     pub(super) fn complete(&mut self, id: u64) {
         ALL.iter().for_each(|&place| drop(self.acknowledge(place, 0, id)));
         ALL.iter().for_each(|&place| drop(self.notified(place, id)));
@@ -141,7 +141,7 @@ fn a_late_repeated_or_foreign_acknowledgement_changes_nothing() {
 }
 
 #[test]
-fn a_subsumed_checkpoints_files_go_when_everybody_has_heard_of_the_one_after_it() {
+fn a_subsumed_checkpoints_files_are_deleted_once_all_attempts_confirm_its_successor() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     harness.tick_after(SECOND);
@@ -293,7 +293,7 @@ fn a_new_leader_aborts_what_some_attempts_had_not_acknowledged_and_uses_none_of_
 fn a_checkpoint_whose_trigger_may_be_lost_with_a_stream_is_given_up_and_the_next_one_begins_at_once() {
     let mut harness = Harness::run(checkpointed());
     ALL[..2].iter().for_each(|&place| drop(harness.acknowledge(place, 0, 1)));
-    // Sub-task 0 of vertex 1 is on the same task manager, and says nothing.
+    // Sub-task 0 of vertex 1 is on the same task manager and has not acknowledged.
     let back = harness.register_with(1, 0, &[(0, 1)]);
     expect![[r#"
         tm-1 <- abort checkpoint 1 v0[0]#0 v1[0]#0
@@ -302,7 +302,7 @@ fn a_checkpoint_whose_trigger_may_be_lost_with_a_stream_is_given_up_and_the_next
         tm-2 <- trigger checkpoint 2 v0[1]#0 v1[1]#0
     "#]]
     .assert_eq(&back);
-    // What all of them had acknowledged goes on.
+    // A checkpoint continues if all of the task manager's attempts have acknowledged it.
     let back = harness.register_with(1, 0, &[(0, 2), (1, 2)]);
     assert_eq!(back, "");
     ALL[2..].iter().for_each(|&place| drop(harness.acknowledge(place, 0, 2)));
@@ -331,7 +331,7 @@ fn a_new_leader_takes_of_a_task_that_has_finished_since_what_it_had_acknowledged
 }
 
 #[test]
-fn a_new_leader_makes_a_completion_known_until_everybody_has_confirmed_it() {
+fn a_new_leader_announces_a_completion_until_all_attempts_confirm_it() {
     let mut former = Harness::run(checkpointed());
     ALL.iter().for_each(|&place| drop(former.acknowledge(place, 0, 1)));
     let mut harness = Harness::inherit(former.master.job().clone());

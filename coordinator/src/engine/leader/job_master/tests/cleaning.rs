@@ -1,4 +1,4 @@
-//! What a job's master has deleted in the checkpoint storage.
+//! Tests of garbage deletion in the checkpoint storage.
 
 use tidemill_model::checkpoint::ExternalizedRetention;
 use tidemill_model::execution::{ExecutionState, FailureKind, TerminalState};
@@ -22,8 +22,8 @@ fn files_of_a_checkpoint_that_came_to_nothing_are_found_when_everything_retained
     assert!(!expired.contains("list files"), "checkpoint 1, which is retained, is older: {expired}");
     let completed: String = ALL.iter().map(|&place| harness.acknowledge(place, 0, 3)).collect();
     assert!(completed.ends_with("list files\n"), "{completed}");
-    // Beside those of the checkpoint that came to nothing: one that is retained, one that may yet be, what a task that
-    // has finished left, and what is no file of ours.
+    // Files of the aborted checkpoint, a retained checkpoint, a future checkpoint and a final snapshot, plus foreign
+    // files.
     let there = ["2/0-0", "2/0-1#1", "3/0-0", "4/0-0", "last/x", "lost+found/x", "2"].map(str::to_owned).to_vec();
     let found = harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Listed(there)));
     assert_eq!(found, "delete 2/0-0 2/0-1#1\n");
@@ -50,7 +50,7 @@ fn a_cancelled_job_that_keeps_its_checkpoints_is_rid_of_all_other_files() {
     let ended = harness.finalized(1, FinalizationKind::Abort, None);
     assert!(
         ended.ends_with("release slots\ndelete 1/_metadata 1/0-0 1/0-1 1/1-0 1/1-1\n"),
-        "nobody will ever confirm 2: {ended}"
+        "no attempt will confirm checkpoint 2: {ended}"
     );
     let garbage = harness.master.job().checkpoints.garbage.keys().cloned();
     let gone = Garbage::Files([description(CheckpointId(1))].into_iter().chain(garbage).collect());

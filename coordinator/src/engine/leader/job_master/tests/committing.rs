@@ -1,4 +1,4 @@
-//! Output that cannot be published when its job has finished its work.
+//! Tests of failures to publish a finished job's output.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 const COMMIT: FinalizationKind = FinalizationKind::Commit;
 
-/// A job whose tasks have finished and whose sinks commit on task manager 1.
+/// Creates a job whose tasks have finished and whose sinks commit on task manager 1.
 fn committing(spec: JobSpec) -> Harness {
     let takes_checkpoints = spec.settings.checkpointing.is_some();
     let mut harness = Harness::run(spec);

@@ -1,4 +1,4 @@
-//! Checkpoints describe themselves before they count, and their descriptions go with them.
+//! Tests that checkpoint metadata is written before completion and deleted with the checkpoint.
 
 use tidemill_model::id::CheckpointId;
 use tidemill_model::savepoint::description;
@@ -9,14 +9,14 @@ use crate::engine::leader::job_master::StorageAnswer;
 use crate::engine::replicated::Garbage;
 
 impl Harness {
-    /// What the master wants, with nothing answered.
+    /// Handles an event and returns the actions without answering them.
     fn wants(&mut self, event: JobMasterEvent) -> Vec<String> {
         let actions = self.master.step(tidemill_model::time::Instant::from_origin(self.now), event);
         let loud = actions.iter().filter(|action| !matches!(action, JobMasterAction::Note(_)));
         loud.map(describe).collect()
     }
 
-    /// The last acknowledgement of a checkpoint, with nothing answered.
+    /// Acknowledges a checkpoint for all attempts. Returns the last acknowledgement's actions, unanswered.
     fn acknowledged_by_all(&mut self, id: u64) -> Vec<String> {
         ALL[..3].iter().for_each(|&place| drop(self.acknowledge(place, 0, id)));
         let last = self.acknowledgement(ALL[3], 0, id);

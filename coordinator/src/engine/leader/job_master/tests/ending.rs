@@ -1,4 +1,4 @@
-//! How a job commits, fails and is cancelled.
+//! Tests of committing, failing and cancelling a job.
 
 use std::time::Duration;
 
@@ -156,7 +156,7 @@ fn a_job_cancelled_before_it_had_slots_ends_at_once() {
 }
 
 #[test]
-fn a_job_cancelled_between_two_schedules_waits_for_nobody() {
+fn a_job_cancelled_between_two_schedules_waits_for_no_attempt() {
     let mut harness = Harness::running();
     harness.fail(0, 0, FailureKind::ExecutorLost);
     harness.stopped(0);
@@ -202,7 +202,7 @@ fn attempts_that_were_replaced_before_a_cancellation_are_told_again_to_stop() {
     let mut replica = harness.master.job().clone();
     let response = replica.apply(&body, Timestamp(9));
     harness.step(JobMasterEvent::Applied { body, stamp: Timestamp(9), response });
-    // Their streams broke, and the order with them: one has stopped by itself, the other has not.
+    // Both sessions broke and lost the `Cancel`. Only the attempts on task manager 1 have stopped anyway.
     let reports = harness.running_reports(1);
     assert_eq!(harness.register(2, reports), "tm-2 <- cancel v0[1]#0 v1[1]#0\n");
     harness.register(1, vec![]);
@@ -244,7 +244,7 @@ fn what_is_staged_while_the_end_is_being_decided_is_removed_before_the_job_is_re
         harness.change(vertex, 0, ExecutionState::Terminal(TerminalState::Canceled));
     }
     harness.step(JobMasterEvent::TaskManagerLost { task_manager: super::host(1), reason: "silent".to_owned() });
-    // The answer to the proposal takes its time, and meanwhile one that had been given up comes back.
+    // A lost task manager returns before the proposal is applied.
     let report = FinalizationReport { job, kind: FinalizationKind::Abort, failure: None };
     let done = JobMasterEvent::Finalized { task_manager: super::host(0), report };
     assert_eq!(harness.step_unapplied(done), "propose end Canceled\n");

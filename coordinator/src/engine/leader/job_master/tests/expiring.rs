@@ -1,4 +1,4 @@
-//! Checkpoints that take longer than they may.
+//! Tests of checkpoint timeouts.
 
 use super::checkpoints::{SECOND, checkpointed};
 use super::{Harness, JobMasterEvent, host};

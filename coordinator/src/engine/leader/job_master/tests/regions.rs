@@ -1,4 +1,4 @@
-//! Failover regions: what is not tied to a failure runs on.
+//! Tests that a failover leaves other regions running.
 
 use std::time::Duration;
 
@@ -152,7 +152,7 @@ fn a_new_leader_adopts_one_region_and_goes_on_replacing_the_other() {
     .assert_eq(&harness.step(JobMasterEvent::Started));
     let running = harness.running_reports(0);
     harness.register(1, running);
-    // Its release or cancellation was lost with the former leader.
+    // The attempt's release or cancellation was lost with the previous leader.
     let zombie = vec![report(attempt(&harness.spec, 1, 1, 0), ExecutionState::Running)];
     expect![[r#"
         tm-2 <- release

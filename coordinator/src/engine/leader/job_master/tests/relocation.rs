@@ -1,4 +1,4 @@
-//! What runs on a draining task manager moves when there is room elsewhere, and not before.
+//! Tests that attempts leave a draining task manager only when slots are free elsewhere.
 
 use std::time::Duration;
 
@@ -135,7 +135,7 @@ fn slots_that_are_lost_are_not_held_again_when_a_drain_is_taken_back_before_the_
     let mut harness = Harness::running();
     let lost = JobMasterEvent::TaskManagerLost { task_manager: host(1), reason: "silent".into() };
     assert!(harness.step_unapplied(lost).contains("propose failover of v0[1] v1[1]"));
-    // It comes back before that is applied, and offers its slots to all.
+    // The task manager returns before the failover is applied, and offers its slots to all jobs.
     let reports = harness.running_reports(1);
     harness.register(2, reports);
     harness.drain(1, true);

@@ -1,4 +1,4 @@
-//! A master that has panicked and begins again, under the same leadership; and a job that starts again elsewhere.
+//! Tests of restarting a panicked job master in the same epoch, and of restarting a job on another task manager.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn a_master_that_begins_anew_gives_back_slots_that_it_knows_nothing_of_and_asks_
         "#]],
     );
     assert_eq!(harness.request, SlotRequestId(8));
-    // What it had asked for before it knew comes all the same.
+    // A request made before `SlotsHeld` is still granted.
     harness.check(
         granted_slots(SlotRequestId(1), &[(1, 1), (2, 1)]),
         expect![[r#"

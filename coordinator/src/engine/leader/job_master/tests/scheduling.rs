@@ -205,7 +205,7 @@ fn a_schedule_that_a_cancellation_came_before_is_never_deployed() {
     };
     let body = CommandBody::CancelJob { job };
     let cancel = JobMasterEvent::Applied { body, stamp: Timestamp(9), response: Response::Done };
-    // The answers may come in either order; here the refusal is heard first.
+    // The responses may arrive in either order. Here the refusal arrives first.
     assert_eq!(harness.step(refused), "", "neither deployed nor proposed again and again");
     let ended = harness.step(cancel);
     assert!(ended.contains("propose end Canceled") && !ended.contains("deploy"), "{ended}");

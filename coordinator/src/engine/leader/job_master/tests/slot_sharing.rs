@@ -1,4 +1,4 @@
-//! Jobs of several slot sharing groups.
+//! Tests of jobs with several slot sharing groups.
 
 use std::time::Duration;
 

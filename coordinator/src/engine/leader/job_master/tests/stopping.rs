@@ -1,4 +1,4 @@
-//! Jobs that are to stop without losing what they have done.
+//! Tests of stopping a job without losing its progress.
 
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ fn a_job_is_suspended_by_the_entry_that_completes_its_savepoint() {
 #[test]
 fn after_a_savepoint_that_takes_too_long_comes_a_checkpoint_and_the_job_runs_on() {
     let mut spec = checkpointed();
-    // By default none may fail.
+    // The default tolerates no failed checkpoint.
     spec.settings.checkpointing.as_mut().expect("it takes some").failures_tolerable = 0;
     let mut harness = Harness::run(spec);
     harness.complete(1);
@@ -67,13 +67,13 @@ fn after_a_savepoint_that_takes_too_long_comes_a_checkpoint_and_the_job_runs_on(
         harness.complete(checkpoint);
         assert_eq!((harness.status(), harness.latest()), ("RUNNING", Some(checkpoint)));
     }
-    // The wish stays.
+    // The stop request is still in effect.
     ALL.iter().for_each(|&place| drop(harness.acknowledge(place, 0, 6)));
     assert_eq!(harness.master.job().suspended_at, Some(CheckpointId(6)));
 }
 
 #[test]
-fn a_savepoint_that_somebody_wants_comes_at_once_and_stops_nothing() {
+fn a_requested_savepoint_starts_at_once_and_stops_nothing() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     let wanted = harness.step(SAVEPOINT_WANTED);
@@ -86,7 +86,11 @@ fn a_savepoint_that_somebody_wants_comes_at_once_and_stops_nothing() {
     harness.complete(3);
     let checkpoints = &harness.master.job().checkpoints;
     let kinds: Vec<_> = checkpoints.completed.values().map(|completed| (completed.id.0, completed.kind)).collect();
-    assert_eq!(kinds, [(2, CheckpointKind::Savepoint), (3, CheckpointKind::Periodic)], "somebody copies it");
+    assert_eq!(
+        kinds,
+        [(2, CheckpointKind::Savepoint), (3, CheckpointKind::Periodic)],
+        "a client may be copying the savepoint"
+    );
     assert!(harness.master.job().spec.settings.checkpointing.as_ref().is_some_and(|settings| settings.retained == 1));
 }
 
@@ -120,7 +124,7 @@ fn a_savepoint_that_a_client_copies_stays_when_another_one_is_taken_and_goes_whe
     let mut silent = harness.master.job().clone();
     assert_eq!(harness.step(copy(Duration::ZERO)), "delete 2/_metadata 2/0-0 2/0-1 2/1-0 2/1-1\n");
 
-    // A new leadership has not heard of the copy yet, and the job's end does not end it.
+    // A new leader does not know of the copy yet, and the copy outlives the job.
     let cancel = CommandBody::CancelJob { job: harness.spec.id };
     silent.apply(&cancel, Timestamp(9));
     silent

@@ -1,4 +1,4 @@
-//! A new leadership meets what still runs.
+//! Tests of a new leader's takeover of running attempts.
 
 use std::time::Duration;
 
@@ -71,7 +71,7 @@ fn a_task_manager_that_stays_silent_is_given_up_after_the_reconcile_timeout() {
 }
 
 #[test]
-fn an_attempt_that_ended_while_nobody_led_is_recorded_and_not_restarted() {
+fn an_attempt_that_ended_without_a_leader_is_recorded_and_not_restarted() {
     let mut harness = Harness::inherit(Harness::running_job());
     let ended = [0, 1].map(|vertex| report(attempt(&harness.spec, vertex, 0, 0), ExecutionState::Terminal(finished())));
     let recorded = harness.register(1, ended.into());
