@@ -1,5 +1,5 @@
-//! A program that speaks an executor's half of the descriptor protocol without running any flow; the tests of the
-//! task manager submit it as an artifact. Its first argument says how it behaves.
+//! A fake executor that implements the descriptor protocol but runs no data flow. Tests submit it as an artifact. The
+//! first argument selects its behaviour.
 
 use std::io::{self, IoSliceMut, Read, Write};
 use std::mem::MaybeUninit;
@@ -51,7 +51,7 @@ fn change(
     say(control, Event::Attempt(AttemptChanged { report, collected }))
 }
 
-/// Accepts each data connection that the agent passes on, and sends back what comes on it.
+/// Accepts each data connection from the agent and echoes five bytes.
 fn serve_connections(connections: &OwnedFd) -> io::Result<()> {
     loop {
         let mut bytes = [0; 4096];
@@ -124,7 +124,7 @@ fn serve(mut control: UnixStream, mode: &str, spec: pb::JobSpec) -> io::Result<(
 
 #[expect(unsafe_code, reason = "taking over inherited descriptors has no safe form")]
 fn inherited() -> io::Result<(OwnedFd, OwnedFd)> {
-    // SAFETY: the first thing that the program does; nothing else has opened or owns a descriptor yet.
+    // SAFETY: `main` calls this first, so no other code has opened or owns a descriptor yet.
     unsafe { init_inherited_fds() }.map_err(io::Error::other)?;
     Ok((take_fd_ownership(3).map_err(io::Error::other)?, take_fd_ownership(4).map_err(io::Error::other)?))
 }
@@ -148,7 +148,7 @@ fn main() -> io::Result<()> {
     let spec = start.spec.ok_or_else(|| io::Error::other("no spec"))?;
     std::thread::spawn(move || serve_connections(&connections));
     match serve(control, &mode, spec) {
-        // The agent is gone.
+        // The agent has exited.
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
         ended => ended,
     }

@@ -1,4 +1,4 @@
-//! A real task manager process against a stand-in coordinator, with a real executor process.
+//! Tests a task manager process and its executor processes against a stand-in coordinator.
 
 mod data_port;
 mod signals;
@@ -76,7 +76,7 @@ fn release() -> FromLeader {
     FromLeader::Release(pb::ReleaseJob { job: uuid(JOB) })
 }
 
-/// Deploys and waits until the task runs; the executor's process.
+/// Deploys the task and waits until it runs. Returns the executor's pid.
 async fn run(session: &mut Session, spec: &pb::JobSpec, number: u32) -> u32 {
     session.send(EPOCH, deploy(session, spec, number)).await;
     let mut process = None;
@@ -102,7 +102,7 @@ async fn run(session: &mut Session, spec: &pb::JobSpec, number: u32) -> u32 {
     }
 }
 
-/// A leader, a registered task manager, and a job of which it runs the task in this mode.
+/// Starts a leader and a task manager, and runs one task with the fake executor in `mode`.
 async fn running(mode: &str) -> (Coordinator, Agent, Session, pb::JobSpec, u32) {
     let mut leader = Coordinator::leader().await;
     let spec = spec(leader.put(fake_executor()), mode);
@@ -144,7 +144,7 @@ async fn the_fence_comes_first_and_the_report_second() {
 #[tokio::test(flavor = "multi_thread")]
 async fn another_leader_finds_the_executor_as_it_runs_and_older_or_misled_commands_are_refused() {
     let (mut first, _agent, session, _, process) = running("run").await;
-    // Commands for another incarnation or from an older epoch end nothing.
+    // Commands for another incarnation or from an older epoch have no effect.
     session.send_as(EPOCH + 9, uuid(77), release()).await;
     session.send(EPOCH - 1, release()).await;
     drop(session);
@@ -162,7 +162,7 @@ async fn another_leader_finds_the_executor_as_it_runs_and_older_or_misled_comman
 async fn a_follower_that_names_the_leader_is_followed_and_a_dead_coordinator_is_passed_over() {
     let mut leader = Coordinator::leader().await;
     let follower = Coordinator::start(leader.blobs(), Some(leader.address.clone())).await;
-    // Bound, so that nobody else is given the port meanwhile, and never listening.
+    // Bind without listening: the port stays reserved and refuses connections.
     let reserved = tokio::net::TcpSocket::new_v4().expect("a socket");
     reserved.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
     let dead = reserved.local_addr().expect("bound").to_string();
@@ -336,7 +336,7 @@ async fn a_program_that_hangs_before_its_execute_is_ended_by_a_cancel_and_does_n
             }
         }
     };
-    let failure = finalized.failure.expect("nobody removed anything");
+    let failure = finalized.failure.expect("the abort failed");
     assert_eq!(failure.kind(), pb::FailureKind::ExecutorLost);
     assert!(failure.message.contains("did not reach execute()"), "{}", failure.message);
 }

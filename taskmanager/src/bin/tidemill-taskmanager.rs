@@ -1,4 +1,4 @@
-//! The worker process: reads its configuration, binds its ports, and serves until it is told to stop.
+//! The task manager binary: reads the configuration, binds the ports and serves until SIGTERM or SIGINT.
 
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
@@ -17,10 +17,10 @@ struct Arguments {
     /// A TOML file of options.
     #[arg(long)]
     config: Option<PathBuf>,
-    /// One option, over the file's.
+    /// Set one option, overriding the file.
     #[arg(short = 'D', value_name = "KEY=VALUE")]
     overrides: Vec<String>,
-    /// Listen on other addresses than loopback although there is no authentication.
+    /// Allow listening on non-loopback addresses, although there is no authentication.
     #[arg(long)]
     insecure: bool,
 }
@@ -28,7 +28,7 @@ struct Arguments {
 fn main() -> anyhow::Result<()> {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
     let colours = io::stderr().is_terminal();
-    // What cannot be logged, to a terminal that is closed, must not end the process: its complaint would panic.
+    // Ignore logging errors, such as a closed terminal: reporting them would panic.
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).log_internal_errors(false);
     log.with_ansi(colours).init();
     let arguments = Arguments::parse();
@@ -37,7 +37,7 @@ fn main() -> anyhow::Result<()> {
         tidemill_model::mutant::activate(name.parse()?);
     }
     tidemill_failpoint::set_from_environment()?;
-    // The usual limit is meant for programs that call select().
+    // The default soft limit exists for programs that call select().
     if let Err(error) = rlimit::increase_nofile_limit(u64::MAX) {
         tracing::warn!(%error, "the limit of open files stays as it is");
     }
@@ -50,11 +50,11 @@ fn main() -> anyhow::Result<()> {
 async fn serve(configuration: &Configuration, exposure: Exposure) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
-    // Heard and ignored: a terminal that is closed and a rule of logrotate end no server.
+    // Ignore SIGHUP, so that a closed terminal or logrotate does not stop the server.
     drop(signal(SignalKind::hangup()).context("listen for SIGHUP")?);
     let task_manager = TaskManager::bind(configuration, exposure).await?;
     tracing::info!("configuration: {configuration}");
-    // Whoever started this process waits for the line.
+    // The parent process waits for this line.
     let mut stdout = io::stdout();
     writeln!(
         stdout,
@@ -85,7 +85,7 @@ fn configuration(arguments: &Arguments) -> anyhow::Result<Configuration> {
     Configuration::parse(Scope::TaskManager, pairs, &arguments.overrides).context("read configuration")
 }
 
-/// Tables within tables become dotted keys.
+/// Converts nested tables to dotted keys.
 fn flatten(prefix: &str, table: toml::Table, pairs: &mut Vec<(String, String)>) {
     for (key, value) in table {
         let key = if prefix.is_empty() { key } else { format!("{prefix}.{key}") };
@@ -110,7 +110,7 @@ fn text(value: toml::Value) -> String {
         toml::Value::Float(number) => number.to_string(),
         toml::Value::Boolean(truth) => truth.to_string(),
         toml::Value::Datetime(time) => time.to_string(),
-        // No option is a list of lists: refused by its type, with its key.
+        // No option takes nested values. The option's parser rejects this text and names the key.
         toml::Value::Array(values) => format!("{values:?}"),
         toml::Value::Table(table) => format!("{table:?}"),
     }

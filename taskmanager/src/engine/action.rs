@@ -1,4 +1,4 @@
-//! Everything that a task manager can do.
+//! Actions that the agent asks its runtime to perform.
 
 use std::sync::Arc;
 
@@ -9,77 +9,57 @@ use tidemill_model::protocol::{CollectedRecords, ExecutorCommand, TaskManagerMes
 use super::executor_lifecycle::{ExecutorId, GenerationId};
 use super::memory_limit::MemoryLimit;
 
-/// What the runtime needs to start one executor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExecutorStart {
-    /// Its number.
     pub executor: ExecutorId,
-    /// The job.
     pub spec: Arc<JobSpec>,
-    /// The attempt number of the job's tasks.
     pub attempt: AttemptNumber,
-    /// The share of this task manager's memory that the job's slots are worth, in bytes.
+    /// Managed memory of the executor's slots.
     pub memory_bytes: u64,
-    /// What it may use; none: whatever there is.
+    /// `None`: unlimited.
     pub memory_limit: Option<MemoryLimit>,
-    /// The cluster, as the leader named it.
     pub cluster: ClusterId,
 }
 
-/// Everything that the runtime can be asked to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Put an artifact into the cache, and say when it is there.
+    /// Fetch an artifact into the cache. Answered by `ArtifactReady` or `ArtifactFailed`.
     FetchArtifact {
-        /// Which.
         artifact: BlobId,
     },
-    /// Start a process.
     StartExecutor(ExecutorStart),
-    /// Tell an executor.
     SendToExecutor {
-        /// Which.
         executor: ExecutorId,
-        /// What.
         command: ExecutorCommand,
     },
-    /// End an executor's process group, with SIGKILL.
+    /// Send SIGKILL to the executor's process group.
     KillExecutor {
-        /// Which.
         executor: ExecutorId,
     },
-    /// Tell the leader.
     SendToCoordinator(TaskManagerMessage),
-    /// Store what an attempt gathered as blobs, and say when that is done.
+    /// Store an attempt's `collect()` results as blobs. Answered by `CollectedStored` or `CollectedRefused`.
     StoreCollected {
-        /// Which attempt.
         attempt: ExecutionAttemptId,
-        /// What it gathered.
         collected: Vec<CollectedRecords>,
     },
-    /// Remove one generation's folder: its process is gone, the job goes on.
+    /// Remove a generation's directory. Its process has exited, but the job continues.
     RemoveGenerationFiles {
-        /// Which.
         generation: GenerationId,
     },
-    /// Nobody waits for these blobs any more.
+    /// Cancel a pending `StoreCollected`.
     AbandonCollected {
-        /// Whose.
         attempt: ExecutionAttemptId,
     },
-    /// Remove a job's folder: none of its processes is left.
+    /// Remove a job's directory. All of its processes have exited.
     RemoveJobFiles {
-        /// Which job.
         job: JobId,
     },
-    /// Leave this leader and look for another.
+    /// Close the session and look for another leader.
     DropSession {
-        /// Why.
         reason: String,
     },
-    /// A command was refused: log it.
+    /// Log a refused command.
     Refuse {
-        /// Why.
         reason: String,
     },
 }

@@ -1,4 +1,4 @@
-//! Actions as one line each: the plan as it is logged and tested.
+//! One-line formatting of actions, for logs and tests.
 
 use std::fmt;
 

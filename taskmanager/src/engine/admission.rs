@@ -1,36 +1,32 @@
-//! Which data connections belong to which executor.
+//! Routes incoming data connections to executors.
 
 use tidemill_model::id::{AttemptNumber, ClusterId, JobId, TaskManagerId};
 
 use super::agent::Agent;
 use super::executor_lifecycle::ExecutorId;
 
-/// A data connection's claim.
+/// Identity that the connecting executor presents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Handshake {
-    /// The cluster that the dialler belongs to.
     pub cluster: ClusterId,
-    /// The job.
     pub job: JobId,
-    /// The attempt number of the dialler's tasks.
     pub attempt: AttemptNumber,
-    /// The incarnation that it means to reach.
+    /// Target incarnation.
     pub to: TaskManagerId,
 }
 
-/// What becomes of a data connection.
+/// Decision on an incoming data connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Admission {
-    /// It belongs to this executor.
     Accepted(ExecutorId),
-    /// The executor is not there yet: dial again.
+    /// The executor is not ready. The peer should retry.
     NotYet,
-    /// It belongs to nothing here and never will.
+    /// Permanent refusal, with the reason.
     Refused(String),
 }
 
 impl Agent {
-    /// Judges a data connection.
+    /// Finds the executor for a data connection.
     #[must_use]
     pub fn admit(&self, handshake: &Handshake) -> Admission {
         if handshake.to != self.settings.task_manager {
@@ -48,7 +44,7 @@ impl Agent {
         let job = handshake.job;
         let number = handshake.attempt;
         match hosted.generations.get(&number) {
-            // `no-zombie`: only the executor of the same attempt number is ever reached.
+            // `no-zombie`: a connection only reaches the executor with the same attempt number.
             Some(generation) => generation.phase.ready().map_or(Admission::NotYet, Admission::Accepted),
             None if hosted.has_retired(number) => {
                 Admission::Refused(format!("attempt {number} of job {job} was superseded and has ended here"))

@@ -1,4 +1,4 @@
-//! The agent: which jobs this task manager hosts, and what follows from each event.
+//! The agent's state machine: hosted jobs and event handling.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,42 +17,38 @@ use super::generation::Generation;
 use super::hosted_job::HostedJob;
 use super::outbox::Outbox;
 
-/// What an agent is told once.
 #[derive(Debug, Clone, Copy)]
 pub struct Settings {
-    /// This incarnation.
+    /// Id of this incarnation.
     pub task_manager: TaskManagerId,
-    /// What it offers.
     pub offer: SlotOffer,
-    /// The memory that executors may use for each of their slots; none: whatever there is.
+    /// Executor memory limit per slot; `None`: unlimited.
     pub slot_process_bytes: Option<u64>,
-    /// How long executors go on without any coordinator.
+    /// Time for which executors keep running without a leader.
     pub orphan_timeout: Duration,
-    /// How long an executor may take to stop an attempt, or to become ready for the removal of staged output.
+    /// Time limit for an executor to stop an attempt, or to become ready to remove staged output.
     pub cancellation_timeout: Duration,
-    /// How much executables that are kept for later jobs may fill of the disk.
+    /// Disk budget for cached artifacts.
     pub artifact_cache_bytes: u64,
 }
 
 /// One hosted generation, for metrics and heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GenerationOverview {
-    /// Which.
     pub generation: GenerationId,
-    /// How far its executor has counted.
     pub progress: Progress,
-    /// Its executor's process, when there is one.
+    /// `None`: no executor process is running.
     pub process_id: Option<u32>,
 }
 
-/// Whether a leader is there.
+/// State of the connection to the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Contact {
     Connected,
     Lost { since: Instant },
 }
 
-/// Everything that a task manager decides.
+/// The task manager's decision logic.
 #[derive(Debug)]
 pub struct Agent {
     pub(super) settings: Settings,
@@ -60,18 +56,17 @@ pub struct Agent {
     pub(super) cluster: Option<ClusterId>,
     contact: Contact,
     pub(super) jobs: BTreeMap<JobId, HostedJob>,
-    /// Executors that were killed and whose exit has not been seen.
+    /// Killed executors whose exit has not been observed yet.
     pub(super) dying: BTreeMap<ExecutorId, GenerationId>,
-    /// Jobs whose files go when the last of their executors has exited.
+    /// Jobs whose files are removed once their last executor exits.
     pub(super) released: BTreeSet<JobId>,
-    /// Generations of jobs that go on, whose files go likewise.
+    /// Retired generations of hosted jobs. Their files are removed once their executors exit.
     pub(super) retired: BTreeSet<GenerationId>,
     pub(super) fetching: BTreeSet<BlobId>,
     pub(super) last_executor: u64,
 }
 
 impl Agent {
-    /// An agent that hosts nothing and knows no leader.
     #[must_use]
     pub fn new(settings: Settings, now: Instant) -> Self {
         Self {
@@ -88,25 +83,24 @@ impl Agent {
         }
     }
 
-    /// The highest epoch seen.
+    /// Returns the highest epoch seen.
     #[must_use]
     pub fn fence(&self) -> LeaderEpoch {
         self.fence.highest()
     }
 
-    /// The cluster, once a leader has named it.
+    /// Returns the cluster id, or `None` before the first welcome.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
         self.cluster
     }
 
-    /// Whether a leader is there.
     #[must_use]
     pub fn connected(&self) -> bool {
         self.contact == Contact::Connected
     }
 
-    /// The hosted generations, by job and attempt number.
+    /// Lists the hosted generations, ordered by job and attempt number.
     #[must_use]
     pub fn overview(&self) -> Vec<GenerationOverview> {
         let overview = |generation: &Generation| GenerationOverview {
@@ -117,25 +111,24 @@ impl Agent {
         self.generations().map(overview).collect()
     }
 
-    /// How many slots have attempts that have not ended.
+    /// Counts the slots with non-terminal attempts.
     #[must_use]
     pub fn slots_used(&self) -> usize {
         self.generations().flat_map(Generation::slots).collect::<BTreeSet<_>>().len()
     }
 
-    /// Whether no executor is left, not even a dying one.
+    /// Returns whether all executors have exited, including killed ones.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.dying.is_empty() && self.generations().all(|generation| generation.phase.executor().is_none())
     }
 
-    /// The complete truth of this incarnation.
+    /// Reports the complete state of this incarnation.
     #[must_use]
     pub fn report(&self) -> Report {
         self.report_of(|_| true)
     }
 
-    /// What is here of some jobs.
     pub(super) fn report_of(&self, wanted: impl Fn(JobId) -> bool) -> Report {
         let generations = || self.generations().filter(|generation| wanted(generation.name().job));
         let executor = |generation: &Generation| {
@@ -152,7 +145,7 @@ impl Agent {
         }
     }
 
-    /// The one door: changes the state and returns what to do, in order.
+    /// Handles an event and returns actions in execution order.
     #[must_use]
     pub fn step(&mut self, now: Instant, event: Event) -> Vec<Action> {
         let mut outbox = Outbox::new(self.connected());
@@ -165,7 +158,7 @@ impl Agent {
                     self.directed(now, command, &mut outbox);
                 }
             }
-            // A leader that was refused was no contact: losing it leaves the orphan timer where it is.
+            // Losing the session with a refused leader must not reset the orphan timer.
             Event::SessionLost if self.connected() => {
                 self.contact = Contact::Lost { since: now };
                 if mutant::active(Mutant::ResultDroppedAtFlap) {
@@ -199,22 +192,20 @@ impl Agent {
         outbox.into_actions()
     }
 
-    /// All generations, by job and attempt number.
+    /// Iterates in order of job and attempt number.
     pub(super) fn generations(&self) -> impl Iterator<Item = &Generation> {
         self.jobs.values().flat_map(|job| job.generations.values())
     }
 
-    /// A generation by its name.
     pub(super) fn generation(&mut self, name: GenerationId) -> Option<&mut Generation> {
         self.jobs.get_mut(&name.job)?.generations.get_mut(&name.attempt)
     }
 
-    /// The generation that an attempt belongs to.
     pub(super) fn generation_of(&mut self, id: &ExecutionAttemptId) -> Option<&mut Generation> {
         self.generation(GenerationId { job: id.job, attempt: id.attempt })
     }
 
-    /// The generation whose current executor this is; none for one that was given up.
+    /// Finds the generation that `executor` serves. Returns `None` once the executor is killed or has exited.
     pub(super) fn served_by(&mut self, executor: ExecutorId) -> Option<&mut Generation> {
         let mut generations = self.jobs.values_mut().flat_map(|job| job.generations.values_mut());
         generations.find(|generation| generation.phase.executor() == Some(executor))
@@ -248,7 +239,7 @@ impl Agent {
             );
             return outbox.push(Action::DropSession { reason });
         }
-        // Fence first, report second: what the report says must not be changed by an older leader any more.
+        // Raise the fence before reporting, so that an older leader cannot change the reported state.
         let mut raised = self.fence;
         if let FenceOutcome::Stale { fence } = raised.admit(epoch) {
             let reason = format!("the leader has epoch {epoch}, epoch {fence} has begun");

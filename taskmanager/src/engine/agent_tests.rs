@@ -1,4 +1,4 @@
-//! The agent, event by event, with the whole list of actions each time.
+//! Agent tests that check the full list of actions for each event.
 
 mod artifact_cache;
 mod cancellation;
@@ -93,7 +93,7 @@ fn deployment(attempt: u32, subtasks: &[u32]) -> JobDeployment {
     JobDeployment { job: JOB, schedule, start, restore: None }
 }
 
-/// An agent with a clock that a test moves by hand.
+/// An agent with a manual clock.
 struct Bench {
     agent: Agent,
     now: Instant,
@@ -113,7 +113,7 @@ impl Bench {
         Self { agent: Agent::new(settings, now), now }
     }
 
-    /// Registered at the leader of epoch 5.
+    /// Registers with the leader of epoch 5.
     fn registered() -> Self {
         let mut bench = Self::new();
         bench.step(Event::Welcomed { epoch: LeaderEpoch(5), task_manager: HERE, cluster: CLUSTER });

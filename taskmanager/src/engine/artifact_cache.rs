@@ -1,4 +1,4 @@
-//! Which executables in the artifact cache make room for others.
+//! Eviction policy of the artifact cache.
 
 use std::collections::BTreeSet;
 
@@ -8,20 +8,17 @@ use tidemill_model::time::Timestamp;
 use super::agent::Agent;
 use super::generation::Generation;
 
-/// One executable in the cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CachedArtifact {
-    /// Which.
     pub artifact: BlobId,
-    /// Its length.
     pub size_bytes: u64,
-    /// When a job last asked for it.
+    /// Time of the last request by a job.
     pub used: Timestamp,
 }
 
 impl Agent {
-    /// What has to go of the cached executables so that the others fit: those that were asked for longest ago, and
-    /// never one that a hosted job may start again or that is being fetched.
+    /// Selects the least recently used artifacts for eviction until the rest fit the budget. Skips artifacts of hosted
+    /// jobs and artifacts being fetched.
     #[must_use]
     pub fn surplus_artifacts(&self, mut cached: Vec<CachedArtifact>) -> Vec<BlobId> {
         let hosted = self.generations().filter_map(|generation: &Generation| generation.spec.artifact());

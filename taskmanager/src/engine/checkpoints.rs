@@ -1,4 +1,4 @@
-//! Checkpoints on their way through: what a leader wants of attempts here, and what they have acknowledged.
+//! Forwards checkpoint commands to executors and checkpoint reports to the leader.
 
 use tidemill_model::checkpoint::{CheckpointAction, CheckpointCommand, CheckpointOutcome, CheckpointReport};
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId};
@@ -10,13 +10,14 @@ use super::commands::by_generation;
 use super::generation::Generation;
 use super::outbox::Outbox;
 
-/// How many unconfirmed acknowledgements of one attempt are kept: more than a leader has checkpoints under way. One
-/// that is dropped costs a new leader that checkpoint and nothing else.
+/// Unconfirmed acknowledgements retained per attempt; more than a leader has pending checkpoints. Discarding an
+/// acknowledgement only costs a new leader that checkpoint.
 const UNCONFIRMED_LIMIT: usize = 16;
 
 impl Agent {
-    /// Passed on to the executors that run these attempts. A trigger that can never be answered is declined, so that the
-    /// leader need not wait; one that crosses an attempt's end is answered by that end, which is no failed checkpoint.
+    /// Forwards a command to the attempts' executors. Declines a trigger that cannot be answered, so that the leader
+    /// does not wait. A trigger that races with an attempt's termination is not declined: the terminal state answers
+    /// it.
     pub(super) fn checkpoint(&mut self, command: &CheckpointCommand, outbox: &mut Outbox) {
         for (name, attempts) in by_generation(&command.attempts) {
             let part = |attempts| CheckpointCommand { attempts, ..command.clone() };
@@ -25,7 +26,7 @@ impl Agent {
                 continue;
             };
             generation.confirm(command.action, command.checkpoint, &attempts);
-            // `no-zombie`: only what runs here under this very number is asked for a snapshot.
+            // `no-zombie`: only running attempts with this exact attempt number are triggered.
             let takes_part = |id: &ExecutionAttemptId| {
                 !matches!(command.action, CheckpointAction::Trigger(_)) || generation.runs(id)
             };
@@ -51,8 +52,8 @@ fn decline(command: &CheckpointCommand, reason: &str, outbox: &mut Outbox) {
 }
 
 impl Generation {
-    /// An executor says what became of a checkpoint at one of its attempts. An acknowledgement is kept until a leader
-    /// says what became of the checkpoint: a new one must learn of it.
+    /// Forwards an executor's checkpoint report. Retains an acknowledgement for the next leader until the checkpoint is
+    /// completed or aborted.
     pub(super) fn checkpoint_reported(&mut self, report: CheckpointReport, outbox: &mut Outbox) {
         let vertex = report.attempt.vertex;
         if report.attempt != self.id(vertex) {
@@ -68,7 +69,7 @@ impl Generation {
         outbox.tell(TaskManagerMessage::Checkpoint(report));
     }
 
-    /// A leader knows of these acknowledgements: it has completed or aborted that checkpoint, or a later one.
+    /// Discards acknowledgements up to `checkpoint` once the leader has completed or aborted it.
     fn confirm(&mut self, action: CheckpointAction, checkpoint: CheckpointId, attempts: &[ExecutionAttemptId]) {
         match action {
             CheckpointAction::Trigger(_) | CheckpointAction::Drain => {}
@@ -79,7 +80,7 @@ impl Generation {
         }
     }
 
-    /// The acknowledgements that a new leader has to know of.
+    /// Returns the acknowledgements to report to a new leader.
     pub(super) fn unconfirmed(&self) -> impl Iterator<Item = CheckpointReport> + '_ {
         self.acknowledged.iter().map(|(&(vertex, checkpoint), state)| CheckpointReport {
             attempt: self.id(vertex),

@@ -1,4 +1,4 @@
-//! What follows from a leader's commands.
+//! Handles the leader's commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use super::generation::FinalizationWish;
 use super::outbox::Outbox;
 
 impl Agent {
-    /// Does what a lawful leader wants.
+    /// Executes a command that passed the incarnation and epoch checks.
     pub(super) fn directed(&mut self, now: Instant, command: TaskManagerCommand, outbox: &mut Outbox) {
         match command {
             // The session handles these two.
@@ -33,7 +33,7 @@ impl Agent {
 
     fn deploy(&mut self, spec: JobSpec, deployment: JobDeployment, outbox: &mut Outbox) {
         if spec.artifact().is_none() {
-            // Said to the leader, which would wait for these attempts for ever.
+            // Report failures, or the leader would wait for these attempts forever.
             for &id in &deployment.start {
                 outbox.report(id, ExecutionState::Terminal(TerminalState::Failed(no_artifact(spec.id))));
             }
@@ -59,7 +59,7 @@ impl Agent {
         self.retire(name.job, outbox);
     }
 
-    /// The one attempt number of a deployment that fits this task manager.
+    /// Checks that all attempts are scheduled here under one attempt number, and returns that number.
     fn checked_number(&self, spec: &JobSpec, deployment: &JobDeployment) -> Result<AttemptNumber, String> {
         let first = deployment.start.first().ok_or("no attempt to start")?;
         for id in &deployment.start {
@@ -91,14 +91,14 @@ impl Agent {
         let deadline = now + self.settings.cancellation_timeout;
         for (name, attempts) in by_generation(attempts) {
             let Some(generation) = self.generation(name) else {
-                // Nothing of that name runs here, which is all that the leader wants to know.
+                // Unknown attempts are not running, so report them as cancelled.
                 for attempt in attempts {
                     outbox.report(attempt, ExecutionState::Terminal(TerminalState::Canceled));
                 }
                 continue;
             };
             generation.cancel(&attempts, deadline, outbox);
-            // An executor that is not ready hears nothing: the only way to stop it is to end it.
+            // An executor accepts no commands before it is ready, so it must be killed.
             if generation.phase.ready().is_none() && !generation.needs_executor() {
                 let executor = generation.phase.executor();
                 generation.phase = ExecutorPhase::Exited;
@@ -130,7 +130,7 @@ impl Agent {
             }
             number = attempts.values().max().copied().unwrap_or_default();
         }
-        // Any executor of the job can do it: the newest has the best chance to run still.
+        // Any executor of the job can finalize. The newest is the most likely to be running.
         let name = GenerationId { job, attempt: hosted.newest().unwrap_or(number) };
         let wish = hosted.generation(spec, name.attempt).finalize(finalization, outbox);
         self.released.remove(&job);

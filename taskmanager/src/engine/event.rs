@@ -1,4 +1,4 @@
-//! Everything that can happen to a task manager.
+//! Events that the runtime feeds to the agent.
 
 use std::fmt;
 
@@ -8,12 +8,9 @@ use tidemill_model::protocol::{AddressedCommand, ExecutorMessage};
 
 use super::executor_lifecycle::ExecutorId;
 
-/// How a process ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExitStatus {
-    /// By itself, with this code.
     Code(i32),
-    /// By a signal.
     Signal(i32),
 }
 
@@ -29,14 +26,12 @@ impl fmt::Display for ExitStatus {
     }
 }
 
-/// How an executor's process ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExecutorExit {
-    /// By itself or by a signal.
     pub status: ExitStatus,
-    /// The last lines that it wrote to its standard error.
+    /// Last lines of the executor's standard error.
     pub last_words: String,
-    /// The most memory that it was seen to use, counted as its limit counts it.
+    /// Highest observed memory use, measured in the same way as the limit.
     pub memory_peak_bytes: u64,
 }
 
@@ -60,75 +55,54 @@ fn signal_name(signal: i32) -> Option<&'static str> {
     })
 }
 
-/// Everything that can happen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// A leader has answered this incarnation's hello.
+    /// A leader answered this incarnation's `Hello`.
     Welcomed {
-        /// The leader's epoch.
         epoch: LeaderEpoch,
-        /// The incarnation that it speaks to.
+        /// Addressed incarnation.
         task_manager: TaskManagerId,
-        /// The leader's cluster.
         cluster: ClusterId,
     },
-    /// A leader wants something.
     Commanded(AddressedCommand),
-    /// The stream to the leader has ended.
     SessionLost,
-    /// An artifact lies in the cache.
+    /// The artifact is in the cache.
     ArtifactReady {
-        /// Which.
         artifact: BlobId,
     },
-    /// An artifact could not be had, or is none.
+    /// The artifact is unavailable or invalid.
     ArtifactFailed {
-        /// Which.
         artifact: BlobId,
-        /// Why.
         failure: Failure,
     },
-    /// An executor's process runs.
     ExecutorStarted {
-        /// Which.
         executor: ExecutorId,
-        /// Its process.
         process_id: u32,
     },
-    /// An executor's process could not be started.
     ExecutorStartFailed {
-        /// Which.
         executor: ExecutorId,
-        /// Why.
         failure: Failure,
     },
     ExecutorSent {
         executor: ExecutorId,
         message: ExecutorMessage,
     },
-    /// An executor's process has ended and its whole process group with it.
+    /// The executor and its whole process group have terminated.
     ExecutorExited {
-        /// Which.
         executor: ExecutorId,
-        /// How.
         exit: ExecutorExit,
     },
-    /// What an attempt gathered is stored as blobs.
+    /// An attempt's `collect()` results are stored as blobs.
     CollectedStored {
-        /// Which attempt.
         attempt: ExecutionAttemptId,
-        /// The blobs.
         parts: Vec<CollectedPart>,
     },
-    /// What an attempt gathered is not accepted, and never will be.
+    /// An attempt's `collect()` results were refused permanently.
     CollectedRefused {
-        /// Which attempt.
         attempt: ExecutionAttemptId,
-        /// Why not.
         failure: Failure,
     },
-    /// Some time has passed.
+    /// Periodic event for checking deadlines.
     Tick,
-    /// This agent is about to end.
     Shutdown,
 }

@@ -1,10 +1,10 @@
-//! The life of one executor process, from the decision to start it to its end.
+//! Ids and life cycle phases of executor processes.
 
 use std::fmt;
 
 use tidemill_model::id::{AttemptNumber, JobId};
 
-/// One executor process of this agent, numbered from 1 and never used twice.
+/// Id of an executor process within this agent. Ids start at 1 and are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ExecutorId(pub u64);
 
@@ -14,12 +14,10 @@ impl fmt::Display for ExecutorId {
     }
 }
 
-/// One attempt number of a job: what an executor process is started for.
+/// One attempt number of a job. Each generation has its own executor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GenerationId {
-    /// The job.
     pub job: JobId,
-    /// The number of all its attempts.
     pub attempt: AttemptNumber,
 }
 
@@ -29,36 +27,28 @@ impl fmt::Display for GenerationId {
     }
 }
 
-/// How far a job's executor is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExecutorPhase {
-    /// None yet, or the last one has exited.
+    /// No executor has been started, or the last executor has exited.
     Exited,
-    /// The artifact is on its way.
     WaitingForArtifact,
-    /// The runtime was told to start it.
+    /// `StartExecutor` has been issued.
     Starting {
-        /// Its number.
         executor: ExecutorId,
     },
-    /// The process runs and has not yet proved its graph.
+    /// The process is running but has not sent its graph fingerprint.
     WaitingReady {
-        /// Its number.
         executor: ExecutorId,
-        /// Its process.
         process_id: u32,
     },
-    /// It has built the submitted graph and takes commands.
+    /// The fingerprint matched, and the executor accepts commands.
     Ready {
-        /// Its number.
         executor: ExecutorId,
-        /// Its process.
         process_id: u32,
     },
 }
 
 impl ExecutorPhase {
-    /// The executor, unless there is none.
     #[must_use]
     pub fn executor(self) -> Option<ExecutorId> {
         match self {
@@ -69,7 +59,6 @@ impl ExecutorPhase {
         }
     }
 
-    /// The process, once there is one.
     #[must_use]
     pub fn process_id(self) -> Option<u32> {
         match self {
@@ -78,7 +67,7 @@ impl ExecutorPhase {
         }
     }
 
-    /// The executor, when it takes commands.
+    /// Returns the executor if it accepts commands.
     #[must_use]
     pub fn ready(self) -> Option<ExecutorId> {
         match self {

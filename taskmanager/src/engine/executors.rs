@@ -1,4 +1,4 @@
-//! How an agent starts executors, and what follows from their end.
+//! Starts and kills executors, and handles their messages and exits.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ impl Agent {
         }
     }
 
-    /// Ends whatever works for a generation that was taken out.
+    /// Cancels the uploads and kills the executor of a removed generation.
     pub(super) fn end(&mut self, generation: &Generation, outbox: &mut Outbox) {
         for attempt in generation.storing() {
             outbox.push(Action::AbandonCollected { attempt });
@@ -48,7 +48,7 @@ impl Agent {
         }
     }
 
-    /// Ends the generations of a job of which nothing is left to do, since a newer one is here.
+    /// Removes a job's settled generations, except the newest generation.
     pub(super) fn retire(&mut self, job: JobId, outbox: &mut Outbox) {
         let Some(hosted) = self.jobs.get_mut(&job) else { return };
         for generation in hosted.take_settled() {
@@ -63,7 +63,7 @@ impl Agent {
         self.dying.insert(executor, generation);
     }
 
-    /// Starts what a generation needs and does not have.
+    /// Begins starting an executor if the generation needs one and has none.
     pub(super) fn ensure_executor(&mut self, name: GenerationId, outbox: &mut Outbox) {
         let Some(generation) = self.generation(name) else { return };
         if generation.phase != ExecutorPhase::Exited || !generation.needs_executor() {
@@ -140,7 +140,7 @@ impl Agent {
         self.give_up(executor, &failure, outbox);
     }
 
-    /// Ends an executor that is of no use, with a reason of its own.
+    /// Kills an executor and reports `failure` instead of its exit status.
     pub(super) fn give_up(&mut self, executor: ExecutorId, failure: &Failure, outbox: &mut Outbox) {
         let Some(generation) = self.served_by(executor) else { return };
         let name = generation.name();
@@ -171,7 +171,7 @@ impl Agent {
         self.ended(executor, &failure, outbox);
     }
 
-    /// The process is gone, or never came.
+    /// Handles an executor that exited or failed to start.
     pub(super) fn ended(&mut self, executor: ExecutorId, failure: &Failure, outbox: &mut Outbox) {
         if let Some(generation) = self.served_by(executor) {
             generation.executor_gone(failure, outbox);
@@ -182,21 +182,21 @@ impl Agent {
         }
     }
 
-    /// Removes an ended generation's folder once none of its processes can write there.
+    /// Removes a retired generation's directory once none of its processes can write there.
     fn remove_files(&mut self, name: GenerationId, outbox: &mut Outbox) {
         if !self.dying.values().any(|&dying| dying == name) && self.retired.remove(&name) {
             outbox.push(Action::RemoveGenerationFiles { generation: name });
         }
     }
 
-    /// Removes a released job's folder once none of its processes can write there.
+    /// Removes a released job's directory once none of its processes can write there.
     pub(super) fn remove_job_files(&mut self, job: JobId, outbox: &mut Outbox) {
         if !self.dying.values().any(|dying| dying.job == job) && self.released.remove(&job) {
             outbox.push(Action::RemoveJobFiles { job });
         }
     }
 
-    /// Ends the executors that have not stopped an attempt, or are not ready to remove staged output, in time.
+    /// Kills executors that missed the deadline to stop an attempt, or to become ready to remove staged output.
     pub(super) fn end_overdue(&mut self, now: Instant, outbox: &mut Outbox) {
         let limit = self.settings.cancellation_timeout;
         let overdue = |generation: &Generation| {
@@ -215,7 +215,7 @@ impl Agent {
         }
     }
 
-    /// Ends every executor; the jobs stay, to be reported.
+    /// Kills all executors. Retains the jobs for later reports.
     pub(super) fn end_all(&mut self, reason: &str, outbox: &mut Outbox) {
         let failure = executor_lost(reason.to_owned());
         let names: Vec<GenerationId> = self.generations().map(Generation::name).collect();

@@ -1,28 +1,26 @@
-//! The highest leadership that this incarnation has obeyed.
+//! The epoch fence, which rejects commands from stale leaders.
 
 use tidemill_model::id::LeaderEpoch;
 use tidemill_model::mutant::{self, Mutant};
 
-/// What the fence says of an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FenceOutcome {
-    /// The highest seen so far, or higher: obey.
+    /// The epoch is at least the highest seen so far.
     Current,
-    /// A later leadership has been seen: refuse.
     Stale {
-        /// The highest that was seen.
+        /// Highest epoch seen.
         fence: LeaderEpoch,
     },
 }
 
-/// Promise `one-leader`: an epoch lower than the highest seen is refused, whoever sends it.
+/// Guarantee `one-leader`: refuses every epoch below the highest seen.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Fence {
     highest: LeaderEpoch,
 }
 
 impl Fence {
-    /// Raises the fence to `epoch`, or says that a later leadership was seen.
+    /// Raises the fence to `epoch`, unless `epoch` is stale.
     pub fn admit(&mut self, epoch: LeaderEpoch) -> FenceOutcome {
         if epoch < self.highest && !mutant::active(Mutant::LowerEpochAccepted) {
             return FenceOutcome::Stale { fence: self.highest };
@@ -31,7 +29,6 @@ impl Fence {
         FenceOutcome::Current
     }
 
-    /// The highest epoch seen.
     #[must_use]
     pub fn highest(&self) -> LeaderEpoch {
         self.highest

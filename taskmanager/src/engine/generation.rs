@@ -1,4 +1,4 @@
-//! A job's attempts of one number on this task manager, and their executor's phase.
+//! A generation: a job's local attempts with the same attempt number, and their executor.
 
 mod finalization;
 
@@ -22,23 +22,22 @@ use super::hosted_attempt::{AttemptState, HostedAttempt};
 use super::memory_limit::MemoryLimit;
 use super::outbox::Outbox;
 
-/// A generation with an executor, or in need of one.
 #[derive(Debug)]
 pub(crate) struct Generation {
     pub(crate) spec: Arc<JobSpec>,
     pub(crate) attempt: AttemptNumber,
     pub(crate) phase: ExecutorPhase,
     pub(crate) progress: Progress,
-    /// What its executor may use.
+    /// `None`: unlimited.
     pub(crate) memory_limit: Option<MemoryLimit>,
-    /// When an executor that is started only to remove staged output must be ready.
+    /// Readiness deadline for an executor that must remove staged output.
     ready_by: Instant,
-    /// Invariant: an attempt that is live implies a phase other than `Exited`.
+    /// Invariant: `phase` is not `Exited` while any attempt is live.
     attempts: BTreeMap<ExecutionVertexId, HostedAttempt>,
-    /// What to tell the executor when it is ready; `start` holds what it has not been told.
+    /// Deployment to send once the executor is ready; `start` lists the unsent attempts.
     deployment: Option<JobDeployment>,
     finalization: Option<HostedFinalization>,
-    /// Acknowledged checkpoints of which no leader has said what became of them.
+    /// Acknowledgements of checkpoints that no leader has completed or aborted yet.
     pub(super) acknowledged: BTreeMap<(ExecutionVertexId, CheckpointId), SubtaskState>,
 }
 
@@ -58,7 +57,6 @@ impl Generation {
         }
     }
 
-    /// What it is called.
     pub(crate) fn name(&self) -> GenerationId {
         GenerationId { job: self.job(), attempt: self.attempt }
     }
@@ -71,29 +69,28 @@ impl Generation {
         ExecutionAttemptId { job: self.job(), vertex, attempt: self.attempt }
     }
 
-    /// Whether anything here waits for an executor.
     pub(crate) fn needs_executor(&self) -> bool {
         let unfinished = matches!(self.finalization, Some(HostedFinalization::Wanted(_) | HostedFinalization::Sent(_)));
         unfinished || self.attempts.values().any(HostedAttempt::is_live)
     }
 
-    /// Whether nothing of it will ever be asked for again, once a newer generation can finalize the job.
+    /// Returns whether this generation can be removed once a newer generation exists to finalize the job.
     pub(crate) fn is_settled(&self) -> bool {
         let settled = |attempt: &HostedAttempt| attempt.state == AttemptState::Acknowledged;
         self.finalization.is_none() && self.attempts.values().all(settled)
     }
 
-    /// Whether an attempt is of this generation and has not ended.
+    /// Returns whether `id` is a live attempt of this generation.
     pub(super) fn runs(&self, id: &ExecutionAttemptId) -> bool {
         *id == self.id(id.vertex) && self.attempts.get(&id.vertex).is_some_and(HostedAttempt::is_live)
     }
 
-    /// The slots whose attempts have not ended.
+    /// Returns the slots with live attempts.
     pub(crate) fn slots(&self) -> BTreeSet<u32> {
         self.attempts.values().filter(|attempt| attempt.is_live()).map(|attempt| attempt.slot).collect()
     }
 
-    /// The attempts whose gathered records are being stored.
+    /// Returns the attempts whose collected records are being stored.
     pub(crate) fn storing(&self) -> Vec<ExecutionAttemptId> {
         let storing = |(&vertex, attempt): (&ExecutionVertexId, &HostedAttempt)| match attempt.state {
             AttemptState::Storing { .. } => Some(self.id(vertex)),
@@ -105,14 +102,14 @@ impl Generation {
         self.attempts.iter().filter_map(storing).collect()
     }
 
-    /// Every attempt that a leader has to know of.
+    /// Reports all attempts except acknowledged ones.
     pub(crate) fn attempt_reports(&self) -> impl Iterator<Item = AttemptReport> + '_ {
         self.attempts.iter().filter_map(|(&vertex, attempt)| {
             attempt.reported().map(|state| AttemptReport { attempt: self.id(vertex), state })
         })
     }
 
-    /// Takes in attempts to start; one that is known is only reported again.
+    /// Adds new attempts. Known attempts are only reported again.
     pub(crate) fn deploy(&mut self, deployment: JobDeployment, outbox: &mut Outbox) {
         let mut fresh = Vec::new();
         for &id in &deployment.start {
@@ -140,7 +137,7 @@ impl Generation {
         self.flush(outbox);
     }
 
-    /// Tells a ready executor what has waited for it.
+    /// Sends the pending deployment and finalization if the executor is ready.
     fn flush(&mut self, outbox: &mut Outbox) {
         let Some(executor) = self.phase.ready() else { return };
         if let Some(mut deployment) = self.deployment.take() {
@@ -157,13 +154,13 @@ impl Generation {
         }
     }
 
-    /// The executor has proved its graph.
+    /// Marks the executor as ready after its fingerprint matched.
     pub(crate) fn ready(&mut self, executor: ExecutorId, process_id: u32, outbox: &mut Outbox) {
         self.phase = ExecutorPhase::Ready { executor, process_id };
         self.flush(outbox);
     }
 
-    /// Stops these attempts, through the executor when it takes commands.
+    /// Cancels attempts: through the executor if it is ready, otherwise immediately.
     pub(crate) fn cancel(&mut self, attempts: &[ExecutionAttemptId], deadline: Instant, outbox: &mut Outbox) {
         let ready = self.phase.ready();
         let mut told = Vec::new();
@@ -182,7 +179,7 @@ impl Generation {
                     outbox.push(Action::AbandonCollected { attempt: id });
                     attempt.state = AttemptState::Ended(TerminalState::Canceled);
                 }
-                // A repeated cancel keeps the first deadline: it must not put off the end for ever.
+                // Keep the first deadline, or repeated cancellations could postpone it forever.
                 AttemptState::Canceling { .. } => told.push(id),
                 AttemptState::Ended(_) | AttemptState::Acknowledged => {}
             }
@@ -195,7 +192,6 @@ impl Generation {
         }
     }
 
-    /// Whether an attempt has not stopped although its time is up.
     pub(crate) fn cancellation_overdue(&self, now: Instant) -> bool {
         self.attempts.values().any(|attempt| match attempt.state {
             AttemptState::Canceling { deadline } => deadline <= now,
@@ -206,21 +202,20 @@ impl Generation {
         })
     }
 
-    /// An executor is being started.
     pub(crate) fn starting(&mut self, executor: ExecutorId, ready_by: Instant) {
         self.phase = ExecutorPhase::Starting { executor };
         self.ready_by = ready_by;
     }
 
-    /// Whether the removal of staged output still waits for its executor although the time is up.
+    /// Returns whether an abort is still waiting for its executor after `ready_by`.
     ///
-    /// A program that hangs before its `execute` would otherwise keep a job that was cancelled from ever ending.
+    /// Without this deadline, a program that hangs before `execute` would block the job's cancellation forever.
     pub(crate) fn removal_overdue(&self, now: Instant) -> bool {
         let waits = matches!(self.finalization, Some(HostedFinalization::Wanted(Finalization::Abort { .. })));
         waits && self.phase.executor().is_some() && self.ready_by <= now
     }
 
-    /// Forgets a terminal state that is applied.
+    /// Discards a terminal state that the leader has replicated.
     pub(crate) fn acknowledge(&mut self, id: &ExecutionAttemptId) {
         if let Some(attempt) = self.attempts.get_mut(&id.vertex)
             && matches!(attempt.state, AttemptState::Ended(_))
@@ -229,14 +224,14 @@ impl Generation {
         }
     }
 
-    /// Forgets every end, acknowledged or not: what only a mutant does.
+    /// Discards unacknowledged terminal states. Only a mutant calls this.
     pub(crate) fn forget_ended(&mut self) {
         for attempt in self.attempts.values_mut().filter(|attempt| matches!(attempt.state, AttemptState::Ended(_))) {
             attempt.state = AttemptState::Acknowledged;
         }
     }
 
-    /// The executor says how an attempt stands.
+    /// Applies a state change that the executor reported.
     pub(crate) fn attempt_changed(
         &mut self,
         report: AttemptReport,
@@ -267,7 +262,7 @@ impl Generation {
                 }
                 attempt.state = new;
             }
-            // These are this agent's and the leader's to say, not an executor's.
+            // Only the agent and the leader set these states.
             ExecutionState::Created
             | ExecutionState::Scheduled
             | ExecutionState::Deploying
@@ -283,7 +278,7 @@ impl Generation {
         outbox.push(Action::StoreCollected { attempt, collected });
     }
 
-    /// What an attempt gathered is stored: now it is finished for the leader too.
+    /// Reports an attempt as finished once its collected records are stored.
     pub(crate) fn collected_stored(&mut self, id: ExecutionAttemptId, parts: Vec<CollectedPart>, outbox: &mut Outbox) {
         let Some(attempt) = self.attempts.get_mut(&id.vertex) else { return };
         if let AttemptState::Storing { accumulators, state } = &mut attempt.state {
@@ -295,7 +290,7 @@ impl Generation {
         }
     }
 
-    /// What an attempt gathered will never be stored: it has failed after all.
+    /// Fails an attempt whose collected records were refused.
     pub(crate) fn collected_refused(&mut self, id: ExecutionAttemptId, failure: Failure, outbox: &mut Outbox) {
         let Some(attempt) = self.attempts.get_mut(&id.vertex) else { return };
         if matches!(attempt.state, AttemptState::Storing { .. }) {
@@ -305,7 +300,8 @@ impl Generation {
         }
     }
 
-    /// The executor is gone or will never come: what needed it has failed, and what was to stop has stopped.
+    /// Handles the loss of the executor. Cancelling attempts become cancelled; other live attempts and a pending
+    /// finalization fail.
     pub(crate) fn executor_gone(&mut self, failure: &Failure, outbox: &mut Outbox) {
         self.phase = ExecutorPhase::Exited;
         self.deployment = None;

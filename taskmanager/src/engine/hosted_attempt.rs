@@ -1,25 +1,23 @@
-//! One attempt as this task manager hosts it.
+//! Local state of one execution attempt.
 
 use tidemill_model::checkpoint::SubtaskState;
 use tidemill_model::execution::{Accumulators, ExecutionState, TerminalState};
 use tidemill_model::time::Instant;
 
-/// How an attempt stands here.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum AttemptState {
     /// Deploying, initializing or running.
     Live(ExecutionState),
-    /// Told to stop; killed with its executor when it has not by `deadline`.
+    /// The executor is killed unless the attempt stops by `deadline`.
     Canceling { deadline: Instant },
-    /// Finished, but what it gathered is not yet stored: the leader still sees it running.
+    /// Finished, but reported as running until the collected records are stored.
     Storing { accumulators: Accumulators, state: SubtaskState },
-    /// Ended, and kept until a leader has acknowledged it.
+    /// Terminal state, retained until a leader acknowledges it.
     Ended(TerminalState),
-    /// Ended and acknowledged: kept only so that a repeated deployment does not run it again.
+    /// Tombstone that keeps a repeated deployment from running the attempt again.
     Acknowledged,
 }
 
-/// An attempt, and the slot that it has.
 #[derive(Debug)]
 pub(crate) struct HostedAttempt {
     pub(crate) slot: u32,
@@ -27,7 +25,7 @@ pub(crate) struct HostedAttempt {
 }
 
 impl HostedAttempt {
-    /// What a report says of it; nothing once it was acknowledged.
+    /// Returns the state to report, or `None` after the acknowledgement.
     pub(crate) fn reported(&self) -> Option<ExecutionState> {
         match &self.state {
             AttemptState::Live(state) => Some(state.clone()),
@@ -38,7 +36,7 @@ impl HostedAttempt {
         }
     }
 
-    /// Whether it needs its executor.
+    /// Returns whether the attempt still needs its executor.
     pub(crate) fn is_live(&self) -> bool {
         match self.state {
             AttemptState::Live(_) | AttemptState::Canceling { .. } => true,

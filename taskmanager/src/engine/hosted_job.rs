@@ -1,4 +1,4 @@
-//! One job as this task manager hosts it: its generations, and which attempts were here before.
+//! Local state of one job: its generations and previously deployed attempt numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,50 +8,48 @@ use tidemill_model::job::JobSpec;
 
 use super::generation::Generation;
 
-/// How many ended generations are remembered, to refuse their data connections at once; those of older ones are told
-/// to dial again, in vain.
+/// Number of retired generations whose data connections are refused immediately. Connections for older generations get
+/// `NotYet` and retry without success.
 const REMEMBERED_GENERATIONS: usize = 64;
 
-/// A job's generations: attempt numbers that live at once, since a failover replaces one region's attempts only.
+/// A job's generations. Several can coexist, because a failover replaces only one region's attempts.
 #[derive(Debug, Default)]
 pub(crate) struct HostedJob {
-    /// Each with an executor process of its own.
     pub(crate) generations: BTreeMap<AttemptNumber, Generation>,
-    /// Promise `no-zombie`: the highest number deployed here of each sub-task, kept until the job is released.
+    /// Guarantee `no-zombie`: each sub-task's highest attempt number deployed here, retained until the job is released.
     known: BTreeMap<ExecutionVertexId, AttemptNumber>,
-    /// Generations that were ended, the newest of them.
+    /// The newest retired generations.
     retired: BTreeSet<AttemptNumber>,
 }
 
 impl HostedJob {
-    /// The generation of this number, made if need be.
+    /// Gets or creates a generation.
     pub(crate) fn generation(&mut self, spec: JobSpec, number: AttemptNumber) -> &mut Generation {
         self.retired.remove(&number);
         self.generations.entry(number).or_insert_with(|| Generation::new(Arc::new(spec), number))
     }
 
-    /// The newest number with anything here.
     pub(crate) fn newest(&self) -> Option<AttemptNumber> {
         self.generations.keys().next_back().copied()
     }
 
-    /// The number that stands against publishing what this attempt staged: a higher one of the same sub-task.
+    /// Returns a higher attempt number of the same sub-task, which forbids committing this attempt's output.
     pub(crate) fn higher(&self, vertex: ExecutionVertexId, number: AttemptNumber) -> Option<AttemptNumber> {
         self.known.get(&vertex).copied().filter(|&known| known > number)
     }
 
-    /// The number that stands against running this attempt: a higher one, or its own when its generation was ended.
+    /// Returns the attempt number that forbids running this attempt: a higher number, or `number` if it is retired.
     pub(crate) fn superseded(&self, vertex: ExecutionVertexId, number: AttemptNumber) -> Option<AttemptNumber> {
         let ended = self.known.get(&vertex) == Some(&number) && !self.generations.contains_key(&number);
         self.higher(vertex, number).or(ended.then_some(number))
     }
 
-    /// Remembers that these were deployed.
+    /// Records the attempts as deployed.
     pub(crate) fn know(&mut self, attempts: &[ExecutionAttemptId]) {
         self.known.extend(attempts.iter().map(|id| (id.vertex, id.attempt)));
     }
 
-    /// Takes out the generations of which nothing is left to do, all but the newest: that one may have to finalize.
+    /// Removes and returns settled generations. Retains the newest generation, which may have to finalize the job.
     pub(crate) fn take_settled(&mut self) -> Vec<Generation> {
         let newest = self.newest();
         let settled: Vec<AttemptNumber> = self
@@ -67,7 +65,6 @@ impl HostedJob {
         settled.iter().filter_map(|number| self.generations.remove(number)).collect()
     }
 
-    /// Whether a generation was ended here.
     pub(crate) fn has_retired(&self, number: AttemptNumber) -> bool {
         self.retired.contains(&number)
     }

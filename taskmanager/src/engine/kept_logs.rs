@@ -1,38 +1,35 @@
-//! Which logs of jobs go, so that the others may stay.
+//! Retention policy for job logs.
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::executor_lifecycle::GenerationId;
 
-/// What a generation's logs count for at least, in bytes: tens of thousands of tiny ones would fill no disk, but make each
-/// look at the folder slow.
+/// Minimum accounted size of a generation's logs, in bytes. Bounds the number of tiny logs, which slow down directory
+/// scans.
 const SIZE_MIN: u64 = 64 << 10;
 
-/// What the processes of one generation wrote.
+/// Log files of one generation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeptLogs {
-    /// Whose.
     pub generation: GenerationId,
-    /// How much it is.
     pub size_bytes: u64,
-    /// How long ago it was written last.
+    /// Time since the last write.
     pub age: Duration,
-    /// Whether more may come.
+    /// Whether a process may still write to the logs.
     pub open: bool,
 }
 
-/// How much may stay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogLimits {
-    /// All logs together.
+    /// Total size of all logs.
     pub size_bytes: u64,
-    /// How long those of ended processes stay.
+    /// Retention time for closed logs.
     pub age: Duration,
 }
 
 impl LogLimits {
-    /// What has to go: the logs of ended processes that are too old, and the oldest of them until the others fit.
+    /// Selects closed logs to delete: expired logs first, then the oldest until the rest fit.
     #[must_use]
     pub fn surplus(&self, mut kept: Vec<KeptLogs>) -> Vec<GenerationId> {
         let size = |logs: &KeptLogs| logs.size_bytes.max(SIZE_MIN);

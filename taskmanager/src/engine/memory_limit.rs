@@ -1,4 +1,4 @@
-//! How much memory an executor may use, and whether that is what it died of.
+//! Executor memory limits and the diagnosis of out-of-memory exits.
 
 use std::fmt;
 
@@ -6,31 +6,29 @@ use tidemill_model::config::{EXECUTOR_MEMORY_LIMIT, TASKMANAGER_MEMORY_PROCESS_S
 
 const MEBIBYTE: u64 = 1 << 20;
 
-/// What Rust programs write when an allocation fails, before they abort.
+/// Message that a Rust program prints before it aborts on a failed allocation.
 const FAILED_ALLOCATION: &str = "memory allocation of";
 
-/// Which setting a limit comes from: the one to change.
+/// The setting that determines a limit, named in error messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LimitSource {
-    /// The job's own.
     Job,
-    /// The task manager's, divided among its slots.
+    /// The task manager's process size, divided among its slots.
     TaskManager,
 }
 
-/// The most memory that one executor may use.
+/// Memory limit of one executor.
 ///
-/// Promise `job-isolation`: a job that allocates without bound is ended by its own limit, before the machine is short.
+/// Guarantee `job-isolation`: a job with unbounded allocation hits this limit before the machine runs out of memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryLimit {
     /// Private, writable memory: heap and stacks, in bytes.
     pub bytes: u64,
-    /// Where it comes from.
     pub source: LimitSource,
 }
 
 impl MemoryLimit {
-    /// The lower one of what the job wants and of what its slots are worth here.
+    /// Returns the lower of both limits, or `None` if neither is set.
     #[must_use]
     pub fn lowest(job: Option<u64>, slots_share: Option<u64>) -> Option<Self> {
         let job = job.map(|bytes| Self { bytes, source: LimitSource::Job });
@@ -38,7 +36,7 @@ impl MemoryLimit {
         job.into_iter().chain(share).min_by_key(|limit| limit.bytes)
     }
 
-    /// What to say of an executor that died, if it seems to have died of this.
+    /// Returns an explanation if this limit probably caused the executor's exit.
     #[must_use]
     pub fn blame(&self, peak_bytes: u64, last_words: &str) -> Option<String> {
         let near = peak_bytes >= self.bytes - self.bytes / 10;

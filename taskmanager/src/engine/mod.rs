@@ -1,6 +1,6 @@
-//! What a task manager decides: events and the time go in, actions come out.
+//! The task manager's decision logic: takes events and the time, and returns actions.
 //!
-//! Architecture invariant: pure. No clock, socket, file, thread or hash order, and nothing of the wire format.
+//! Architecture invariant: this module is pure. It uses no clock, socket, file, thread, hash order or wire type.
 
 mod action;
 mod action_text;

@@ -6,7 +6,7 @@ use tidemill_model::protocol::TaskManagerMessage;
 
 use super::action::Action;
 
-/// Collects actions; what is meant for a leader is left out while there is none, since the next report says it all.
+/// Collects actions. Discards messages to the leader while disconnected, because the next report has the full state.
 #[derive(Debug)]
 pub(crate) struct Outbox {
     connected: bool,

@@ -1,13 +1,13 @@
-//! What is said while no leader is found: one line, when that is no election any more.
+//! Warns once when no leader is found for longer than an election takes.
 
 use std::time::Duration;
 
 use tidemill_model::time::Instant;
 
-/// An election takes less than a second: what is over by then needs no words.
+/// Delay before the warning. A normal election takes less than a second.
 const TOLD_AFTER: Duration = Duration::from_secs(3);
 
-/// A time without a leader.
+/// A period without a leader.
 #[derive(Debug)]
 pub(crate) struct Absence {
     since: Instant,
@@ -15,13 +15,11 @@ pub(crate) struct Absence {
 }
 
 impl Absence {
-    /// It begins now.
     pub(crate) fn new(now: Instant) -> Self {
         Self { since: now, told: false }
     }
 
-    /// The line that is due, after a search without success; `orphan_timeout` is how long tasks go on that run here, if any
-    /// do.
+    /// Returns the warning after a failed search, if it is due. `orphan_timeout` is `None` when no tasks run here.
     pub(crate) fn line(
         &mut self,
         now: Instant,

@@ -1,4 +1,4 @@
-//! The one loop around the agent's engine: events in, actions carried out, in order.
+//! The agent's event loop: feeds events to the engine and performs its actions in order.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -26,13 +26,13 @@ use super::witness::Witness;
 use super::{clock, collected};
 use crate::engine::{Action, Admission, Agent, Event, ExecutorId, GenerationId, GenerationOverview, Handshake};
 
-/// How often the engine looks at its timers, which are all longer than seconds.
+/// Interval between deadline checks. The engine's time-outs are seconds or longer.
 const TICK: Duration = Duration::from_millis(100);
 
-/// How long a killed process may take to go before this one goes without it.
+/// Maximum wait for killed executors during shutdown.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(5);
 
-/// What the rest of the process may know of the agent.
+/// Snapshot of the agent's state for other tasks of this process.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Status {
     pub(crate) fence: LeaderEpoch,
@@ -43,7 +43,7 @@ pub(crate) struct Status {
 }
 
 impl Status {
-    /// How far each job has come in all its executors here.
+    /// Sums each job's progress over its local executors.
     pub(crate) fn progress(&self) -> BTreeMap<JobId, Progress> {
         let mut jobs: BTreeMap<JobId, Progress> = BTreeMap::new();
         for overview in &self.generations {
@@ -61,18 +61,17 @@ pub(crate) struct SessionHandle {
     pub(crate) _dropped: oneshot::Sender<()>,
 }
 
-/// What becomes of a data connection.
+/// Decision on an incoming data connection.
 pub(crate) enum Ruling {
-    /// Hand it to its executor through this.
+    /// Pass the connection to its executor through this channel.
     Pass(mpsc::Sender<Connection>),
     NotYet,
     Refused(String),
 }
 
-/// Everything that reaches the loop.
 pub(crate) enum Input {
     Event(Event),
-    /// `reported` is answered once the report is on its way, and dropped when the leader was refused.
+    /// `reported` fires once the report is queued, and is dropped if the agent refuses the leader.
     SessionOpened {
         handle: SessionHandle,
         event: Event,
@@ -84,7 +83,6 @@ pub(crate) enum Input {
     },
 }
 
-/// The engine and what its actions need.
 pub(crate) struct AgentLoop {
     agent: Agent,
     coordinators: Arc<Coordinators>,
@@ -101,7 +99,7 @@ pub(crate) struct AgentLoop {
     witness: Witness,
 }
 
-/// The inbox's two ends, and where the status, the counts and the events are shown.
+/// Both ends of the inbox, and the outputs for status, metrics and events.
 pub(crate) struct Channels {
     pub(crate) sender: mpsc::Sender<Input>,
     pub(crate) inbox: mpsc::Receiver<Input>,
@@ -140,7 +138,7 @@ impl AgentLoop {
         }
     }
 
-    /// Serves until `shutdown`, then ends every executor.
+    /// Serves until `shutdown`, then kills all executors.
     pub(crate) async fn run(mut self, shutdown: impl Future<Output = ()>) {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -175,12 +173,12 @@ impl AgentLoop {
                 self.session = Some(handle);
                 self.step(event);
                 if self.session.is_some() {
-                    // Nobody listens when the session has ended meanwhile, which an event of its own says.
+                    // Fails if the session has already ended; `SessionLost` reports that.
                     let _ended = reported.send(());
                 }
             }
             Input::Admit { handshake, reply } => {
-                // A dialler that has left needs no answer.
+                // The connection may already be closed.
                 let _left = reply.send(self.rule(&handshake));
             }
             Input::Event(event) => {
@@ -191,7 +189,7 @@ impl AgentLoop {
         }
     }
 
-    /// Lets go of what an event says has ended.
+    /// Releases the handle of an ended executor, upload or session.
     fn forget(&mut self, event: &Event) {
         if let Event::ExecutorExited { executor, .. } | Event::ExecutorStartFailed { executor, .. } = event {
             self.executors.remove(executor);
@@ -204,7 +202,7 @@ impl AgentLoop {
         }
     }
 
-    /// Counts what an event says has failed, and logs what this machine may be the reason for.
+    /// Counts failed attempts, and logs failures that may have a local cause.
     fn count(&self, event: &Event) {
         if let Event::ArtifactFailed { failure, .. } | Event::ExecutorStartFailed { failure, .. } = event {
             warn!("cannot run a job here: {failure}");
@@ -251,7 +249,7 @@ impl AgentLoop {
         });
     }
 
-    /// Carries an action out, or hands it to a task that does: nothing here waits.
+    /// Performs an action or spawns a task for it. Never waits.
     fn dispatch(&mut self, action: Action) {
         match action {
             Action::FetchArtifact { artifact } => {
@@ -306,7 +304,7 @@ impl AgentLoop {
         }
     }
 
-    /// Removes executables that no longer fit. Whoever wants one of them from now on finds it gone, and fetches it.
+    /// Evicts artifacts that exceed the cache budget. Later deployments fetch them again.
     fn make_room(&self) {
         let surplus = self.directory.cached_artifacts().map(|cached| self.agent.surplus_artifacts(cached));
         let surplus = surplus.inspect_err(|error| warn!("look for artifacts that are not needed: {error}"));

@@ -1,4 +1,4 @@
-//! The artifact cache: fetches executables from the coordinators, and lets nothing in that is not what it should be.
+//! The artifact cache: fetches executables from the coordinators and verifies them.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,17 +20,17 @@ use super::coordinators::Coordinators;
 use super::directory::Directory;
 use crate::engine::Event;
 
-/// How often all coordinators are asked while some of them answer that they do not have it: an accepted job's
-/// artifact is on a majority of them, so more rounds than a repair between them takes.
+/// Maximum rounds over all coordinators in which a copy is missing or damaged. An accepted job's artifact is on a
+/// majority, so the rounds only need to outlast a repair.
 const ROUNDS_WITHOUT_IT: u32 = 10;
 
 const BACKOFF_INITIAL: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// The part of an ELF header that says what it is for.
+/// Length of the ELF header up to and including the machine type.
 const ELF_HEADER_BYTES: usize = 20;
 
-/// Why one coordinator's copy is not in the cache.
+/// Failure to fetch an artifact from one coordinator.
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error("fetch artifact from {address}: {reason}")]
@@ -43,12 +43,11 @@ enum Error {
     Disk(#[from] io::Error),
 }
 
-/// The cache, and what is known of its files.
 #[derive(Debug)]
 pub(crate) struct Artifacts {
     coordinators: Arc<Coordinators>,
     directory: Arc<Directory>,
-    /// Hashed since this process started: a restart of a job need not wait for that again.
+    /// Artifacts verified since this process started. Job restarts skip hashing them.
     verified: Mutex<BTreeSet<BlobId>>,
 }
 
@@ -57,10 +56,11 @@ impl Artifacts {
         Self { coordinators, directory, verified: Mutex::default() }
     }
 
-    /// Puts the artifact into the cache, unless it is there already; the event that says how that went.
+    /// Fetches the artifact unless it is cached, and returns the outcome as an event.
     pub(crate) async fn fetch(self: Arc<Self>, artifact: BlobId) -> Event {
         let path = self.directory.artifact(artifact);
-        // One that is not here is new when it is; one that cannot be marked is only removed earlier than others.
+        // Errors are harmless: a missing file gets a new timestamp when fetched, and an unmarked file is only evicted
+        // earlier.
         let _absent = self.directory.note_used(artifact);
         let known = self.verified().contains(&artifact);
         if known && fs::try_exists(&path).await.unwrap_or(false) {
@@ -104,7 +104,7 @@ async fn cached_or_fetched(artifact: BlobId, coordinators: &Coordinators, direct
                     return Ok(());
                 }
                 Err(error @ Error::Disk(_)) => {
-                    // What there was room for is of no use, and others need the room.
+                    // Remove the partial download to free disk space.
                     let _absent = fs::remove_file(directory.incoming().join(artifact.to_string())).await;
                     return Err(error);
                 }
@@ -115,7 +115,7 @@ async fn cached_or_fetched(artifact: BlobId, coordinators: &Coordinators, direct
                 }
             }
         }
-        // While nobody answers, there is no one to report a failure to either: waiting costs nothing.
+        // Retry without limit while all coordinators are unreachable: a failure could not be reported anyway.
         if let Some(error) = answered {
             rounds += 1;
             if rounds == ROUNDS_WITHOUT_IT {
@@ -126,7 +126,7 @@ async fn cached_or_fetched(artifact: BlobId, coordinators: &Coordinators, direct
     }
 }
 
-/// Whether the whole, right file lies there: a disk may have damaged what an earlier incarnation left.
+/// Verifies the cached file's hash. A file from an earlier incarnation may be damaged.
 async fn is_cached(artifact: BlobId, path: &Path) -> bool {
     let hash = async {
         let mut file = File::open(path).await?;
@@ -160,9 +160,9 @@ async fn fetch_from(
     let mut client = coordinators.client(address).map_err(|error| unreachable(error.to_string()))?;
     let request = pb::BlobId::from(artifact);
     let mut chunks = client.get_blob(request).await.map_err(refused)?.into_inner();
-    // One fetch of an artifact runs at a time, so the name needs to be no more unique.
+    // The name is unique, because only one fetch per artifact runs at a time.
     let path = directory.incoming().join(artifact.to_string());
-    // A cleaner of temporary files may have taken the folders.
+    // A temporary file cleaner may have removed the directories.
     for folder in [directory.incoming(), directory.artifacts()] {
         fs::create_dir_all(folder).await?;
     }
@@ -177,17 +177,17 @@ async fn fetch_from(
         fs::remove_file(&path).await?;
         return Err(Error::WrongHash { address: address.to_owned(), actual });
     }
-    // An error of the last write, such as a full disk, comes with the next call only, and `sync_all` puts it aside.
+    // `flush` returns the last write's error, such as a full disk; `sync_all` does not.
     file.flush().await?;
     file.set_permissions(PermissionsExt::from_mode(0o755)).await?;
     file.sync_all().await?;
-    // Closed for writing before anyone may execute it.
+    // A file that is open for writing cannot be executed.
     drop(file.into_std().await);
     fs::rename(&path, directory.artifact(artifact)).await?;
     Ok(())
 }
 
-/// Refuses what this machine cannot execute, with the reason.
+/// Checks that this machine can execute the file.
 async fn check_executable(path: &Path) -> Result<(), String> {
     let read = async {
         let mut header = Vec::with_capacity(ELF_HEADER_BYTES);

@@ -1,9 +1,9 @@
-//! Randomised, growing pauses between tries.
+//! Exponential backoff with jitter.
 
 use std::time::Duration;
 
-/// Doubles from its first to its longest pause; each pause is random between half and all of that, so that many
-/// task managers do not return in step.
+/// A delay that doubles from `initial` to `max`. Each pause lasts a random 50 to 100% of the delay, so that task
+/// managers do not retry in lockstep.
 #[derive(Debug, Clone)]
 pub(crate) struct Backoff {
     initial: Duration,
@@ -16,12 +16,11 @@ impl Backoff {
         Self { initial, max, next: initial }
     }
 
-    /// Starts again at the first pause.
     pub(crate) fn reset(&mut self) {
         self.next = self.initial;
     }
 
-    /// Sleeps, and makes the next pause longer.
+    /// Sleeps and increases the next delay.
     pub(crate) async fn pause(&mut self) {
         let pause = self.next.mul_f64(0.5 + fastrand::f64() / 2.0);
         self.next = (self.next * 2).min(self.max);

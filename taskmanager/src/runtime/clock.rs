@@ -11,13 +11,13 @@ fn monotonic() -> std::time::Instant {
     std::time::Instant::now()
 }
 
-/// The time since this process first asked.
+/// Returns the time since the first call in this process.
 pub(crate) fn now() -> Instant {
     let origin = *ORIGIN;
     Instant::from_origin(monotonic().saturating_duration_since(origin))
 }
 
-/// The end of a wait that begins now, on the timers' own clock.
+/// Returns the time `wait` from now on Tokio's clock.
 pub(crate) fn deadline(wait: std::time::Duration) -> tokio::time::Instant {
     tokio::time::Instant::now() + wait
 }

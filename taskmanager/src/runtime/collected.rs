@@ -1,4 +1,4 @@
-//! Stores what `collect()` sub-tasks gathered as blobs at the leader, before the leader hears that they finished.
+//! Uploads `collect()` results as blobs before their attempt is reported as finished.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use super::backoff::Backoff;
 use super::coordinators::Coordinators;
 use crate::engine::Event;
 
-/// The size of the pieces in which a blob travels: far below any message limit.
+/// Upload chunk size, far below any message limit.
 const CHUNK_BYTES: usize = 256 << 10;
 
 const BACKOFF_INITIAL: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// Stores all parts, however long that takes, unless one is refused; aborted when nobody waits for them any more.
+/// Retries until all parts are stored or one is refused permanently. `AbandonCollected` aborts the upload.
 pub(crate) async fn store(
     attempt: ExecutionAttemptId,
     collected: Vec<CollectedRecords>,
@@ -43,17 +43,17 @@ pub(crate) async fn store(
 
 async fn hash(records: Bytes) -> BlobId {
     let digest = move || BlobId(Sha256::digest(&records).into());
-    tokio::task::spawn_blocking(digest).await.expect("hashing does not panic, and nobody aborts it")
+    tokio::task::spawn_blocking(digest).await.expect("hashing does not panic, and the task is never aborted")
 }
 
-/// Why a coordinator did not take a blob.
+/// A failed upload to one coordinator.
 enum Refusal {
-    /// Trying again cannot help.
+    /// Not retryable.
     Final(String),
     Passing(String),
 }
 
-/// The error is a refusal that trying again would not change.
+/// Uploads a blob with retries. Fails only on a permanent refusal.
 async fn put(blob: BlobId, records: &Bytes, coordinators: &Coordinators) -> Result<(), String> {
     let mut backoff = Backoff::new(BACKOFF_INITIAL, BACKOFF_MAX);
     loop {
@@ -80,7 +80,7 @@ async fn put_at(blob: BlobId, records: &Bytes, address: &str, coordinators: &Coo
     });
     let chunks = tokio_stream::once(first).chain(tokio_stream::iter(rest));
     client.put_blob(chunks).await.map(drop).map_err(|status| {
-        // Such as one that is larger than `blob.max-size`.
+        // User errors are permanent, for example a blob larger than `blob.max-size`.
         if convert::error_detail(&status).is_some_and(|detail| detail.kind() == pb::ErrorKind::User) {
             Refusal::Final(status.message().to_owned())
         } else {

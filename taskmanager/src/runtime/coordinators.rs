@@ -1,4 +1,4 @@
-//! The configured coordinators, who leads them as far as is known, and channels to each.
+//! The configured coordinators, their gRPC channels and the last known leader.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -9,10 +9,10 @@ use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::pb::task_manager_client::TaskManagerClient;
 use tonic::transport::{Channel, Endpoint};
 
-/// How long one connection attempt may take: machines that answer do so at once.
+/// Short, because a reachable host answers immediately.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Together they notice a half-open connection within 3 s.
+/// Interval and time-out together detect a half-open connection within 3 s.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -22,7 +22,6 @@ struct State {
     channels: BTreeMap<String, Channel>,
 }
 
-/// Whom to ask, the leader first.
 #[derive(Debug)]
 pub(crate) struct Coordinators {
     addresses: Vec<String>,
@@ -36,38 +35,37 @@ impl Coordinators {
         Self { addresses: configuration.get(&COORDINATOR_ADDRESSES), message_limit, state: Mutex::default() }
     }
 
-    /// Every configured address, in the order of the configuration.
+    /// Returns the addresses in configuration order.
     pub(crate) fn addresses(&self) -> &[String] {
         &self.addresses
     }
 
-    /// The leader, when one is known, then the others.
+    /// Returns all addresses, starting with the leader if it is known.
     pub(crate) fn leader_first(&self) -> Vec<String> {
         let leader = self.locked(|state| state.leader.clone());
         let others = self.addresses.iter().filter(|&address| Some(address) != leader.as_ref()).cloned();
         leader.iter().cloned().chain(others).collect()
     }
 
-    /// Remembers who leads.
     pub(crate) fn set_leader(&self, leader: Option<String>) {
         self.locked(|state| state.leader = leader);
     }
 
-    /// A connection of its own for a session, so that a silent one is not shared.
+    /// Opens a dedicated connection, so that a session never reuses an unresponsive connection.
     pub(crate) async fn session(&self, address: &str) -> Result<TaskManagerClient<Channel>, tonic::transport::Error> {
         let channel = endpoint(address)?.connect().await?;
         let client = TaskManagerClient::new(channel);
         Ok(client.max_decoding_message_size(self.message_limit).max_encoding_message_size(self.message_limit))
     }
 
-    /// For blobs; the connection is made when it is used and kept.
+    /// Returns a client for blob transfers. The connection is lazy and cached.
     pub(crate) fn client(&self, address: &str) -> Result<ClientClient<Channel>, tonic::transport::Error> {
         let known = self.locked(|state| state.channels.get(address).cloned());
         let channel = match known {
             Some(channel) => channel,
             None => {
                 let channel = endpoint(address)?.connect_lazy();
-                // Leaders may be named that are not configured, but a cluster has few.
+                // Redirects can add unconfigured addresses, but the cluster size bounds their number.
                 self.locked(|state| state.channels.insert(address.to_owned(), channel.clone()));
                 channel
             }

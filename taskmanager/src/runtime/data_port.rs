@@ -1,4 +1,4 @@
-//! The one data port: reads each connection's handshake, and hands the connection to its executor or refuses it.
+//! The data port: reads each connection's handshake, then passes the connection to its executor or refuses it.
 
 use std::io;
 use std::sync::Arc;
@@ -20,16 +20,15 @@ use super::metrics::{Metrics, RefusalReason};
 use super::spawn::{TaskKind, spawn};
 use crate::engine::Handshake;
 
-/// The version of the handshake and of what follows it on a data connection.
+/// Version of the handshake and the subsequent frames.
 const DATA_PROTOCOL_VERSION: u32 = 1;
 
-/// How many connections may be in their handshake: more than a cluster has task managers, each dials once a job.
+/// Maximum concurrent handshakes. Exceeds a cluster's number of task managers, each of which connects once per job.
 const PENDING_LIMIT: usize = 256;
 
-/// How long a dialler may take over its handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long to wait when the machine has no descriptors left for another connection.
+/// Pause after a failed `accept`, typically for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Accepts connections until the agent ends.
@@ -44,7 +43,7 @@ pub(crate) async fn run(listener: TcpListener, inbox: mpsc::Sender<Input>, metri
                 continue;
             }
         };
-        // Too many at once: this one is closed, and its dialler comes again.
+        // Close connections above the limit; the peer retries.
         let Ok(permit) = Arc::clone(&pending).try_acquire_owned() else { continue };
         let inbox = inbox.clone();
         let metrics = Arc::clone(&metrics);
@@ -61,7 +60,7 @@ pub(crate) async fn run(listener: TcpListener, inbox: mpsc::Sender<Input>, metri
     }
 }
 
-/// An error means that no handshake came, or the dialler left.
+/// Handles one connection. Fails if no valid handshake arrives or the peer disconnects.
 async fn receive(mut socket: TcpStream, inbox: &mpsc::Sender<Input>, metrics: &Metrics) -> io::Result<()> {
     let Some(handshake) = frame::read::<pb::DataHandshake>(&mut socket, frame::HANDSHAKE_LIMIT).await? else {
         return Ok(());
@@ -86,7 +85,7 @@ async fn receive(mut socket: TcpStream, inbox: &mpsc::Sender<Input>, metrics: &M
                 return last_words(socket, Answer::NotYet, "the executor is busy").await;
             };
             let socket = socket.into_std()?;
-            // An executor's threads expect a socket as `accept` makes it.
+            // Executor threads use blocking I/O.
             socket.set_nonblocking(false)?;
             place.send(Connection { handshake, socket });
             Ok(())
@@ -106,19 +105,18 @@ async fn rule(handshake: &pb::DataHandshake, inbox: &mpsc::Sender<Input>) -> Rul
     ruling.await.unwrap_or(Ruling::NotYet)
 }
 
-/// Answers, and ends the connection; a dialler that has left needs no answer.
+/// Sends the answer and closes the connection. A disconnected peer is not an error.
 async fn last_words(mut socket: TcpStream, answer: Answer, reason: &str) -> io::Result<()> {
     let message = pb::DataHandshakeAnswer { answer: answer.into(), reason: reason.to_owned() };
     if let Err(error) = socket.write_all(&frame::encode(&message)?).await {
         debug!("answer data connection: {error}");
         return Ok(());
     }
-    // It may have left by now.
+    // The peer may have disconnected.
     let _ = socket.shutdown().await;
     Ok(())
 }
 
-/// A data connection's claim.
 fn decode_handshake(handshake: &pb::DataHandshake) -> Result<Handshake, convert::Error> {
     Ok(Handshake {
         cluster: convert::cluster_id(&handshake.cluster_id, "DataHandshake.cluster_id")?,

@@ -11,36 +11,27 @@ use tidemill_model::time::Timestamp;
 
 use crate::engine::CachedArtifact;
 
-/// Why a directory cannot be used.
+/// Failure to open the task manager's directory.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Another process uses it.
+    /// Another process holds the lock.
     #[error(
         "lock task manager directory {path:?}: another process uses it; stop that one, or give this one another \
          directory with -D taskmanager.dir=..."
     )]
-    InUse {
-        /// The directory.
-        path: PathBuf,
-    },
-    /// It cannot be made or read.
+    InUse { path: PathBuf },
     #[error("prepare {path:?}: {source}; make it writable, or choose another with -D taskmanager.dir=...")]
-    Prepare {
-        /// What could not be prepared.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
+    Prepare { path: PathBuf, source: io::Error },
 }
 
-/// Whether copies of the state of jobs are kept here.
+/// Whether executors retain local copies of job state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LocalState {
     Kept,
     None,
 }
 
-/// An exclusively held directory; the lock ends with the value.
+/// An exclusively locked directory. Dropping the value releases the lock.
 #[derive(Debug)]
 pub(crate) struct Directory {
     root: PathBuf,
@@ -49,14 +40,14 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// Locks the directory, makes it if need be, and removes the jobs' folders of a former incarnation.
+    /// Creates and locks the directory. Removes the job directories and partial downloads of earlier incarnations.
     pub(crate) fn open(root: &Path, local_state: LocalState) -> Result<Self, Error> {
         let prepare = |path: &Path| {
             let path = path.to_owned();
             move |source| Error::Prepare { path, source }
         };
         fs::create_dir_all(root).map_err(prepare(root))?;
-        // Absolute, since executors are started in other directories.
+        // The path must be absolute, because executors have other working directories.
         let root = root.canonicalize().map_err(prepare(root))?;
         let lock_path = root.join("lock");
         let open = OpenOptions::new().create(true).truncate(false).write(true).open(&lock_path);
@@ -79,7 +70,7 @@ impl Directory {
         Ok(directory)
     }
 
-    /// Its path, without links.
+    /// Returns the canonical path.
     pub(crate) fn root(&self) -> &Path {
         &self.root
     }
@@ -88,27 +79,23 @@ impl Directory {
         self.root.join("jobs")
     }
 
-    /// Where executables are kept for later jobs.
     pub(crate) fn artifacts(&self) -> PathBuf {
         self.root.join("artifacts")
     }
 
-    /// Where the logs of jobs are, also those of jobs that have ended.
     pub(crate) fn logs(&self) -> PathBuf {
         self.root.join("logs")
     }
 
-    /// Where artifacts are written before they are complete, and from where discarded ones are removed.
+    /// Returns the directory for partial downloads and evicted artifacts.
     pub(crate) fn incoming(&self) -> PathBuf {
         self.root.join("incoming")
     }
 
-    /// The cached executable.
     pub(crate) fn artifact(&self, artifact: BlobId) -> PathBuf {
         self.artifacts().join(artifact.to_string())
     }
 
-    /// Every cached executable.
     pub(crate) fn cached_artifacts(&self) -> io::Result<Vec<CachedArtifact>> {
         let mut cached = Vec::new();
         for entry in fs::read_dir(self.artifacts())? {
@@ -122,14 +109,14 @@ impl Directory {
         Ok(cached)
     }
 
-    /// Notes that a job asks for a cached executable.
+    /// Updates the modification time, which determines the eviction order.
     pub(crate) fn note_used(&self, artifact: BlobId) -> io::Result<()> {
         let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
         let times = Timestamps { last_access: now, last_modification: now };
         Ok(futimens(File::open(self.artifact(artifact))?, &times)?)
     }
 
-    /// Takes an executable out of the cache at once; the folder that it is in now, to be removed.
+    /// Moves an artifact out of the cache. Returns its new directory, which the caller must remove.
     pub(crate) fn discard(&self, artifact: BlobId) -> io::Result<PathBuf> {
         let discarded = self.incoming().join(format!("{artifact}.discarded"));
         fs::create_dir_all(&discarded)?;
@@ -137,17 +124,16 @@ impl Directory {
         Ok(discarded)
     }
 
-    /// Everything that a job leaves here.
     pub(crate) fn job(&self, job: JobId) -> PathBuf {
         self.jobs().join(job.to_string())
     }
 
-    /// Where executors keep copies of a job's state, for those that follow them.
+    /// Returns the directory where executors leave state copies for their successors, or `None` if that is disabled.
     pub(crate) fn local_state(&self, job: JobId) -> Option<PathBuf> {
         (self.local_state == LocalState::Kept).then(|| self.job(job).join("state"))
     }
 
-    /// One executor's folder, and its working directory when the recorded one does not exist.
+    /// Returns an executor's directory. It is also the working directory if the recorded one does not exist.
     pub(crate) fn executor(&self, job: JobId, attempt: AttemptNumber) -> PathBuf {
         self.job(job).join(attempt.to_string())
     }
@@ -160,7 +146,7 @@ mod tests {
     #[test]
     fn a_second_user_is_told_the_directory_and_what_to_do() {
         let root = tempfile::tempdir().expect("a temporary directory");
-        let first = Directory::open(root.path(), LocalState::None).expect("nobody uses it");
+        let first = Directory::open(root.path(), LocalState::None).expect("the directory is unlocked");
         let error = Directory::open(root.path(), LocalState::None).expect_err("the first one does");
         let text = error.to_string();
         assert!(text.contains(&*root.path().to_string_lossy()) && text.contains("taskmanager.dir"), "{text}");

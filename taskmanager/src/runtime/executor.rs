@@ -1,4 +1,4 @@
-//! The tasks that serve one executor: commands to it, events from it, data connections to it, and its end.
+//! Tasks that supervise one executor and relay its commands, events and data connections.
 
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
@@ -24,23 +24,22 @@ use super::spawn::{TaskKind, spawn};
 use super::{frame, process};
 use crate::engine::{Event, ExecutorId, ExecutorStart};
 
-/// Commands that may wait for an executor: a handful a job, so a full queue means that it does not read.
+/// A job has few commands in flight, so a full queue means that the executor has stopped reading.
 const COMMAND_CAPACITY: usize = 256;
 
-/// Data connections that may wait for an executor; it takes each at once, so more than a cluster has peers.
+/// Exceeds the number of peers in a cluster. The executor accepts each connection immediately.
 const CONNECTION_CAPACITY: usize = 256;
 
-/// How long the events of a process that has exited are read: a descendant that left its process group could keep the
-/// socket open for ever.
+/// Time limit for reading events after the exit. A descendant that left the process group could keep the socket open
+/// forever.
 const LAST_EVENTS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A data connection on its way to its executor.
+/// An accepted data connection to pass to an executor.
 pub(crate) struct Connection {
     pub(crate) handshake: pb::DataHandshake,
     pub(crate) socket: TcpStream,
 }
 
-/// What the agent holds of one executor.
 pub(crate) struct ExecutorHandle {
     commands: mpsc::Sender<ExecutorCommand>,
     connections: mpsc::Sender<Connection>,
@@ -62,11 +61,11 @@ impl ExecutorHandle {
         Self { commands, connections, kill }
     }
 
-    /// Tells the executor; one that does not read its commands is killed.
+    /// Queues a command. Kills the executor if the queue is full.
     pub(crate) fn tell(&self, executor: ExecutorId, command: ExecutorCommand) {
         match self.commands.try_send(command) {
             Ok(()) => {}
-            // It is exiting: its exit says everything.
+            // The executor is exiting, and its exit will be reported.
             Err(mpsc::error::TrySendError::Closed(_)) => {}
             Err(mpsc::error::TrySendError::Full(_)) => {
                 warn!(%executor, "kill executor: it has not read {COMMAND_CAPACITY} commands");
@@ -75,12 +74,11 @@ impl ExecutorHandle {
         }
     }
 
-    /// Ends the whole process group.
+    /// Kills the whole process group.
     pub(crate) fn kill(&self) {
         self.kill.send_replace(true);
     }
 
-    /// Where data connections go.
     pub(crate) fn connections(&self) -> mpsc::Sender<Connection> {
         self.connections.clone()
     }
@@ -96,7 +94,7 @@ fn lost(message: String) -> Failure {
     Failure { kind: FailureKind::ExecutorLost, vertex: None, operator: None, message }
 }
 
-/// Starts the process, serves it, and returns how it ended, after everything that it said.
+/// Starts and supervises the process. Returns its exit event after forwarding all of its messages.
 async fn supervise(start: ExecutorStart, spawner: Spawner, queues: Queues, inbox: &mpsc::Sender<Input>) -> Event {
     let executor = start.executor;
     let Spawned { process_id, process, control, unsent, connections } = match spawner.spawn(start).await {
@@ -118,7 +116,7 @@ async fn supervise(start: ExecutorStart, spawner: Spawner, queues: Queues, inbox
     let exited = process.wait(queues.kill).await;
     commands.abort();
     passing.abort();
-    // What it said before its end is read to the end first: a finished attempt must not look lost.
+    // Drain the events before reporting the exit, so that a finished attempt does not appear lost.
     let mut events = events;
     if tokio::time::timeout(LAST_EVENTS_TIMEOUT, &mut events).await.is_err() {
         events.abort();
@@ -132,7 +130,7 @@ async fn supervise(start: ExecutorStart, spawner: Spawner, queues: Queues, inbox
     }
 }
 
-/// Ends a process that cannot be served.
+/// Kills and reaps a process that cannot be supervised.
 async fn end(executor: ExecutorId, process: Process, failure: Failure) -> Event {
     let (kill, signal) = watch::channel(true);
     let _ended = process.wait(signal).await;
@@ -158,7 +156,7 @@ async fn read_events(executor: ExecutorId, mut reader: OwnedReadHalf, inbox: mps
         let event = match frame::read::<pb::ExecutorEvent>(&mut reader, frame::CONTROL_LIMIT).await {
             Ok(None) => return,
             Ok(Some(event)) => ExecutorMessage::try_from(event).map_err(|error| error.to_string()),
-            // Killed in the middle of a frame: the exit says more.
+            // The executor died mid-frame. Its exit status is the more useful error.
             Err(error) if error.kind() != io::ErrorKind::InvalidData => return,
             Err(error) => Err(error.to_string()),
         };
@@ -187,7 +185,7 @@ async fn pass_connections(socket: OwnedFd, mut queue: mpsc::Receiver<Connection>
     }
 }
 
-/// One message: the handshake, with the connection itself beside it.
+/// Sends the handshake with the connection's descriptor attached (`SCM_RIGHTS`).
 fn pass(socket: &OwnedFd, bytes: &[u8], connection: &TcpStream) -> io::Result<()> {
     let descriptors = [connection.as_fd()];
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];

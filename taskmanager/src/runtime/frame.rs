@@ -6,13 +6,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// The largest frame between an agent and an executor: what one `collect()` sub-task may gather.
+/// Maximum frame size between agent and executor. Also bounds the result of one `collect()` sub-task.
 pub(crate) const CONTROL_LIMIT: usize = 128 << 20;
 
-/// The largest handshake on the data port: some ids.
+/// Maximum handshake size on the data port. A handshake only holds a few ids.
 pub(crate) const HANDSHAKE_LIMIT: usize = 4 << 10;
 
-/// The bytes of one frame.
 pub(crate) fn encode(message: &impl Message) -> io::Result<Bytes> {
     let length = message.encoded_len();
     let prefix = u32::try_from(length).ok().filter(|_| length <= CONTROL_LIMIT);
@@ -26,11 +25,11 @@ pub(crate) fn encode(message: &impl Message) -> io::Result<Bytes> {
     Ok(bytes.freeze())
 }
 
-/// Reads one frame and not a byte more; none at a clean end.
+/// Reads exactly one frame, without reading ahead. Returns `None` at a clean end of the stream.
 ///
 /// # Cancel safety
 ///
-/// None: a cancelled read loses its place.
+/// Not cancel safe: cancellation loses a partially read frame.
 pub(crate) async fn read<M: Message + Default>(
     reader: &mut (impl AsyncRead + Unpin),
     limit: usize,
@@ -45,7 +44,7 @@ pub(crate) async fn read<M: Message + Default>(
         let text = format!("read frame: {length} bytes, at most {limit} are allowed");
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
-    // Grows with what arrives, so that a false length alone costs nothing.
+    // Grow the buffer as data arrives, so that a bogus length allocates nothing.
     let mut body = Vec::new();
     let limit = u64::try_from(length).map_err(io::Error::other)?;
     reader.take(limit).read_to_end(&mut body).await?;

@@ -18,7 +18,7 @@ use super::metrics::Metrics;
 struct Shown {
     metrics: Arc<Metrics>,
     status: watch::Receiver<Status>,
-    /// Why the leader avoids this task manager, if it does.
+    /// The leader's reason for avoiding this task manager; `None`: not avoided.
     avoided: watch::Receiver<Option<String>>,
 }
 

@@ -1,4 +1,4 @@
-//! One stream of a job's processes on the disk: files of bounded size, each named by the place of its first byte.
+//! Rotating log files for one output stream. Each file is named by the offset of its first byte.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use tidemill_model::log::LogStream;
 use tracing::warn;
 
-/// A file, and so a part of the log.
+/// One file of a log.
 #[derive(Debug)]
 struct Part {
     start: u64,
@@ -41,7 +41,7 @@ impl LogFiles {
         Self { folder, stream }
     }
 
-    /// What is there, in order; nothing when the folder is not.
+    /// Lists the files by offset. A missing directory counts as empty.
     fn parts(&self) -> io::Result<Vec<Part>> {
         let entries = match fs::read_dir(&self.folder) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -54,7 +54,7 @@ impl LogFiles {
             let start = name.strip_prefix(&format!("{}.", self.stream)).and_then(|name| name.strip_suffix(".log"));
             let Some(start) = start.and_then(|start| start.parse().ok()) else { continue };
             match fs::metadata(&path) {
-                // It has made room meanwhile.
+                // Rotation removed the file concurrently.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 metadata => parts.push(Part { start, length: metadata?.len(), path }),
             }
@@ -63,7 +63,7 @@ impl LogFiles {
         Ok(parts)
     }
 
-    /// The places of the first byte that is kept and of the next one that is written; both 0 when there is nothing.
+    /// Returns the start and exclusive end offset of the retained bytes, or `(0, 0)` for an empty log.
     pub(crate) fn extent(&self) -> io::Result<(u64, u64)> {
         let parts = self.parts()?;
         let mut written = parts.iter().filter(|part| part.length > 0);
@@ -71,7 +71,8 @@ impl LogFiles {
         Ok((first.start, written.next_back().unwrap_or(first).end()))
     }
 
-    /// What was written from a place on, or from the next one that is kept; nothing at the end.
+    /// Reads from the first retained byte at or after `offset`. Returns the actual offset and the data, which is empty
+    /// at the end.
     pub(crate) fn read(&self, offset: u64, limit: u64) -> io::Result<(u64, Vec<u8>)> {
         for part in self.parts()?.iter().filter(|part| part.end() > offset) {
             let from = offset.max(part.start);
@@ -83,7 +84,7 @@ impl LogFiles {
         Ok((offset, Vec::new()))
     }
 
-    /// The last bytes.
+    /// Reads up to `limit` bytes from the end.
     pub(crate) fn last(&self, limit: u64) -> io::Result<Vec<u8>> {
         let (_, end) = self.extent()?;
         let mut offset = end.saturating_sub(limit);
@@ -100,26 +101,26 @@ impl LogFiles {
     }
 }
 
-/// Writes a stream, and lets its beginning go when it becomes too long.
+/// Appends to a log and discards its oldest files to bound the size.
 #[derive(Debug)]
 pub(crate) struct LogWriter {
     files: LogFiles,
     part_bytes: u64,
-    /// The place of the next byte.
+    /// Offset of the next byte.
     end: u64,
-    /// The file that is written, and how much still fits into it.
+    /// Current file and its remaining capacity in bytes; `None`: no file is open.
     part: Option<(File, u64)>,
     failing: bool,
 }
 
 impl LogWriter {
-    /// Goes on where an earlier process has ended; between half of `limit` and all of it is kept.
+    /// Appends to any existing log. Rotation retains between `limit / 2` and `limit` bytes.
     pub(crate) fn new(files: LogFiles, limit: u64) -> Self {
         let end = files.extent().map_or(0, |(_, end)| end);
         Self { files, part_bytes: limit / 2, end, part: None, failing: false }
     }
 
-    /// Writes all, or else goes on without it: a process must not wait, or fail, for the sake of its log.
+    /// Writes `bytes`, or discards them on error. A logging failure must not block or fail the executor.
     pub(crate) fn write(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             match self.write_some(bytes) {
@@ -155,7 +156,7 @@ impl LogWriter {
         Ok(length)
     }
 
-    /// Makes room for a new file and begins it; the one before it stays.
+    /// Starts a new file. Deletes all others except the newest non-empty file.
     fn next_part(&self) -> io::Result<File> {
         fs::create_dir_all(&self.files.folder)?;
         let parts = self.files.parts()?;

@@ -1,4 +1,4 @@
-//! Answers what clients ask of logs, on a stream of its own beside the session with the leader.
+//! Answers clients' log requests over a separate stream to the leader.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use tracing::debug;
 
 use super::logs::Logs;
 
-/// How much of a log one answer holds: far below any message limit.
+/// Maximum log data per answer, far below any message limit.
 const PIECE_BYTES: u64 = 256 << 10;
 
-/// The pause before a stream that broke is opened again, while the session goes on.
+/// Delay before reopening a broken stream within a session.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Serves the leader that a session is with, until it is dropped with that session.
+/// Serves the current leader's log requests. The session drops this future when it ends.
 pub(crate) async fn serve(mut client: TaskManagerClient<Channel>, task_manager: Bytes, logs: Arc<Logs>) -> Infallible {
     loop {
         match answer_all(&mut client, &task_manager, &logs).await {
@@ -45,7 +45,7 @@ async fn answer_all(
 ) -> Result<(), Status> {
     let (answers, queue) = mpsc::channel(1);
     let message = |message| pb::LogMessage { message: Some(message) };
-    // The queue has room for it.
+    // Does not block, because the queue is empty.
     let _first = answers.send(message(Message::TaskManagerId(task_manager.clone()))).await;
     let mut questions = client.serve_logs(ReceiverStream::new(queue)).await?.into_inner();
     while let Some(question) = questions.message().await? {

@@ -1,4 +1,4 @@
-//! The logs of jobs: what their processes write is kept when these have ended, for as long as there is room for it.
+//! Job logs: captures executors' output and retains it after their exit, within size and age limits.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,22 +24,22 @@ use super::log_files::{LogFiles, LogWriter};
 use super::spawn::{TaskKind, spawn};
 use crate::engine::{GenerationId, KeptLogs, LogLimits};
 
-/// How often logs are looked for that have become too old.
+/// Interval between scans for expired logs.
 const LOOK: Duration = Duration::from_secs(600);
 
-/// Of how many attempts of a job logs are listed, the newest: a list is one message.
+/// A listing covers only this many of the newest attempts, because it must fit into one message.
 const LISTED_ATTEMPTS: usize = 1000;
 
-/// How much is read from a process at once: what its pipe holds.
+/// Read buffer size, equal to a pipe's capacity.
 const PIPE_BYTES: usize = 64 << 10;
 
-/// A folder for each generation, below one for its job.
+/// The log store, with one directory `JOB/ATTEMPT` per generation.
 #[derive(Debug)]
 pub(crate) struct Logs {
     folder: PathBuf,
     stream_bytes: u64,
     limits: LogLimits,
-    /// How many processes write for each generation.
+    /// Number of writing processes per generation.
     open: Mutex<BTreeMap<GenerationId, u32>>,
     closed: Notify,
 }
@@ -54,13 +54,13 @@ impl Logs {
         Self { folder, stream_bytes, limits, open: Mutex::default(), closed: Notify::new() }
     }
 
-    /// The logs of a process that is about to start; they stay as long as the value lives.
+    /// Opens the logs for a new process. The returned value protects them from deletion.
     pub(crate) fn open(self: &Arc<Self>, generation: GenerationId) -> Arc<OpenLogs> {
         *self.opened().entry(generation).or_default() += 1;
         Arc::new(OpenLogs { logs: Arc::clone(self), generation })
     }
 
-    /// The logs of a job, the newest attempts first.
+    /// Lists a job's logs, newest attempt first.
     pub(crate) fn list(&self, job: JobId) -> io::Result<Vec<JobLog>> {
         let mut attempts: Vec<u32> = named(&self.folder.join(job.to_string()))?;
         attempts.sort_unstable_by(|one, other| other.cmp(one));
@@ -76,13 +76,13 @@ impl Logs {
         Ok(logs)
     }
 
-    /// What was written at a place, or at the next one that is kept; nothing at the end.
+    /// Reads a log as [`LogFiles::read`] does.
     pub(crate) fn read(&self, job: JobId, place: LogPlace, limit: u64) -> io::Result<(u64, Vec<u8>)> {
         let LogPlace { attempt, stream, offset } = place;
         self.files(GenerationId { job, attempt }, stream).read(offset, limit)
     }
 
-    /// Has logs go that are too old or too much, whenever there may be some.
+    /// Enforces the retention limits periodically and whenever a log is closed.
     pub(crate) async fn tidy_regularly(self: Arc<Self>) {
         loop {
             let logs = Arc::clone(&self);
@@ -98,13 +98,13 @@ impl Logs {
     }
 
     fn tidy(&self) -> io::Result<()> {
-        // Held to the end: what is opened meanwhile must not go.
+        // Hold the lock throughout, so that a concurrently opened log is not deleted.
         let open = self.opened();
         for GenerationId { job, attempt } in self.limits.surplus(self.kept(&open)?) {
             let folder = self.folder.join(job.to_string());
             fs::remove_dir_all(folder.join(attempt.to_string()))?;
             if !open.keys().any(|generation| generation.job == job) {
-                // It has others.
+                // Fails if the job has other logs.
                 let _not_empty = fs::remove_dir(folder);
             }
         }
@@ -136,7 +136,7 @@ impl Logs {
     }
 }
 
-/// What has names of this kind in a folder; nothing when that is not there.
+/// Returns the entry names that parse as `T`. A missing directory counts as empty.
 fn named<T: FromStr>(folder: &Path) -> io::Result<Vec<T>> {
     let entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -146,15 +146,15 @@ fn named<T: FromStr>(folder: &Path) -> io::Result<Vec<T>> {
     names.filter_map(Result::transpose).collect()
 }
 
-/// How much a folder holds, and how long ago it was written last.
+/// Returns a directory's size in bytes and the time since its last write.
 fn size_and_age(folder: &Path) -> io::Result<(u64, Duration)> {
-    // A clock that was put back makes files of the future: they are new.
+    // After the clock is set back, files can have future timestamps. Treat them as new.
     let age = |metadata: &fs::Metadata| Ok::<_, io::Error>(metadata.modified()?.elapsed().unwrap_or_default());
     let mut size_bytes = 0;
     let mut youngest = age(&fs::metadata(folder)?)?;
     for entry in fs::read_dir(folder)? {
         match entry?.metadata() {
-            // Its writer has let it go.
+            // Rotation removed the file concurrently.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             metadata => {
                 let metadata = metadata?;
@@ -174,8 +174,8 @@ pub(crate) struct OpenLogs {
 }
 
 impl OpenLogs {
-    /// Keeps what comes out of these pipes. The task ends with the last process that can write into them, which may be a
-    /// descendant that outlives the executor.
+    /// Copies the pipes to the log files. The task ends when the last writer closes them, which may be a descendant
+    /// that outlives the executor.
     pub(crate) fn keep(self: &Arc<Self>, stdout: Option<OwnedFd>, stderr: Option<OwnedFd>) -> JoinHandle<()> {
         let open = Arc::clone(self);
         spawn(TaskKind::Executor, format_args!("logs of {}", self.generation), async move {
@@ -184,7 +184,6 @@ impl OpenLogs {
         })
     }
 
-    /// One of them.
     pub(crate) fn files(&self, stream: LogStream) -> LogFiles {
         self.logs.files(self.generation, stream)
     }
@@ -204,7 +203,7 @@ impl Drop for OpenLogs {
     }
 }
 
-/// Copies a pipe to its end.
+/// Copies a pipe until end of file.
 async fn copy(pipe: Option<OwnedFd>, mut writer: LogWriter) {
     let Some(pipe) = pipe else { return };
     let mut pipe = match Receiver::from_owned_fd(pipe) {
@@ -217,12 +216,12 @@ async fn copy(pipe: Option<OwnedFd>, mut writer: LogWriter) {
             Ok(0) | Err(_) => return,
             Ok(read) => read,
         };
-        // A disk may take its time.
+        // Disk writes can block.
         let written = spawn_blocking(move || {
             writer.write(&buffer[..read]);
             (writer, buffer)
         });
-        // Not so when this process ends.
+        // Fails during runtime shutdown.
         let Ok(back) = written.await else { return };
         (writer, buffer) = back;
     }

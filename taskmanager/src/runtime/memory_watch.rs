@@ -1,4 +1,4 @@
-//! How much memory this machine has, and how much of it an executor uses.
+//! Measures the machine's total memory and an executor's memory use.
 
 use std::fs;
 use std::path::PathBuf;
@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tokio::time::{MissedTickBehavior, interval};
 
-/// How often an executor is looked at: a leak takes longer than that to fill what a slot may use.
+/// Sampling interval. A leak takes longer than this to exhaust a slot's memory.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// The limit of this machine's or container's outermost control group, where there is one.
+/// Memory limit of the outermost visible cgroup. The file may not exist.
 const CONTROL_GROUP_LIMIT: &str = "/sys/fs/cgroup/memory.max";
 
-/// Sees the most memory that a process uses.
+/// Tracks the peak memory use of a process.
 pub(super) struct MemoryWatch {
     status: PathBuf,
     peak_bytes: u64,
@@ -23,18 +23,18 @@ impl MemoryWatch {
         Self { status: PathBuf::from(format!("/proc/{process_id}/status")), peak_bytes: 0 }
     }
 
-    /// Looks again and again; never ends.
+    /// Samples the memory use forever.
     ///
     /// # Cancel safety
     ///
-    /// What was seen stays.
+    /// Cancel safe: the observed peak is retained.
     pub(super) async fn watch(&mut self) {
         let mut ticks = interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
             let status = fs::read_to_string(&self.status).unwrap_or_default();
-            // Private, writable memory: what `RLIMIT_DATA` counts.
+            // `VmData` is private, writable memory, which `RLIMIT_DATA` limits.
             self.peak_bytes = self.peak_bytes.max(kibibytes(&status, "VmData:").unwrap_or_default());
         }
     }
@@ -44,14 +44,14 @@ impl MemoryWatch {
     }
 }
 
-/// The memory that processes on this machine, or in this container, can have together; none: it cannot be read.
+/// Returns the total memory of this machine or container, or `None` if it cannot be read.
 pub(super) fn machine_bytes() -> Option<u64> {
     let machine = kibibytes(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")?;
     let container = fs::read_to_string(CONTROL_GROUP_LIMIT).ok().and_then(|text| text.trim().parse().ok());
     Some(container.map_or(machine, |container: u64| container.min(machine)))
 }
 
-/// The bytes in a line such as `VmData:     1234 kB`.
+/// Parses a line such as `VmData: 1234 kB` and returns the value in bytes.
 fn kibibytes(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok().map(|kibibytes| kibibytes.saturating_mul(1024))

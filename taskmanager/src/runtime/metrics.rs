@@ -1,4 +1,4 @@
-//! What the task manager counts, and how it is shown to Prometheus.
+//! The task manager's Prometheus metrics.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,14 +10,14 @@ use tidemill_model::id::JobId;
 
 use super::agent_loop::Status;
 
-/// Why a data connection was not let in.
+/// Reason for refusing a data connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RefusalReason {
-    /// What came is no handshake, or none came in time.
+    /// The handshake was malformed or timed out.
     NoHandshake,
-    /// The dialler speaks another version.
+    /// The peer uses another protocol version.
     Version,
-    /// It asks for what is not here: another cluster, task manager, job or attempt.
+    /// The handshake names a wrong cluster, task manager, job or attempt.
     Misled,
 }
 
@@ -31,7 +31,7 @@ impl RefusalReason {
     }
 }
 
-/// What has not happened yet is shown as 0: an alert on an increase would miss the first one otherwise.
+/// All label values start at 0. Otherwise, an alert on an increase would miss the first occurrence.
 const REASONS: [RefusalReason; 3] = [RefusalReason::NoHandshake, RefusalReason::Version, RefusalReason::Misled];
 const KINDS: [FailureKind; 9] = [
     FailureKind::Panic,
@@ -45,7 +45,7 @@ const KINDS: [FailureKind; 9] = [
     FailureKind::Restore,
 ];
 
-/// Counters; what can be derived from the agent's state is derived when it is asked for.
+/// Counters. Other metrics are derived from the agent's status on each scrape.
 #[derive(Debug)]
 pub(crate) struct Metrics {
     slots: u32,
@@ -53,7 +53,7 @@ pub(crate) struct Metrics {
     directory: PathBuf,
     /// Heartbeats sent to leaders.
     pub(crate) heartbeats: Total,
-    /// Sessions that ended against this side's will.
+    /// Sessions that ended without the agent closing them.
     pub(crate) session_losses: Total,
     refused_connections: Family<Labels, Total>,
     failed_attempts: Family<Labels, Total>,
@@ -81,17 +81,16 @@ impl Metrics {
         }
     }
 
-    /// Counts a data connection that was not let in.
     pub(crate) fn refuse_connection(&self, reason: RefusalReason) {
         self.refused_connections.get_or_create(&by_reason(reason)).increase();
     }
 
-    /// Counts an attempt that its executor says has failed.
+    /// Counts an attempt failure that an executor reported.
     pub(crate) fn fail_attempt(&self, kind: FailureKind) {
         self.failed_attempts.get_or_create(&by_kind(kind)).increase();
     }
 
-    /// The text of `/metrics`.
+    /// Renders the `/metrics` page.
     pub(crate) fn render(&self, status: &Status) -> String {
         let mut page = Page::new("tidemill_taskmanager");
         let executors = status.generations.iter().filter(|generation| generation.process_id.is_some()).count();
@@ -119,7 +118,7 @@ impl Metrics {
     }
 }
 
-/// A job's executors count from 0 each, so the totals are by attempt.
+/// Adds the record counts. Each executor counts from 0, so the totals are labelled by attempt.
 fn register_records(page: &mut Page, status: &Status) {
     let by_job = |job: JobId| vec![("job_id", job.to_string())];
     let attempts: BTreeMap<Labels, _> = status

@@ -1,4 +1,4 @@
-//! What a task manager does: sockets, processes, files and time around the [`engine`](crate::engine).
+//! The task manager's runtime: sockets, processes, files and time for the [`engine`](crate::engine).
 
 mod absence;
 mod agent_loop;

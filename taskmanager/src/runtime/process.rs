@@ -1,4 +1,4 @@
-//! Executor processes: the one thread that starts them, and the task that watches over each until it is reaped.
+//! Spawns executor processes on a dedicated thread and monitors each until it is reaped.
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -42,35 +42,32 @@ const CONTROL_DESCRIPTOR: i32 = 3;
 /// The child's descriptor for accepted data connections.
 const CONNECTIONS_DESCRIPTOR: i32 = 4;
 
-/// How many starts may wait for the spawning thread: more than there are slots.
+/// Capacity of the spawner's queue; larger than the number of slots.
 const PENDING_STARTS: usize = 1024;
 
-/// How often a start is tried again while another process, forked at an unlucky moment, still holds the
-/// just-written artifact open for writing; it lets go within milliseconds.
+/// Retries on `ETXTBSY`. A concurrently forked process can hold a new artifact open for writing for a few milliseconds.
 const BUSY_TRIES: u32 = 100;
 
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
 
-/// How much of an executor's standard error is quoted in a failure.
+/// Limits on the standard error output quoted in a failure.
 const LAST_WORDS_BYTES: u64 = 2048;
 const LAST_WORDS_LINES: usize = 8;
 
-/// How long the logs of a process that has exited are waited for: a descendant that left its process group could write into
-/// them for ever.
+/// Time limit for draining the logs after the exit. A descendant that left the process group could keep writing
+/// forever.
 const LAST_WORDS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The agent's side of a process that runs.
+/// The agent's handles to a running executor.
 #[derive(Debug)]
 pub(crate) struct Spawned {
-    /// Its process.
     pub(crate) process_id: u32,
-    /// Watches and ends it.
     pub(crate) process: Process,
-    /// Commands out, events in.
+    /// Socket for commands and events.
     pub(crate) control: StdUnixStream,
     /// The part of the first frames that did not fit into the socket's buffer.
     pub(crate) unsent: Bytes,
-    /// Accepted data connections.
+    /// Socket for passing accepted data connections.
     pub(crate) connections: OwnedFd,
 }
 
@@ -79,15 +76,15 @@ struct Request {
     reply: oneshot::Sender<Result<Spawned, Failure>>,
 }
 
-/// Starts executors, all from one thread that lives as long as the agent: an executor asks the kernel to be killed
-/// when its parent dies, and to the kernel the parent is the *thread* that made it.
+/// Starts all executors from one thread that lives as long as the agent. Executors set a parent-death signal, which the
+/// kernel sends when the spawning *thread* exits.
 #[derive(Debug, Clone)]
 pub(crate) struct Spawner {
     requests: SyncSender<Request>,
 }
 
 impl Spawner {
-    /// Starts the thread.
+    /// Starts the spawner thread.
     pub(crate) fn new(directory: Arc<Directory>, logs: Arc<Logs>, task_manager: TaskManagerId) -> io::Result<Self> {
         let (requests, inbox) = sync_channel(PENDING_STARTS);
         std::thread::Builder::new().name("executor-spawner".into()).spawn(move || {
@@ -96,7 +93,6 @@ impl Spawner {
         Ok(Self { requests })
     }
 
-    /// Starts one executor.
     pub(crate) async fn spawn(&self, start: ExecutorStart) -> Result<Spawned, Failure> {
         let (reply, answer) = oneshot::channel();
         let overloaded = |_| io_failure("start executor: too many starts wait already".into());
@@ -109,7 +105,7 @@ fn serve(inbox: &Receiver<Request>, directory: &Directory, logs: &Arc<Logs>, tas
     for Request { start, reply } in inbox {
         let logs = logs.open(GenerationId { job: start.spec.id, attempt: start.attempt });
         if let Err(Ok(mut orphan)) = reply.send(spawn(&start, directory, logs, task_manager)) {
-            // Nobody watches over it, so it must not live.
+            // The requesting task is gone, so the process would run unsupervised.
             orphan.process.kill();
             let _reaped = orphan.process.child.wait();
         }
@@ -137,7 +133,7 @@ fn spawn(
     rustix::io::ioctl_fionbio(&connections, true)
         .map_err(io::Error::from)
         .map_err(failed("make its connection socket"))?;
-    // Before the start: the program looks for these bytes first of all.
+    // Write the first frames before spawning, because the program checks for them at start-up.
     let folder = directory.executor(start.spec.id, start.attempt);
     let folder = std::path::absolute(folder).map_err(failed("find its folder"))?;
     let local_state = directory.local_state(start.spec.id);
@@ -201,7 +197,7 @@ fn command(start: &ExecutorStart, directory: &Directory) -> io::Result<Command> 
         .args(&program.args)
         .env_clear()
         .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
-        // What it writes goes into files: see no-color.org.
+        // Output goes to files; see no-color.org.
         .env("NO_COLOR", "1")
         .envs(&program.environment)
         .envs(storage_access())
@@ -214,8 +210,8 @@ fn command(start: &ExecutorStart, directory: &Directory) -> io::Result<Command> 
     Ok(command)
 }
 
-/// How to get at the checkpoint storage is the task manager's own knowledge: what a job's client has in its environment
-/// is replicated, and secrets must not be.
+/// Returns the checkpoint storage variables from the task manager's environment. The job's environment is replicated,
+/// so it must not carry secrets.
 fn storage_access() -> impl Iterator<Item = (OsString, OsString)> {
     let of_storage = |name: &OsStr| {
         let name = name.to_str().unwrap_or_default();
@@ -224,7 +220,7 @@ fn storage_access() -> impl Iterator<Item = (OsString, OsString)> {
     std::env::vars_os().filter(move |(name, _)| of_storage(name))
 }
 
-/// An executor has the fail points that its agent has at its start.
+/// Returns the agent's current fail points for an executor to inherit, or `None` if none are set.
 fn fail_points() -> Option<String> {
     Some(tidemill_failpoint::settings()).filter(|settings| !settings.is_empty())
 }
@@ -242,7 +238,7 @@ fn start_process(command: &mut Command) -> io::Result<Child> {
     }
 }
 
-/// Tells a program that cannot run from a machine that is short of something.
+/// Classifies a spawn error as an invalid artifact or a problem of this machine.
 fn exec_failure(start: &ExecutorStart, error: &io::Error) -> Failure {
     let artifact = start.spec.artifact().map(|artifact| artifact.to_string()).unwrap_or_default();
     let errno = error.raw_os_error().map(rustix::io::Errno::from_raw_os_error);
@@ -263,8 +259,7 @@ fn exec_failure(start: &ExecutorStart, error: &io::Error) -> Failure {
     Failure { kind, vertex: None, operator: None, message }
 }
 
-/// One process from its start until it is reaped; its number is not reused before that, so a signal cannot reach
-/// another one.
+/// A child process that has not been reaped. Its pid cannot be reused yet, so signals cannot reach another process.
 #[derive(Debug)]
 pub(crate) struct Process {
     child: Child,
@@ -290,13 +285,13 @@ impl Process {
         }
     }
 
-    /// Ends the whole group, children of the user's program included.
+    /// Kills the process group, including children of the user's program.
     fn kill(&self) {
-        // The only possible error is that nothing is left of the group, which is what is wanted.
+        // Fails only if the group no longer exists.
         let _gone = rustix::process::kill_process_group(self.pid, Signal::KILL);
     }
 
-    /// Waits for the end, which `kill` brings about at once, and for the whole group's; keeps what it writes until then.
+    /// Captures the output until the process exits or `kill` is set. Then kills the whole group and reaps the process.
     pub(crate) async fn wait(mut self, mut kill: tokio::sync::watch::Receiver<bool>) -> io::Result<ExecutorExit> {
         let stdout = self.child.stdout.take();
         let stderr = self.child.stderr.take();
@@ -304,7 +299,7 @@ impl Process {
         let mut memory = MemoryWatch::new(self.child.id());
         let pidfd = watch(self.pidfd.try_clone()?, Interest::READABLE)?;
         let killed = async {
-            // A sender that is gone means that nobody can want the process any more.
+            // A dropped sender also kills the process.
             let _wanted = kill.wait_for(|&kill| kill).await;
         };
         tokio::select! {
@@ -316,21 +311,21 @@ impl Process {
                 drop(pidfd.readable().await?);
             }
         }
-        // Not reaped yet, so the group's number is still its own.
+        // Kill the group before reaping, while its id cannot be reused.
         self.kill();
         let status = self.child.wait()?;
         let status = match (status.code(), status.signal()) {
             (Some(code), _) => ExitStatus::Code(code),
             (None, signal) => ExitStatus::Signal(signal.unwrap_or_default()),
         };
-        // Late words are kept, but not quoted.
+        // Output after the time-out is still logged, but not quoted.
         let _late = tokio::time::timeout(LAST_WORDS_TIMEOUT, written).await;
         let last_words = last_words(&self.logs.files(LogStream::Stderr));
         Ok(ExecutorExit { status, last_words, memory_peak_bytes: memory.peak_bytes() })
     }
 }
 
-/// Lets a task wait for a descriptor.
+/// Registers a descriptor with Tokio's reactor.
 #[expect(
     deprecated,
     reason = "its successor is unsafe because of types that lie about their descriptor; this one is owned"
@@ -339,7 +334,7 @@ pub(crate) fn watch(descriptor: OwnedFd, interest: Interest) -> io::Result<Async
     AsyncFd::with_interest(descriptor, interest)
 }
 
-/// The last lines of a log; nothing when it cannot be read.
+/// Returns the last lines of a log, or an empty string if it cannot be read.
 fn last_words(log: &LogFiles) -> String {
     let text = String::from_utf8_lossy(&log.last(LAST_WORDS_BYTES).unwrap_or_default()).into_owned();
     let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();

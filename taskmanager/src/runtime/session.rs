@@ -1,4 +1,4 @@
-//! The one stream to the leader: finds it, says hello, and keeps the stream alive or looks anew.
+//! The session with the leader: discovery, registration, heartbeats and reconnection.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,18 +29,18 @@ use super::metrics::Metrics;
 use super::{clock, log_service};
 use crate::engine::Event;
 
-/// Messages that may wait for the leader; a leader that lets more pile up is left, and the next report says it all.
+/// Capacity of the queue to the leader. An overflow ends the session; the next report carries the full state.
 const OUTBOUND_CAPACITY: usize = 1024;
 
-/// How long a coordinator may take to welcome or refuse: at first, doubled with each round over all of them, and at most.
-/// The first is far below the silence after which a leader gives a task manager up: coordinators that answer nothing, tried
-/// before the one that leads, must not cost the tasks that run here (`undisturbed`).
+/// Initial and maximum wait for a welcome or refusal. The wait doubles after each round over all coordinators. The
+/// initial value is far below the leader's heartbeat time-out. Otherwise, trying unresponsive coordinators first would
+/// get running tasks failed over (`undisturbed`).
 const WELCOME_TIMEOUTS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(3));
 
-/// How many refusals of coordinators are logged before there is a leader.
+/// Maximum distinct refusals logged during one search for a leader.
 const REFUSALS_TOLD: usize = 16;
 
-/// Why a session did not come about or has ended.
+/// Reason why a session failed to open or ended.
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error("connect to coordinator {address}: {reason}")]
@@ -55,19 +55,18 @@ enum Error {
     Left { address: String },
 }
 
-/// Everything that looking for leaders needs.
+/// Finds the leader and maintains a session with it.
 pub(crate) struct Sessions {
     pub(crate) coordinators: Arc<Coordinators>,
-    /// What this incarnation says of itself; fence and cluster are filled in for each session.
+    /// Template for `Hello`. Each session fills in the fence and the cluster.
     pub(crate) hello: TaskManagerHello,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) inbox: mpsc::Sender<Input>,
     pub(crate) metrics: Arc<Metrics>,
-    /// Why the leader avoids this task manager, if it does.
+    /// The leader's reason for avoiding this task manager; `None`: not avoided.
     pub(crate) avoided: watch::Sender<Option<String>>,
-    /// What the leader may ask for while a session lasts.
     pub(crate) logs: Arc<Logs>,
-    /// How long tasks go on without a leader.
+    /// Time for which tasks keep running without a leader.
     pub(crate) orphan_timeout: Duration,
     pub(crate) backoff: Backoff,
 }
@@ -78,7 +77,7 @@ impl Sessions {
         Backoff::new(initial, configuration.get(&TASKMANAGER_REGISTRATION_MAX_BACKOFF))
     }
 
-    /// One session after the other, until the agent ends.
+    /// Reconnects after each session until the agent stops.
     pub(crate) async fn run(mut self) {
         let count = self.coordinators.addresses().len();
         let mut turn = fastrand::usize(0..count.max(1));
@@ -88,7 +87,7 @@ impl Sessions {
         let mut told = BTreeSet::new();
         let mut absence = Absence::new(clock::now());
         while !self.inbox.is_closed() {
-            // A coordinator's hint is followed at once, but only once: two that name each other must not be believed.
+            // Never follow two leader hints in a row: two coordinators could redirect to each other.
             let followed = hint.is_some();
             let address = match hint.take() {
                 Some(leader) => leader,
@@ -99,7 +98,7 @@ impl Sessions {
             };
             let error = self.session(&address, patience).await;
             let reason = error.to_string();
-            // Asking again will not help: a person must look, and is told once.
+            // A user error needs manual intervention, so warn about it once.
             if let Error::Refused { kind: pb::ErrorKind::User, .. } = &error
                 && told.len() < REFUSALS_TOLD
                 && told.insert(reason.clone())
@@ -145,11 +144,11 @@ impl Sessions {
         }
     }
 
-    /// Registers at one coordinator and serves the stream to its end.
+    /// Registers with one coordinator and serves the session until it ends.
     async fn session(&self, address: &str, patience: Duration) -> Error {
         match timeout(patience, self.open(address)).await {
             Err(_) => {
-                // The agent may have taken the session for open already.
+                // The agent may already consider the session open.
                 let _agent_ended = self.inbox.send(Input::Event(Event::SessionLost)).await;
                 Error::NoWelcome { address: address.to_owned(), patience }
             }
@@ -209,7 +208,7 @@ impl Sessions {
         let (reported, report) = oneshot::channel();
         let opened = self.inbox.send(Input::SessionOpened { handle, event, reported }).await;
         opened.map_err(|_| broken("the agent has ended"))?;
-        // Nothing may reach the leader before the report, and nothing at all one that the fence refuses.
+        // The report must be the first message after `Hello`. A leader that the fence refuses gets no further messages.
         report.await.map_err(|_| Error::Left { address: address.clone() })?;
         info!(%address, leader_epoch = %epoch, "leader found");
         self.coordinators.set_leader(Some(address));
@@ -217,20 +216,19 @@ impl Sessions {
     }
 }
 
-/// What an error comes from: "transport error" alone helps nobody.
+/// Returns the root cause, because tonic's outer message is only "transport error".
 fn innermost(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), innermost)
 }
 
-/// How a session ends.
 enum End {
-    /// The leader or the way to it is gone.
+    /// The leader or the connection failed.
     Lost(String),
-    /// The agent would not have it.
+    /// The agent closed the session.
     Left,
 }
 
-/// A stream whose leader has said welcome.
+/// A stream on which the leader has sent `Welcome`.
 struct Session {
     client: TaskManagerClient<Channel>,
     inbound: Streaming<pb::CoordinatorMessage>,
@@ -240,9 +238,9 @@ struct Session {
 }
 
 impl Session {
-    /// Serves the stream to its end.
+    /// Receives commands and sends heartbeats until the session ends.
     async fn serve(mut self, sessions: &Sessions) -> End {
-        // A leader's mistake must not make this a busy loop.
+        // Enforce a minimum, so that a bad interval from the leader cannot cause a busy loop.
         let every = Duration::from_millis(self.welcome.heartbeat_interval_ms.max(10));
         let silence = Duration::from_millis(self.welcome.heartbeat_timeout_ms).max(every * 2);
         let mut beats = interval(every);
@@ -252,7 +250,7 @@ impl Session {
         tokio::pin!(heard);
         loop {
             tokio::select! {
-                // What has arrived is read before silence is believed: this process may itself have been stopped.
+                // Read pending messages before checking the time-out, because this process may have been paused.
                 biased;
                 message = self.inbound.message() => {
                     heard.as_mut().reset(clock::deadline(silence));
@@ -282,7 +280,7 @@ fn heartbeat(sequence: u64, status: &Status) -> pb::TaskManagerMessage {
     TaskManagerMessage::Heartbeat { sequence, progress: progress.collect() }.into()
 }
 
-/// Hands a leader's wish to the agent; one that cannot be read is left out, as it could not be read again either.
+/// Passes a command to the agent. Skips an undecodable message, because a retransmission would fail too.
 async fn receive(message: pb::CoordinatorMessage, sessions: &Sessions) {
     match AddressedCommand::try_from(message) {
         Ok(AddressedCommand { command: TaskManagerCommand::HeartbeatAnswer { avoided, .. }, .. }) => {

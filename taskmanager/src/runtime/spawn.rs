@@ -6,20 +6,20 @@ use std::future::Future;
 use tokio::task::JoinHandle;
 use tracing::{Instrument, info_span};
 
-/// What a task is for; says what its end means.
+/// Purpose and lifetime of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TaskKind {
-    /// Lives as long as the task manager; its end ends the task manager.
+    /// Runs until the task manager shuts down.
     Service,
     /// Serves one executor and ends with it.
     Executor,
-    /// Serves one data connection until it is handed on or refused.
+    /// Serves one data connection until it is passed to an executor or refused.
     Connection,
-    /// Moves one blob and ends; an aborted one has left nothing behind that is used.
+    /// Transfers blobs or removes files. Safe to abort: partial results are never used.
     Transfer,
 }
 
-/// Runs `future` on the runtime, in a span that names it.
+/// Spawns `future` in a tracing span with its kind and name.
 #[expect(clippy::disallowed_methods, reason = "this is the function that the others must use")]
 pub(crate) fn spawn<F>(kind: TaskKind, name: impl Display, future: F) -> JoinHandle<F::Output>
 where

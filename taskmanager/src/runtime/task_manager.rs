@@ -1,4 +1,4 @@
-//! One task manager: binds its ports, and runs its parts until it is told to stop.
+//! Task manager start-up: binds the ports and runs the services until shutdown.
 
 use std::future::Future;
 use std::io;
@@ -35,60 +35,48 @@ use super::witness::Witness;
 use super::{clock, data_port, http, memory_watch};
 use crate::engine::{Agent, Settings};
 
-/// Inputs that may wait for the agent; beyond that, sockets are read more slowly.
+/// Capacity of the agent's inbox. A full inbox applies backpressure to socket readers.
 const INBOX_CAPACITY: usize = 1024;
 
-/// Who may reach a task manager.
+/// Addresses on which a task manager may listen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exposure {
-    /// Programs on this machine only.
     Loopback,
-    /// Whoever the network lets through.
+    /// Any address (`--insecure`).
     Network,
 }
 
-/// Why a task manager cannot start.
+/// Failure to start a task manager.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// An address that others can reach, without consent to that.
+    /// A non-loopback address without `--insecure`.
     #[error(
-        "bind {host}: it is no loopback address, and there is no authentication: whoever reaches the port can run \
+        "bind {host}: it is no loopback address, and there is no authentication: any client of the port can run \
          native code here; start with --insecure if the network is closed to others"
     )]
-    Exposed {
-        /// The host.
-        host: String,
-    },
-    /// An address that cannot be listened on.
+    Exposed { host: String },
     #[error("bind {host}:{port} ({key}): {source}; choose another with -D {key}=...")]
     Bind {
-        /// The host.
         host: String,
-        /// The port.
         port: u16,
-        /// The option that chose the port.
+        /// Configuration key of the port.
         key: &'static str,
-        /// Why.
         source: io::Error,
     },
-    /// Others could not dial the address.
+    /// The advertised host is a wildcard address, to which peers cannot connect.
     #[error("advertise {host}: it stands for every address of this machine; set taskmanager.host to one of them")]
-    Unspecified {
-        /// The host.
-        host: String,
-    },
-    /// The directory is not usable.
+    Unspecified { host: String },
     #[error(transparent)]
     Directory(#[from] directory::Error),
-    /// The events cannot be written.
+    /// The event log cannot be opened.
     #[error(transparent)]
     Events(#[from] tidemill_event_log::Error),
-    /// The machine refuses what every process needs.
+    /// A basic system call failed, such as spawning a thread.
     #[error("start task manager: {0}")]
     Start(#[from] io::Error),
 }
 
-/// A task manager that listens and does not yet serve.
+/// A task manager that has bound its ports but is not serving yet.
 pub struct TaskManager {
     settings: Settings,
     name: TaskManagerName,
@@ -103,7 +91,7 @@ pub struct TaskManager {
     events: EventLog,
 }
 
-/// What all executors may use together: most of the machine, unless it is said.
+/// Returns the memory limit for all executors together. Defaults to three quarters of the machine's memory.
 fn process_bytes(configuration: &Configuration) -> Option<u64> {
     let said = configuration.get(&TASKMANAGER_MEMORY_PROCESS_SIZE);
     said.or_else(|| Some(memory_watch::machine_bytes()? / 4 * 3))
@@ -116,17 +104,17 @@ async fn listen(configuration: &Configuration, port: u16, key: &'static str) -> 
 }
 
 impl TaskManager {
-    /// Takes the directory and the ports.
+    /// Binds the ports and locks the directory.
     ///
     /// # Errors
     ///
-    /// When one of them cannot be had, or listening would expose this machine without consent.
+    /// Fails if a port or the directory is unavailable, or if `exposure` forbids the bind address.
     pub async fn bind(configuration: &Configuration, exposure: Exposure) -> Result<Self, Error> {
         let bind_host = configuration.get(&TASKMANAGER_BIND_HOST);
         let data_port = configuration.get(&TASKMANAGER_DATA_PORT);
         let data_listener = listen(configuration, data_port, TASKMANAGER_DATA_PORT.key()).await?;
         let bound = data_listener.local_addr()?;
-        // What the name resolved to counts, not what it looks like; nothing has been accepted yet.
+        // Check the resolved address instead of the host name. No connection has been accepted yet.
         if exposure == Exposure::Loopback && !bound.ip().is_loopback() {
             return Err(Error::Exposed { host: bind_host });
         }
@@ -169,25 +157,25 @@ impl TaskManager {
         })
     }
 
-    /// This incarnation.
+    /// Returns the id of this incarnation.
     #[must_use]
     pub fn id(&self) -> TaskManagerId {
         self.settings.task_manager
     }
 
-    /// The stable name.
+    /// Returns the name, which is stable across incarnations.
     #[must_use]
     pub fn name(&self) -> &TaskManagerName {
         &self.name
     }
 
-    /// `host:port` under which other task managers reach this one.
+    /// Returns the `host:port` advertised to other task managers.
     #[must_use]
     pub fn data_address(&self) -> &str {
         &self.data_address
     }
 
-    /// Where health checks and metrics are served.
+    /// Returns the address for health checks and metrics.
     #[must_use]
     pub fn http_address(&self) -> SocketAddr {
         self.http_address
@@ -208,11 +196,11 @@ impl TaskManager {
         }
     }
 
-    /// Serves until `shutdown`, then ends every executor.
+    /// Serves until `shutdown`, then kills all executors.
     ///
     /// # Errors
     ///
-    /// When the machine refuses what every process needs.
+    /// Fails if the spawner thread cannot be started.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<(), Error> {
         let hello = self.hello();
         let (sender, inbox) = mpsc::channel(INBOX_CAPACITY);

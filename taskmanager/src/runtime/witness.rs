@@ -1,4 +1,4 @@
-//! Writes down what this task manager obeys and refuses, and which sub-tasks have a thread here.
+//! Writes accepted and refused commands, and task starts and stops, to the event log.
 
 use std::collections::BTreeSet;
 
@@ -16,24 +16,24 @@ use tidemill_model::protocol::{
 
 use crate::engine::{Action, Agent, Event};
 
-/// Sees each event of the agent before and after it.
+/// Observes each event before and after the agent handles it.
 pub(crate) struct Witness {
     events: EventLog,
     task_manager: TaskManagerId,
-    /// Invariant: exactly the attempts whose start was written and whose end was not.
+    /// Invariant: exactly the attempts with a logged start and no logged stop.
     running: BTreeSet<ExecutionAttemptId>,
-    /// The jobs whose published output was written down.
+    /// Jobs whose output commit has been logged.
     published: BTreeSet<JobId>,
-    /// The vertices at the ends of the flows of the jobs here.
+    /// Vertices of hosted jobs without outgoing edges.
     sinks: BTreeSet<(JobId, JobVertexId)>,
 }
 
-/// An event that may be worth a line, before the agent has seen it.
+/// Data captured from an event before the agent consumes it.
 pub(crate) enum Seen {
     Welcome(EventCall),
     Command(EventCall, Vec<Written>),
     Checkpoint(CheckpointReport),
-    /// Something that may start or end attempts.
+    /// Any other event that may start or stop attempts.
     Other,
 }
 
@@ -42,7 +42,7 @@ impl Witness {
         Self { events, task_manager, running: BTreeSet::new(), published: BTreeSet::new(), sinks: BTreeSet::new() }
     }
 
-    /// What an event is, for [`after`](Self::after); none when nothing is to be written of it.
+    /// Captures an event for [`after`](Self::after). Returns `None` if there is nothing to log.
     pub(crate) fn before(&mut self, event: &Event) -> Option<Seen> {
         if !self.events.is_on() {
             return None;
@@ -78,7 +78,7 @@ impl Witness {
         }
     }
 
-    /// Writes down what came of it.
+    /// Logs the outcome of an event.
     pub(crate) fn after(&mut self, seen: Seen, actions: &[Action], agent: &Agent) {
         match seen {
             Seen::Welcome(call) => {
@@ -111,7 +111,7 @@ impl Witness {
         EventCall { kind: kind.to_owned(), term, max_term: term, task_manager, job, attempt, ckpt: None }
     }
 
-    /// Which vertices of a job end its flow.
+    /// Updates `sinks` on deployment and release.
     fn learn(&mut self, command: &TaskManagerCommand) {
         match command {
             TaskManagerCommand::Deploy { spec, .. } => {
@@ -149,7 +149,7 @@ impl Witness {
         }
     }
 
-    /// Whether the task manager does what it was told.
+    /// Logs and returns whether the agent accepted the call.
     fn judge(&self, mut call: EventCall, actions: &[Action], fence: LeaderEpoch) -> bool {
         call.max_term = fence;
         let refusal = actions.iter().find_map(|action| match action {
@@ -171,7 +171,7 @@ impl Witness {
         refusal.is_none()
     }
 
-    /// Writes the starts and ends since the last comparison.
+    /// Logs task starts, stops and commits since the last call.
     fn compare(&mut self, agent: &Agent) {
         let report = agent.report();
         let mut gone = std::mem::take(&mut self.running);
@@ -221,7 +221,7 @@ impl Witness {
     }
 }
 
-/// What attempts that are to be deployed start from.
+/// Builds a `Restore` event for each attempt that is deployed from a checkpoint.
 fn restores(command: &TaskManagerCommand) -> Vec<Written> {
     let TaskManagerCommand::Deploy { deployment, .. } = command else { return Vec::new() };
     let Some(restore) = &deployment.restore else { return Vec::new() };

@@ -1,4 +1,4 @@
-//! The data port: whom it lets in, and to which executor.
+//! Tests of admission and routing on the data port.
 
 use prost::Message;
 use tidemill_proto::pb::data_handshake_answer::Answer;
@@ -18,7 +18,7 @@ fn handshake(session: &Session, number: u32) -> pb::DataHandshake {
     }
 }
 
-/// Dials and shakes hands; the connection and the answer.
+/// Connects and performs the handshake.
 async fn dial(agent: &Agent, handshake: &pb::DataHandshake) -> (TcpStream, Answer) {
     let mut socket = TcpStream::connect(&agent.data).await.expect("the data port listens");
     let body = handshake.encode_to_vec();
@@ -31,7 +31,7 @@ async fn dial(agent: &Agent, handshake: &pb::DataHandshake) -> (TcpStream, Answe
     (socket, answer)
 }
 
-/// Dials an executor and has it send something back.
+/// Connects to an executor and checks its echo.
 async fn echo(agent: &Agent, handshake: &pb::DataHandshake) {
     let (mut socket, answer) = dial(agent, handshake).await;
     assert_eq!(answer, Answer::Accepted);
@@ -53,7 +53,7 @@ async fn the_data_port_hands_connections_to_their_executor_and_refuses_the_rest(
     session.send(EPOCH, FromLeader::Cancel(pb::CancelTasks { attempts: vec![attempt(0)] })).await;
     while !matches!(session.state_of(&attempt(0)).await, State::Canceled(_)) {}
     session.send(EPOCH, FromLeader::Acknowledge(pb::AcknowledgeTerminal { attempts: vec![attempt(0)] })).await;
-    // The acknowledgement has arrived before the answer to what follows it.
+    // Commands are ordered, so the answer to this command proves that the acknowledgement was handled.
     session.send(EPOCH, FromLeader::Cancel(pb::CancelTasks { attempts: vec![attempt(9)] })).await;
     assert!(matches!(session.state_of(&attempt(9)).await, State::Canceled(_)));
     assert_eq!(dial(&agent, &handshake(&session, 0)).await.1, Answer::Refused);
@@ -65,10 +65,10 @@ async fn the_data_port_hands_connections_to_their_executor_and_refuses_the_rest(
         let mut socket = TcpStream::connect(&agent.data).await.expect("the data port listens");
         socket.write_all(garbage).await.expect("written");
         let mut rest = Vec::new();
-        // Whether it is answered or cut off does not matter, only that it ends.
+        // The connection must end; both an answer and a reset are acceptable.
         let _cut = socket.read_to_end(&mut rest).await;
     }
-    // 64 zeros are an empty handshake, of version 0.
+    // The 64 zero bytes decode as an empty handshake with version 0.
     let counts = ["no handshake\"} 3", "version\"} 2", "misled\"} 2"];
     let counts = counts.map(|count| format!("tidemill_taskmanager_data_connections_refused_total{{reason=\"{count}\n"));
     until("all are counted", || {

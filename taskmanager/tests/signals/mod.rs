@@ -1,4 +1,4 @@
-//! A closed terminal, and a cluster that is away: neither ends a task manager, and its log says the latter once.
+//! Tests that a task manager survives a closed terminal, and warns once about an unreachable cluster.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -19,10 +19,10 @@ async fn a_closed_terminal_does_not_end_a_task_manager() {
     let mut command = command(folder.path(), &[&leader.address]);
     let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("the task manager starts");
     let session = leader.session().await;
-    // From now on nothing can be logged.
+    // Make all further log writes fail.
     drop(child.stderr.take());
     signal(&child, Signal::HUP);
-    // It says that the leader is lost, or would.
+    // Losing the session triggers a log write.
     drop(session);
     leader.session().await;
     signal(&child, Signal::TERM);
@@ -32,7 +32,7 @@ async fn a_closed_terminal_does_not_end_a_task_manager() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_task_manager_says_once_that_it_finds_no_leader() {
-    // Bound, so that nobody else is given the port meanwhile, and never listening.
+    // Bind without listening: the port stays reserved and refuses connections.
     let reserved = tokio::net::TcpSocket::new_v4().expect("a socket");
     reserved.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
     let dead = reserved.local_addr().expect("bound").to_string();

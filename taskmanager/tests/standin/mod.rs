@@ -1,4 +1,4 @@
-//! A coordinator that does what a test says, and a task manager process that registers with it.
+//! Test fixtures: a scripted coordinator and a task manager process that registers with it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -27,10 +27,10 @@ use tonic::{Request, Response, Status, Streaming};
 
 pub(crate) const CLUSTER: u128 = 3;
 
-/// Longer than anything takes on a busy machine.
+/// Time limit for every wait, sufficient for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Waits until `condition` gives something.
+/// Polls until `condition` returns `Some`.
 pub(crate) async fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let poll = async {
         loop {
@@ -50,7 +50,7 @@ pub(crate) fn uuid(value: u128) -> Bytes {
 type Blobs = Arc<Mutex<BTreeMap<Bytes, Bytes>>>;
 type BoxStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// One task manager's stream, as the leader holds it.
+/// The leader's end of a session.
 pub(crate) struct Session {
     inbound: Streaming<pb::TaskManagerMessage>,
     outbound: mpsc::Sender<Result<pb::CoordinatorMessage, Status>>,
@@ -58,7 +58,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// The next message that is no heartbeat; none when the task manager has left.
+    /// Returns the next message, skipping heartbeats, or `None` if the task manager disconnected.
     pub(crate) async fn next(&mut self) -> Option<ToLeader> {
         loop {
             let message = timeout(PATIENCE, self.inbound.message()).await.expect("a message in time");
@@ -70,7 +70,7 @@ impl Session {
         }
     }
 
-    /// The next heartbeat that satisfies `condition`.
+    /// Waits for a heartbeat that satisfies `condition`.
     pub(crate) async fn heartbeat(&mut self, condition: impl Fn(&pb::Heartbeat) -> bool) {
         loop {
             let message = timeout(PATIENCE, self.inbound.message()).await.expect("a message in time");
@@ -81,7 +81,7 @@ impl Session {
         }
     }
 
-    /// The state of the next attempt report, which must be of this attempt.
+    /// Returns the state in the next attempt report, which must be for `attempt`.
     pub(crate) async fn state_of(&mut self, attempt: &pb::ExecutionAttemptId) -> pb::execution_state::State {
         loop {
             let message = self.next().await.expect("the stream goes on");
@@ -113,7 +113,7 @@ impl Session {
         self.send(epoch, FromLeader::Welcome(welcome)).await;
     }
 
-    /// Welcomes, and takes the report.
+    /// Sends `Welcome` and returns the task manager's report.
     pub(crate) async fn register(&mut self, epoch: u64) -> pb::Report {
         self.welcome(epoch).await;
         let first = timeout(PATIENCE, self.inbound.message()).await.expect("a message in time");
@@ -127,7 +127,7 @@ impl Session {
 struct Services {
     sessions: mpsc::Sender<Session>,
     blobs: Blobs,
-    /// Whom to name instead of serving sessions.
+    /// Address to redirect sessions to; `None`: this coordinator is the leader.
     leader: Option<String>,
 }
 
@@ -148,7 +148,7 @@ impl TaskManager for Services {
         Ok(Response::new(ReceiverStream::new(queue)))
     }
 
-    /// As leaders of earlier releases answer.
+    /// Behaves like a leader whose release has no log service.
     async fn serve_logs(&self, _: Request<Streaming<pb::LogMessage>>) -> Answer<Self::ServeLogsStream> {
         unused()
     }
@@ -248,7 +248,7 @@ impl Client for Services {
     }
 }
 
-/// A leader, or a follower that names one.
+/// A leader, or a follower that redirects to the leader.
 pub(crate) struct Coordinator {
     pub(crate) address: String,
     sessions: mpsc::Receiver<Session>,
@@ -278,7 +278,7 @@ impl Coordinator {
         Arc::clone(&self.blobs)
     }
 
-    /// Takes in a blob; its id.
+    /// Stores a blob and returns its id.
     pub(crate) fn put(&self, data: Bytes) -> Bytes {
         let id = Bytes::copy_from_slice(&Sha256::digest(&data));
         self.blobs.lock().expect("no test panics while it holds the blobs").insert(id.clone(), data);
@@ -290,7 +290,7 @@ impl Coordinator {
     }
 }
 
-/// The fake executor that `cargo test` builds beside this test.
+/// Reads the fake executor binary, which `cargo test` builds as an example.
 pub(crate) fn fake_executor() -> Bytes {
     let test = std::env::current_exe().expect("it runs");
     let target = test.parent().and_then(Path::parent).expect("target/debug/deps/test");
@@ -299,7 +299,7 @@ pub(crate) fn fake_executor() -> Bytes {
     bytes.unwrap_or_else(|error| panic!("{path:?}: {error}; build it: cargo build --example fake_executor")).into()
 }
 
-/// A task manager's process; killed when it is dropped.
+/// A task manager process that is killed on drop.
 pub(crate) struct Agent {
     child: Child,
     pub(crate) directory: PathBuf,
@@ -346,7 +346,7 @@ impl Agent {
         Self { child, directory, data, http, _folder: folder }
     }
 
-    /// The whole answer to an HTTP request.
+    /// Sends an HTTP GET request and returns the raw response.
     pub(crate) fn get(&self, path: &str) -> String {
         let mut socket = TcpStream::connect(&self.http).expect("http listens");
         write!(socket, "GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").expect("asked");
@@ -355,13 +355,13 @@ impl Agent {
         answer
     }
 
-    /// What only SIGKILL does: no chance to clean up.
+    /// Sends SIGKILL, so that the process cannot clean up.
     pub(crate) fn kill(&mut self) {
         self.child.kill().expect("it runs");
         self.child.wait().expect("it can be waited for");
     }
 
-    /// SIGTERM, and its exit.
+    /// Sends SIGTERM and waits for the exit.
     pub(crate) async fn terminate(&mut self) -> std::process::ExitStatus {
         let pid = i32::try_from(self.child.id()).expect("a process number");
         let pid = rustix::process::Pid::from_raw(pid).expect("not zero");
@@ -385,7 +385,7 @@ impl Drop for Agent {
     }
 }
 
-/// Whether a process runs: a dead one that nobody has reaped does not.
+/// Returns whether a process is alive. Zombies count as dead.
 pub(crate) fn runs(pid: u32) -> bool {
     match fs::read_to_string(format!("/proc/{pid}/stat")) {
         Err(_) => false,

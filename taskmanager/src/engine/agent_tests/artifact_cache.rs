@@ -1,4 +1,4 @@
-//! What stays in the artifact cache, of which the bench allows 100 bytes.
+//! Tests of artifact cache eviction, with a budget of 100 bytes.
 
 use super::*;
 use crate::engine::CachedArtifact;

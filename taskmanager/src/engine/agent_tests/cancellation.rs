@@ -1,4 +1,4 @@
-//! Attempts that a leader stops.
+//! Tests of attempt cancellation.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Checkpoints: passed on to those that run, acknowledgements kept until a leader knows of them.
+//! Tests of checkpoint forwarding and the retention of unconfirmed acknowledgements.
 
 use tidemill_model::checkpoint::{
     CheckpointAction, CheckpointCommand, CheckpointKind, CheckpointOutcome, CheckpointReport, StateHandle,
@@ -49,7 +49,7 @@ fn a_trigger_that_crosses_the_end_of_an_attempt_is_not_declined() {
         tell executor-1: trigger checkpoint 3 v0[0]#0
     "#]],
     );
-    // While its result is stored, the leader sees it running.
+    // The leader sees the attempt as running until its result is stored.
     let collected = CollectedRecords { collect_index: 0, subtask: SubtaskIndex(0), records: "abc".into() };
     bench.change_with(ONE, 0, 0, finished(), vec![collected]);
     check(bench.checkpoint(trigger, 4, &[id(0, 0), id(1, 0)]), expect![[""]]);
@@ -137,7 +137,7 @@ fn an_older_leader_triggers_nothing() {
 }
 
 #[test]
-fn acknowledgements_that_nobody_confirms_do_not_pile_up() {
+fn unconfirmed_acknowledgements_do_not_pile_up() {
     let mut bench = Bench::running();
     for checkpoint in 0..100 {
         bench.acknowledged(ONE, id(0, 0), checkpoint);

@@ -1,4 +1,4 @@
-//! From a deployment to a running executor.
+//! Tests of deployment and executor start-up.
 
 use super::*;
 
@@ -144,7 +144,7 @@ fn data_connections_reach_the_ready_executor_of_their_attempt_only() {
 }
 
 #[test]
-fn a_job_without_an_artifact_fails_in_words_and_nobody_waits_for_it() {
+fn a_job_without_an_artifact_fails_immediately_with_a_reason() {
     let mut bench = Bench::registered();
     let in_process = || Box::new(JobSpec { program: Program::InProcess, ..spec() });
     let told = bench.directed(TaskManagerCommand::Deploy { spec: in_process(), deployment: deployment(0, &[0]) });

@@ -1,4 +1,4 @@
-//! Executors that end, what they gathered, and what is left of their jobs.
+//! Tests of executor exits, collected results and job clean-up.
 
 use super::*;
 
@@ -70,7 +70,7 @@ fn collected_records_are_stored_before_the_attempt_is_finished() {
 }
 
 #[test]
-fn collected_records_that_nobody_takes_fail_the_attempt() {
+fn refused_collected_records_fail_the_attempt() {
     let mut bench = Bench::running();
     let collected = CollectedRecords { collect_index: 0, subtask: SubtaskIndex(1), records: "abc".into() };
     bench.change_with(ONE, 1, 0, finished(), vec![collected]);

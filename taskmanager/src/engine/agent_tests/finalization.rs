@@ -1,4 +1,4 @@
-//! Staged output that is published or dropped.
+//! Tests of committing and aborting staged output.
 
 use super::*;
 
@@ -51,7 +51,7 @@ fn a_task_manager_without_an_executor_starts_one_to_finalize() {
             tell leader: abort failed (executor lost: executor process 101 was killed by signal 11 (SIGSEGV))
         "#]],
     );
-    // Asked again, it tries again: the failure may pass.
+    // A repeated command retries, because the failure may be transient.
     check(
         bench.finalize(Finalization::Abort { checkpoint: None, keeps_staged: false }),
         expect!["fetch artifact abababab\n"],

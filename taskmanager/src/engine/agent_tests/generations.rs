@@ -1,8 +1,8 @@
-//! Several attempt numbers of a job at once: failover regions, each in an executor of its own.
+//! Tests of concurrent attempt numbers of one job, each with its own executor.
 
 use super::*;
 
-/// Sub-task 0 runs as attempt 0, sub-task 1 was replaced by attempt 1 while attempt 0 of it is still being stopped.
+/// Runs sub-task 0 as attempt 0 and sub-task 1 as attempt 1. Attempt 0 of sub-task 1 is still cancelling.
 fn two_generations() -> (Bench, String) {
     let mut bench = Bench::running();
     bench.directed(TaskManagerCommand::Cancel { attempts: vec![id(1, 0)] });
@@ -100,7 +100,7 @@ fn a_generation_ends_when_all_its_attempts_are_acknowledged_and_a_newer_one_is_h
         remove files of attempt 0
     "#]],
     );
-    // The newest stays, to publish or drop what the job staged.
+    // The newest generation is retained for finalization.
     bench.change(TWO, 1, 1, finished());
     check(acknowledge(&mut bench, &[id(1, 1)]), expect![[""]]);
     let attempts = BTreeMap::from([(vertex(0), AttemptNumber(0)), (vertex(1), AttemptNumber(1))]);

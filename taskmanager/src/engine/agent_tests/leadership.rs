@@ -1,4 +1,4 @@
-//! Which leader is obeyed, and what it is told.
+//! Tests of epoch fencing and reports to the leader.
 
 use super::*;
 

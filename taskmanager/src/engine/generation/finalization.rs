@@ -12,7 +12,7 @@ pub(super) enum HostedFinalization {
     Wanted(Finalization),
     /// An executor runs the finalization.
     Sent(Finalization),
-    /// Published: kept until the job is released.
+    /// Outcome of a commit, retained until the job is released.
     Done(Finalization, FinalizationReport),
 }
 
@@ -20,7 +20,6 @@ pub(super) enum HostedFinalization {
 pub(crate) enum FinalizationWish {
     /// The finalization is running, or the agent has resent its outcome.
     Settled,
-    /// The finalization needs an executor.
     NeedsExecutor,
 }
 
