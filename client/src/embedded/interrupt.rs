@@ -1,4 +1,4 @@
-//! Ctrl-C and SIGTERM in a program that runs its jobs itself: what they have staged is removed before the program ends.
+//! Handles SIGINT and SIGTERM in embedded mode, so that staged output is removed before the program exits.
 
 use std::fs;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
@@ -7,15 +7,15 @@ use std::thread;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-/// What a shell reports for a program that a signal has ended: this, and the signal's number.
+/// Shells report death by a signal as this value plus the signal number.
 const EXIT_SIGNAL: i32 = 128;
 
-/// The one watch of the process: a handler is never taken back, so it also has to end a program between two jobs.
+/// The process-wide signal watcher. Handlers are never uninstalled, so it must also exit the program between jobs.
 static WATCH: LazyLock<Arc<Watch>> = LazyLock::new(Watch::start);
 
 #[derive(Debug)]
 struct Watch {
-    /// The signal that is to end the process.
+    /// The received signal; `None`: not interrupted.
     signal: watch::Sender<Option<i32>>,
     running: Mutex<usize>,
 }
@@ -48,7 +48,7 @@ impl Watch {
                 let (number, _, _) = futures::future::select_all(next).await;
                 let is_first = self.signal.send_replace(Some(number)).is_none();
                 let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
-                // Who asks twice does not want to wait.
+                // A second signal exits without waiting for jobs.
                 if *running == 0 || !is_first {
                     std::process::exit(EXIT_SIGNAL + number);
                 }
@@ -57,7 +57,7 @@ impl Watch {
     }
 }
 
-/// The signals that would end the process: neither the program nor what has started it has decided otherwise.
+/// Returns the termination signals that this process neither ignores nor handles.
 fn unhandled() -> Vec<SignalKind> {
     let Ok(status) = fs::read_to_string("/proc/self/status") else { return Vec::new() };
     let mask = |name: &str| {
@@ -69,7 +69,7 @@ fn unhandled() -> Vec<SignalKind> {
     [SignalKind::interrupt(), SignalKind::terminate()].into_iter().filter(is_free).collect()
 }
 
-/// A job of this process that runs.
+/// Guard that delays an interrupted program's exit while a job runs.
 pub(super) struct RunningJob(watch::Receiver<Option<i32>>);
 
 impl RunningJob {
@@ -78,13 +78,13 @@ impl RunningJob {
         Self(WATCH.signal.subscribe())
     }
 
-    /// Waits until the program is to end.
+    /// Waits for a termination signal.
     pub(super) async fn interrupted(&mut self) {
         // The sender lives as long as the process.
         let _ = self.0.wait_for(Option::is_some).await;
     }
 
-    /// Ends an interrupted program whatever its jobs do.
+    /// Exits if the program was interrupted, without waiting for jobs.
     pub(super) fn exit(&self) {
         if let Some(signal) = *self.0.borrow() {
             std::process::exit(EXIT_SIGNAL + signal);
@@ -93,7 +93,7 @@ impl RunningJob {
 }
 
 impl Drop for RunningJob {
-    /// The last job of a program that was interrupted ends it; others wait for that.
+    /// After an interrupt, the last job exits the process; other jobs block until then.
     fn drop(&mut self) {
         let mut running = WATCH.running.lock().unwrap_or_else(PoisonError::into_inner);
         *running -= 1;

@@ -1,7 +1,7 @@
-//! The embedded cluster: a whole coordinator over an in-memory log and one task manager, inside this process.
+//! The embedded cluster: a coordinator with an in-memory log and one task manager, inside this process.
 //!
-//! The control engines, the actors and the executor are the ones of a real cluster; only the log is not replicated
-//! and messages are moved instead of sent. Nothing of it is durable: it lives as long as `execute` does.
+//! It uses the same control engines, actors and executor as a real cluster. The log is not replicated, and messages are
+//! moved instead of serialized. Its state is not durable and is discarded when `execute` returns.
 
 mod interrupt;
 mod task_manager;
@@ -28,21 +28,21 @@ use crate::notice::{restarted, tell};
 use crate::submission::{Error, JobOutcome};
 use crate::{savepoint, way_on};
 
-/// How long an ended job waits for a checkpoint storage that is out of order.
+/// Maximum wait for checkpoint clean-up after the job ends, in case the storage is unavailable.
 const CLEANING_MAX: Duration = Duration::from_secs(10);
 
-/// How long an interrupted program waits for its job's end.
+/// Maximum wait for the job's cancellation after an interrupt.
 const INTERRUPTED_MAX: Duration = Duration::from_secs(5);
 
-/// What a shell reports for a program that a closed pipe has ended.
+/// Exit code that shells report for SIGPIPE.
 const EXIT_OUTPUT_CLOSED: i32 = 141;
 
-/// How often it is looked whether something keeps the job from its end.
+/// Polling interval for the job's waiting reason.
 const TELLING_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Runs a job in this process and waits for its end; may be called inside a tokio runtime.
+/// Runs a job to completion in this process. May be called inside a Tokio runtime.
 pub(crate) fn run(spec: JobSpec, flow: Arc<Flow>) -> Result<JobOutcome, Error> {
-    // A thread of its own, because a runtime must not be blocked on inside another one.
+    // Use a separate thread, because `block_on` panics inside another runtime.
     std::thread::scope(|scope| {
         let worker = std::thread::Builder::new()
             .name("tidemill-embedded".to_owned())
@@ -59,12 +59,12 @@ pub(crate) fn run(spec: JobSpec, flow: Arc<Flow>) -> Result<JobOutcome, Error> {
 
 async fn run_cluster(spec: JobSpec, flow: Arc<Flow>) -> Result<JobOutcome, Error> {
     let job = spec.id;
-    // In this order: an interrupted program ends when its last job does.
+    // Declared first to be dropped last: dropping the guard exits an interrupted program.
     let mut running = RunningJob::begin();
-    // What a checkpoint knows may be wanted by another process.
+    // Claim no output with checkpointing: another process may need the output that a checkpoint references.
     let claims = if spec.settings.checkpointing.is_none() { flow.claim_outputs(job) } else { Vec::new() };
     let log = Arc::new(MemoryLog::default());
-    // Nothing can be lost but the whole process: a slow disk must not look like a lost task manager.
+    // The task manager cannot fail separately. Disable the time-out, so that a slow disk cannot trigger it.
     let heartbeat_timeout = Duration::MAX;
     let late_writes = Duration::ZERO;
     let settings = LeaderSettings { heartbeat_timeout, late_writes, ..LeaderSettings::default() };
@@ -88,11 +88,11 @@ async fn run_cluster(spec: JobSpec, flow: Arc<Flow>) -> Result<JobOutcome, Error
     };
     let tasks = task_manager.stop();
     if end.is_some() {
-        // All have reported their end, and are about to close what they have open. RocksDB does not survive the end of
-        // the process in the middle of that, and would leave its files.
+        // Tasks have reported a terminal state but may still be closing resources. Exiting meanwhile would crash
+        // RocksDB and leave its files behind.
         tasks.wait();
     }
-    // The last chance: there is no later leader.
+    // No later leader exists to delete the checkpoint files.
     if end.is_some() && tokio::time::timeout(CLEANING_MAX, wait_until_clean(&*log, job)).await.is_err() {
         tracing::warn!(job_id = %job, "files of the job's checkpoints are left");
     }
@@ -136,7 +136,7 @@ async fn wait_for_end(log: &dyn ReplicatedLog, job: JobId) -> JobStatus {
     }
 }
 
-/// Tells the user what keeps a job from its end; does not return.
+/// Prints the job's waiting reason whenever it changes. Never returns.
 async fn tell_what_keeps(leader: &LeaderHandle, job: JobId) {
     let mut told = None;
     loop {
@@ -149,19 +149,19 @@ async fn tell_what_keeps(leader: &LeaderHandle, job: JobId) {
     }
 }
 
-/// Cancels the job when the program is to end, which removes what it has staged; does not return. Code of the user's that does
-/// not come back cannot keep the program from its end.
+/// Cancels the job on an interrupt, which removes its staged output. Exits after `INTERRUPTED_MAX` even if user code
+/// hangs. Never returns.
 async fn end_when_interrupted(running: &mut RunningJob, leader: &LeaderHandle, job: JobId) {
     running.interrupted().await;
     if let Err(error) = leader.cancel(job).await {
-        // It is ending anyway.
+        // The job is already terminating.
         tracing::debug!(job_id = %job, %error, "an interrupted job is not cancelled");
     }
     tokio::time::sleep(INTERRUPTED_MAX).await;
     running.exit();
 }
 
-/// Tells the user of each restart and its reason, a repeated one once; does not return.
+/// Prints each restart with its reason, skipping consecutive duplicates. Never returns.
 async fn tell_restarts(log: &dyn ReplicatedLog, job: JobId) {
     let mut applied = log.state().applied_index();
     let mut told = None;
@@ -175,14 +175,14 @@ async fn tell_restarts(log: &dyn ReplicatedLog, job: JobId) {
             told = Some(news);
         }
         if applied.changed().await.is_err() {
-            // The wait for the job's end ends with the log, too.
+            // `wait_for_end` handles the closed log.
             std::future::pending::<()>().await;
         }
     }
 }
 
-/// What a failed job's checkpoints consist of is known to this process alone: the newest one is made a savepoint, where it
-/// lies. Returns how to go on from it, if there is one that can be read.
+/// Converts a failed job's newest checkpoint to a savepoint in place, because only this process has its metadata.
+/// Returns instructions for resuming, or `None` without a readable checkpoint.
 async fn leave_savepoint(log: &dyn ReplicatedLog, job: JobId, failure: &Failure) -> Option<String> {
     let state =
         log.state().read(|state| state.jobs.get(&job).cloned()).filter(|_| failure.kind != FailureKind::Restore)?;
@@ -205,7 +205,7 @@ async fn leave_savepoint(log: &dyn ReplicatedLog, job: JobId, failure: &Failure)
     }
 }
 
-/// Waits until no file of the job's checkpoints is left, or the log has ended.
+/// Waits until the job's checkpoint files are deleted, or the log has ended.
 async fn wait_until_clean(log: &dyn ReplicatedLog, job: JobId) {
     let mut applied = log.state().applied_index();
     while log.state().read(|state| state.jobs.get(&job).is_some_and(JobState::needs_master)) {

@@ -1,4 +1,4 @@
-//! The one task manager of an embedded cluster: a thread that obeys the leader and drives an executor.
+//! The embedded task manager: a thread that applies the leader's commands to in-process executors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -29,12 +29,12 @@ use uuid::Uuid;
 
 use crate::submission::Error;
 
-/// Commands and events on their way to the thread: a few for each attempt of the one job.
+/// Queue capacity for commands and events. Each attempt of the single job produces only a few.
 const INBOX_CAPACITY: usize = 1024;
-/// How often progress is told.
+/// Interval between progress reports.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Collected records by content: the embedded cluster's blob store.
+/// The embedded cluster's blob store: collected records by SHA-256.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Memory(Arc<Mutex<BTreeMap<BlobId, Bytes>>>);
 
@@ -56,11 +56,10 @@ enum Input {
     Stop,
 }
 
-/// A running embedded task manager.
 pub(super) struct EmbeddedTaskManager {
     inputs: Sender<Input>,
     thread: std::thread::JoinHandle<()>,
-    /// Its sender goes with the session.
+    /// The sender is dropped when the session ends.
     session: oneshot::Receiver<()>,
     tasks: WaitGroup,
 }
@@ -80,7 +79,7 @@ impl EmbeddedTaskManager {
             slots: SlotOffer { count: spec.graph.slots_needed(), memory_bytes: 0 },
             process_id: std::process::id(),
             fence: leader.epoch(),
-            // The leader ends the session when the job's master has panicked, and the program ends with that.
+            // If the job master panics, the leader then closes the session, which ends the program.
             reports_jobs: false,
         };
         let (outbound, mut commands) = mpsc::channel(INBOX_CAPACITY);
@@ -119,16 +118,15 @@ impl EmbeddedTaskManager {
         Ok(Self { inputs, thread, session, tasks })
     }
 
-    /// Waits until the leader has ended the session, which it does only when something in it has panicked.
+    /// Waits until the leader closes the session, which only happens after a panic in the leader.
     pub(super) async fn cut_off(&mut self) {
-        // Nothing is ever sent.
+        // The sender is only ever dropped.
         let _ = (&mut self.session).await;
     }
 
-    /// Ends the thread and tells whatever still runs to end; the threads of tasks have ended once the result does not
-    /// wait any more.
+    /// Stops the agent thread and cancels the remaining tasks. Returns a wait group for the task threads.
     pub(super) fn stop(self) -> WaitGroup {
-        // It has ended already when the leadership has.
+        // Fails if the thread already exited with the leadership.
         let _ = self.inputs.send(Input::Stop);
         if self.thread.join().is_err() {
             tracing::error!("the embedded task manager panicked");
@@ -150,21 +148,21 @@ struct Agent {
     inbox: SessionInbox,
     runtime: Handle,
     events: Sender<ExecutorEvent>,
-    /// By attempt number: a failover replaces one region's attempts, and those of others go on.
+    /// Several generations can coexist, because a failover replaces only one region's attempts.
     generations: BTreeMap<AttemptNumber, Generation>,
     threads: WaitGroup,
 }
 
-/// The attempts of one number.
+/// Attempts with the same attempt number.
 struct Generation {
     executor: Executor,
-    /// As last reported, until their ends are acknowledged.
+    /// Last reported states, retained until the terminal state is acknowledged.
     known: BTreeMap<ExecutionAttemptId, ExecutionState>,
 }
 
 impl Agent {
     fn run(mut self, inputs: &Receiver<Input>) {
-        // However much there is to do meanwhile: the leader takes a job for stuck of which it hears no progress.
+        // Send heartbeats even under load: the leader considers a job without progress reports stuck.
         let beats = tick(HEARTBEAT_INTERVAL);
         let mut sequence = 0;
         loop {
@@ -234,7 +232,7 @@ impl Agent {
         None
     }
 
-    /// The generation of this attempt number; others go on beside it.
+    /// Gets or creates a generation.
     fn generation(&mut self, attempt: AttemptNumber) -> &mut Generation {
         let job = self.job;
         let id = self.id;
@@ -252,7 +250,7 @@ impl Agent {
         })
     }
 
-    /// Forgets attempts whose ends are replicated, and generations of which none is left, unless it is the newest.
+    /// Discards acknowledged terminal attempts, then all empty generations except the newest.
     fn acknowledge(&mut self, attempts: &[ExecutionAttemptId]) {
         for id in attempts {
             let Some(generation) = self.generations.get_mut(&id.attempt) else { continue };
