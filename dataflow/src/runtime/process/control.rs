@@ -1,4 +1,4 @@
-//! The control socket: the agent's commands in the model's terms, and the executor's events on the wire.
+//! The control socket: decodes the agent's commands and encodes the executor's events.
 
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
@@ -19,7 +19,7 @@ pub(super) const MAX_MESSAGE_BYTES: usize = 128 * 1024 * 1024;
 #[derive(Debug)]
 pub(super) struct ControlSocket {
     stream: UnixStream,
-    /// Held while a message is written, so that messages do not mix.
+    /// Serializes writes, so that messages do not interleave.
     writing: Mutex<()>,
 }
 
@@ -28,7 +28,7 @@ impl ControlSocket {
         Self { stream, writing: Mutex::new(()) }
     }
 
-    /// Whether the agent has closed its end.
+    /// Returns whether the agent has closed its end.
     pub(super) fn is_closed(&self) -> Result<bool, Error> {
         match rustix::net::recv(&self.stream, &mut [0], RecvFlags::PEEK | RecvFlags::DONTWAIT) {
             Ok((_, length)) => Ok(length == 0),
@@ -48,7 +48,7 @@ impl ControlSocket {
         }
     }
 
-    /// Reads the next command; none when the agent closed its end.
+    /// Reads the next command. Returns `None` once the agent has closed its end.
     pub(super) fn read(&self) -> Result<Option<ExecutorCommand>, Error> {
         Ok(self.read_command()?.map(ExecutorCommand::try_from).transpose()?)
     }
@@ -57,7 +57,7 @@ impl ControlSocket {
         Ok(message::read(&self.stream, MAX_MESSAGE_BYTES)?)
     }
 
-    /// Writes an event.
+    /// Writes an event. An oversized attempt report is replaced by a failure.
     pub(super) fn write(&self, event: ExecutorMessage) -> Result<(), Error> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let event = pb::ExecutorEvent::from(event);
@@ -70,14 +70,14 @@ impl ControlSocket {
         }
     }
 
-    /// Makes the reader see the end: after a failed write there is no use in going on.
+    /// Shuts down the socket after a failed write, so that the reader stops too.
     pub(super) fn shut_down(&self) {
-        // An error means that it is closed already, which is what is wanted.
+        // An error means that the socket is already closed.
         drop(self.stream.shutdown(Shutdown::Both));
     }
 }
 
-/// What is said instead of an attempt's end whose collected records are too many.
+/// Builds the failure report for an attempt whose collected records exceed the message limit.
 fn too_large(event: pb::ExecutorEvent, length: usize, limit: usize) -> Result<pb::ExecutorEvent, Error> {
     use pb::executor_event::Event as Pb;
     let message = format!(

@@ -1,4 +1,4 @@
-//! The descriptors that an executor inherits from its agent: 3, the control socket, and 4, for data connections.
+//! Descriptors inherited from the agent: 3 is the control socket, and 4 delivers data connections.
 
 use std::os::fd::{BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixStream;
@@ -12,13 +12,12 @@ use crate::runtime::role;
 const CONTROL: RawFd = 3;
 const CONNECTIONS: RawFd = 4;
 
-/// What was inherited.
 pub(super) struct Descriptors {
     pub(super) control: UnixStream,
     pub(super) connections: OwnedFd,
 }
 
-/// Takes the descriptors, if an agent left them; else touches nothing.
+/// Takes ownership of the descriptors. Returns `None`, without side effects, if no agent passed them.
 pub(super) fn inherited() -> Result<Option<Descriptors>, Error> {
     if role::is_executor() {
         return Err(Error::Taken);
@@ -47,12 +46,12 @@ fn is_socket(descriptor: RawFd) -> bool {
         .is_ok_and(|target| target.to_string_lossy().starts_with("socket:"))
 }
 
-/// Whether the magic is the first thing to read on descriptor 3; consumes nothing.
+/// Peeks whether descriptor 3 starts with the magic bytes.
 fn magic_waits() -> bool {
     let mut first = [0; MAGIC.len()];
     #[expect(unsafe_code, reason = "an inherited descriptor has no owner in this program to borrow it from")]
-    // SAFETY: the descriptor is open (`is_socket`), and is borrowed for the one call below, which only looks. Should a
-    // thread of the program close it meanwhile, the call fails or looks at another descriptor; no memory is at stake.
+    // SAFETY: the descriptor is open (`is_socket`) and is borrowed only for the peek below. If another thread closes it
+    // meanwhile, the call fails or peeks at another descriptor. Neither affects memory safety.
     let control = unsafe { BorrowedFd::borrow_raw(CONTROL) };
     let peeked = rustix::net::recv(control, &mut first[..], RecvFlags::PEEK | RecvFlags::DONTWAIT);
     matches!(peeked, Ok((length, _)) if length == MAGIC.len()) && first == MAGIC
@@ -60,9 +59,8 @@ fn magic_waits() -> bool {
 
 fn take() -> (OwnedFd, OwnedFd) {
     #[expect(unsafe_code, reason = "an inherited descriptor has no owner in this program to take it from")]
-    // SAFETY: both are open (`is_socket`). Only an agent writes the magic, and it does so on a socket that it passes
-    // down as 3 beside 4; so nothing in this process opened them, and nobody else owns them. `become_executor` lets
-    // this happen once.
+    // SAFETY: both descriptors are open (`is_socket`). Only an agent writes the magic, and it passes descriptors 3 and
+    // 4 together. So no other code in this process opened or owns them. `become_executor` ensures that this runs once.
     unsafe {
         (OwnedFd::from_raw_fd(CONTROL), OwnedFd::from_raw_fd(CONNECTIONS))
     }

@@ -1,4 +1,4 @@
-//! The executor role: what a user's program does when a task manager started it.
+//! The executor role, which a user's program takes when a task manager starts it.
 //!
 //! ```text
 //!  agent --fd 3: commands-->  this thread  --deploy, cancel, finalize--> Executor
@@ -31,27 +31,27 @@ use crate::flow::Flow;
 /// The first bytes on descriptor 3 of an executor.
 pub const MAGIC: &[u8] = b"TIDEMILL-EXECUTOR-1\n";
 
-/// How a process ends that cannot be an executor any longer (`EX_SOFTWARE`).
+/// Exit code for a fatal executor error (`EX_SOFTWARE`).
 const EXIT_FAILURE: i32 = 70;
 
-/// Why a process cannot take up, or go on in, the executor role.
+/// Failure to start or run an executor.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The role was taken before.
+    /// This process has already taken the role.
     #[error("detect executor role: it was taken before; create one Environment and keep it for the whole program")]
     Taken,
-    /// A descriptor does not work.
+    /// Setting up a descriptor, limit, thread or fail point failed.
     #[error("set up executor: {action}: {source}")]
     SetUp {
-        /// What was tried.
+        /// The failed operation.
         action: &'static str,
-        /// Why it failed.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The agent does not follow the protocol, or closed the socket within a message.
+    /// The agent violated the protocol or closed the socket mid-message.
     #[error("read command of the task manager: {reason}")]
     Protocol {
-        /// What was wrong.
+        /// Description of the violation.
         reason: String,
     },
 }
@@ -79,24 +79,24 @@ impl From<tidemill_proto::convert::Error> for Error {
 pub struct ExecutorRole {
     start: ExecutorLaunch,
     control: ControlSocket,
-    /// Sockets of data connections come here.
+    /// Socket on which the agent passes data connections.
     connections: OwnedFd,
 }
 
-/// Takes up the executor role, if a task manager started this process.
+/// Takes the executor role if a task manager started this process. Otherwise returns `None`.
 ///
-/// This wins over every argument and variable: descriptor 3 is a Unix socket on which [`MAGIC`] waits. The process
-/// then dies with its task manager, runs at a lower priority, is first to go when memory runs out, and obeys the job's
-/// memory limit; child processes do not inherit the descriptors.
+/// A process is an executor if descriptor 3 is a Unix socket that starts with [`MAGIC`]. This overrides all arguments
+/// and environment variables. An executor dies with its task manager, runs at a lower priority and obeys the job's
+/// memory limit. The OOM killer prefers it to servers. Child processes do not inherit the descriptors.
 ///
 /// # Errors
-/// The process was started as an executor, but the descriptors or limits do not work, or the role was taken before.
+/// Fails if an executor's descriptors or limits cannot be set up, or if the role was already taken.
 pub fn detect() -> Result<Option<ExecutorRole>, Error> {
     let Some(Descriptors { control, connections }) = descriptor::inherited()? else { return Ok(None) };
     let role = ExecutorRole::new(control, connections)?;
     limits::die_with_parent()?;
     if role.control.is_closed()? {
-        // The agent ended before the death signal was set.
+        // The agent exited before the parent-death signal was set.
         std::process::exit(0);
     }
     limits::yield_to_servers()?;
@@ -122,19 +122,19 @@ impl ExecutorRole {
         Ok(Self { start, control, connections })
     }
 
-    /// The job that this process is an executor of.
+    /// Returns the job that this executor runs.
     #[must_use]
     pub fn spec(&self) -> &JobSpec {
         &self.start.spec
     }
 
-    /// The share of the task manager's network and state memory that the job has here, in bytes.
+    /// Returns this executor's share of the task manager's managed memory, in bytes.
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
         self.start.memory_bytes
     }
 
-    /// Proves that `flow` is what was submitted, and runs what the task manager says until it closes the socket.
+    /// Checks `flow` against the submitted graph, then executes commands until the task manager closes the socket.
     pub fn run(self, flow: Arc<Flow>) -> ! {
         if let Some(failure) = mismatch(self.spec(), &flow).or_else(|| lost_files(self.spec(), &flow)) {
             self.refuse(failure);
@@ -148,7 +148,7 @@ impl ExecutorRole {
         }
     }
 
-    /// Tells the task manager that the program cannot be what was submitted, and ends the process.
+    /// Reports that the program cannot run the submitted job, and exits.
     pub fn refuse(self, failure: Failure) -> ! {
         eprintln!("tidemill executor: {failure}");
         if let Err(error) = self.control.write(ExecutorMessage::Refused(failure)) {
@@ -158,8 +158,8 @@ impl ExecutorRole {
     }
 }
 
-/// Why the program's files are not here, if so: a task manager that has not got the client's folder starts the program in one
-/// that goes with the job.
+/// Returns a failure if the flow uses relative paths and the client's working directory is missing here. Such paths
+/// would resolve in a temporary directory that is deleted with the job.
 fn lost_files(spec: &JobSpec, flow: &Flow) -> Option<Failure> {
     let Program::Artifact(program) = &spec.program else { return None };
     let folder = Path::new(&program.working_directory);
@@ -178,7 +178,7 @@ fn lost_files(spec: &JobSpec, flow: &Flow) -> Option<Failure> {
     Some(Failure { kind: FailureKind::InvalidInput, vertex: None, operator: None, message })
 }
 
-/// Why the flow is not the submitted one, if so.
+/// Returns a failure if the flow's graph differs from the submitted graph.
 fn mismatch(spec: &JobSpec, flow: &Flow) -> Option<Failure> {
     let built = flow.graph();
     if built.fingerprint() == spec.fingerprint() {

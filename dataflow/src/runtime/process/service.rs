@@ -1,4 +1,4 @@
-//! An executor at work: the agent's commands in, the tasks' events and the job's progress out.
+//! The executor's main loop: executes the agent's commands, and reports task events and progress.
 
 use std::io::{self, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -20,17 +20,15 @@ use crate::runtime::executor::{Executor, ProgressWatch};
 use crate::runtime::network::{Handshake, Identity, NoNetwork, TcpNetwork};
 use crate::runtime::spawn::{TaskKind, spawn};
 
-/// How many events may wait for the agent; a task that ends then waits too.
+/// Capacity of the event queue to the agent. Tasks block when it is full.
 const EVENTS: usize = 256;
 
-/// How often progress is told, when there is any.
+/// Interval between progress reports. Unchanged progress is not sent.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How many data connections may wait for the deployment that says what they are for; the dialler of one that is
-/// dropped dials again.
+/// Maximum data connections held before the first deployment. Further connections are closed, and their peers retry.
 const WAITING_CONNECTIONS: usize = 256;
 
-/// The most bytes of a handshake message.
 const MAX_HANDSHAKE_BYTES: usize = 4 * 1024;
 
 /// Serves the agent until it closes the control socket.
@@ -84,12 +82,12 @@ pub(super) fn serve(role: ExecutorRole, flow: Arc<Flow>) -> Result<(), Error> {
     Ok(())
 }
 
-/// What the threads of an executor share.
+/// State shared by the executor's threads.
 pub(super) struct Service {
     start: ExecutorLaunch,
     flow: Arc<Flow>,
     deployed: Mutex<Option<Deployed>>,
-    /// Since the first deployment. Beside the lock: tasks may end while the deployment that started them holds it.
+    /// Set by the first deployment. Kept outside `deployed`, because tasks may finish while `deploy` holds that lock.
     progress: OnceLock<ProgressWatch>,
     door: Mutex<Door>,
 }
@@ -99,11 +97,10 @@ struct Deployed {
     executor: Executor,
 }
 
-/// Where accepted data connections go.
+/// Destination of accepted data connections.
 enum Door {
-    /// No deployment yet.
+    /// Connections held until the first deployment.
     Waiting(Vec<(Handshake, TcpStream)>),
-    /// To the network of the deployed attempt.
     Open(Arc<TcpNetwork>),
 }
 
@@ -114,9 +111,9 @@ impl Service {
         Self { start, flow, deployed, progress, door: Mutex::new(Door::Waiting(Vec::new())) }
     }
 
-    /// Starts tasks; the first deployment decides which attempt this process belongs to.
+    /// Starts tasks. The first deployment fixes this process's attempt number.
     pub(super) fn deploy(&self, deployment: &JobDeployment, events: &Sender<ExecutorEvent>) -> Result<(), Error> {
-        // Not the schedule's: other regions may be at other numbers, in processes of their own.
+        // Take the number from `start`: the schedule also has other regions, with their own numbers and processes.
         let first = deployment.start.first().map(|attempt| attempt.attempt);
         let attempt = first.ok_or_else(|| Error::Protocol { reason: "a deployment of no attempts".into() })?;
         if deployment.start.iter().any(|other| other.attempt != attempt) {
@@ -157,7 +154,7 @@ impl Service {
         Deployed { attempt, executor }
     }
 
-    /// Finalizes, also in a process that was started for nothing else.
+    /// Finalizes the job's output. Also works in a process without a deployment.
     fn finalize(&self, finalization: &Finalization, events: &Sender<ExecutorEvent>) -> Result<(), Failure> {
         if let Some(deployed) = &*self.deployed() {
             return deployed.executor.finalize(finalization);
@@ -170,7 +167,7 @@ impl Service {
         executor.finalize(finalization)
     }
 
-    /// Takes in a data connection, now or when there is a deployment.
+    /// Passes a data connection to the network, or holds it until the first deployment.
     pub(super) fn accept(&self, handshake: Handshake, stream: TcpStream) {
         let network = match &mut *self.door() {
             Door::Waiting(waiting) if waiting.len() < WAITING_CONNECTIONS => {
@@ -192,7 +189,7 @@ impl Service {
     }
 }
 
-/// Passes on what the tasks report, and now and then how far they are.
+/// Forwards task events and periodic progress to the agent.
 fn forward_events(service: &Service, control: &ControlSocket, reports: &Receiver<ExecutorEvent>) -> Result<(), Error> {
     let ticks = tick(PROGRESS_INTERVAL);
     let mut told = (0, 0);
@@ -208,7 +205,7 @@ fn forward_events(service: &Service, control: &ControlSocket, reports: &Receiver
             recv(reports) -> report => {
                 match report {
                     Ok(event) => {
-                        // Before an end is known, so that the last count of a finished job is the whole count.
+                        // Send progress before the terminal state, so that a finished job's last count is complete.
                         if matches!(&event, ExecutorEvent::Attempt { report, .. } if report.state.is_terminal()) {
                             tell_progress()?;
                         }
@@ -222,7 +219,7 @@ fn forward_events(service: &Service, control: &ControlSocket, reports: &Receiver
     }
 }
 
-/// Takes in the data connections that the agent accepted, until it closes the socket.
+/// Receives data connections from the agent until it closes the socket.
 fn accept_connections(service: &Service, connections: &OwnedFd) {
     loop {
         match receive_connection(connections) {
@@ -230,7 +227,7 @@ fn accept_connections(service: &Service, connections: &OwnedFd) {
             Ok(Some(None)) => tracing::warn!("a data connection without a socket or a handshake was dropped"),
             Ok(None) => return,
             Err(error) => {
-                // Peers of this executor dial again, in vain, and report it; the tasks that need none go on.
+                // Peers retry and eventually report the failure. Tasks without remote channels continue.
                 tracing::error!("receive data connections: {error}");
                 return;
             }
@@ -238,7 +235,7 @@ fn accept_connections(service: &Service, connections: &OwnedFd) {
     }
 }
 
-/// The next connection; the outer none is the end, the inner one a message that is none.
+/// Receives the next connection. `None`: the socket is closed. `Some(None)`: the message is malformed.
 fn receive_connection(connections: &OwnedFd) -> io::Result<Option<Option<(Handshake, TcpStream)>>> {
     let mut bytes = [0; MAX_HANDSHAKE_BYTES];
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];

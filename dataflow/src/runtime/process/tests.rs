@@ -1,4 +1,4 @@
-//! Executors behind socket pairs, and one real child process, with a small real flow.
+//! Tests of the executor role over socket pairs, on threads and in a child process.
 
 mod child;
 mod connections;
@@ -42,7 +42,7 @@ use crate::runtime::network::Handshake;
 use crate::runtime::sink::{CollectSink, DiscardSink, read_collected};
 use crate::runtime::source::{FromSource, SequenceSource};
 
-/// Far beyond what any step takes: only a defect waits this long.
+/// Time limit for each step; only a bug reaches it.
 const LIMIT: Duration = Duration::from_secs(60);
 
 const ATTEMPT: AttemptNumber = AttemptNumber(2);
@@ -51,7 +51,7 @@ fn id<Id: FromStr<Err: std::fmt::Debug>>(number: usize) -> Id {
     format!("{number:032x}").parse().expect("32 digits")
 }
 
-/// Numbers from 0 to `end`, keyed by their last digit, and the greatest so far of each key.
+/// Builds a flow with the rolling maximum of the numbers from 0 to `end`, keyed by last digit.
 fn greatest(parallelism: u32, end: Option<u64>) -> Arc<Flow> {
     let mut builder = FlowBuilder::new(Counters::default());
     let source = builder.add_vertex(parallelism);
@@ -82,7 +82,7 @@ fn spec(graph: &JobGraph) -> JobSpec {
     JobSpec { id: id(1), name: "greatest".into(), graph: graph.clone(), program: Program::InProcess, settings }
 }
 
-/// Sub-task i on executor i modulo their number; what executor `index` is to start of it.
+/// Builds the deployment for executor `index`. Sub-tasks are assigned to executors round robin.
 fn deployment(graph: &JobGraph, addresses: &[String], index: usize) -> JobDeployment {
     let mut schedule = Schedule::default();
     let mut start = Vec::new();
@@ -102,7 +102,7 @@ fn deployment(graph: &JobGraph, addresses: &[String], index: usize) -> JobDeploy
     JobDeployment { job: id(1), schedule, start, restore: None }
 }
 
-/// What an agent holds of an executor.
+/// The agent's ends of the sockets.
 struct Agent {
     control: UnixStream,
     connections: OwnedFd,
@@ -112,7 +112,7 @@ struct Agent {
 type ExecutorEnds = (UnixStream, OwnedFd);
 
 impl Agent {
-    /// Makes the sockets and writes what waits for the executor on them.
+    /// Creates the sockets and writes the magic and the start message.
     fn new(index: usize, spec: JobSpec) -> (Self, ExecutorEnds) {
         let (control, executor_control) = UnixStream::pair().expect("sockets");
         control.set_read_timeout(Some(LIMIT)).expect("an option");
@@ -134,7 +134,7 @@ impl Agent {
         (agent, (executor_control, executor_connections))
     }
 
-    /// With an executor on a thread of this process, which is ready.
+    /// Starts an executor on a thread and waits until it is ready.
     fn with_thread(index: usize, flow: &Arc<Flow>) -> (Self, JoinHandle<Result<(), Error>>) {
         let (agent, (control, connections)) = Self::new(index, spec(flow.graph()));
         let role = ExecutorRole::new(control, connections).expect("a start");
@@ -156,7 +156,7 @@ impl Agent {
         event.expect("not closed").event.expect("of a known kind")
     }
 
-    /// The next report of an attempt, and what came with it.
+    /// Returns the next attempt report and its collected records.
     fn hear_report(&self) -> (AttemptReport, Vec<pb::CollectedRecords>) {
         loop {
             match self.hear() {
@@ -172,7 +172,7 @@ impl Agent {
         }
     }
 
-    /// Listens until `attempts` attempts have ended: how they did, and the collected records.
+    /// Waits for `attempts` terminal states, and returns them with the collected records.
     fn hear_ends(&self, attempts: usize) -> (BTreeMap<ExecutionAttemptId, TerminalState>, Vec<u64>) {
         let mut ends = BTreeMap::new();
         let mut records = Vec::new();

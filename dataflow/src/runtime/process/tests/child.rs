@@ -1,4 +1,4 @@
-//! A real child process in the executor role: this test program, started again.
+//! Tests that run this test binary as a child process in the executor role.
 
 use std::io::Read;
 use std::os::fd::OwnedFd;
@@ -17,7 +17,7 @@ use crate::runtime::process::{EXIT_FAILURE, Error, detect};
 /// Set for the child process that plays the executor.
 const CHILD_VARIABLE: &str = "TIDEMILL_TEST_EXECUTOR_CHILD";
 
-/// The child of the next tests; where nobody set the variable it does nothing.
+/// Entry point of the child process for the tests below. Does nothing unless `CHILD_VARIABLE` is set.
 #[test]
 fn child_process_that_plays_the_executor() {
     if std::env::var_os(CHILD_VARIABLE).is_none() {
@@ -43,7 +43,7 @@ fn child() -> Command {
     command
 }
 
-/// A child with an executor's descriptors, and its agent's side.
+/// Spawns a child with an executor's descriptors.
 fn executor_child(spec: JobSpec) -> (Agent, std::process::Child) {
     let (agent, (control, connections)) = Agent::new(0, spec);
     let mut command = child();

@@ -1,4 +1,4 @@
-//! Data connections that an agent passes on, and tasks that wait for one.
+//! Tests of passing data connections from the agent to an executor.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn pass(connections: &OwnedFd, stream: &impl AsFd, handshake: &[u8]) {
     rustix::net::sendmsg(connections, &[IoSlice::new(handshake)], &mut ancillary, SendFlags::empty()).expect("passed");
 }
 
-/// Both ends of a connection that executor 0 dialled, the accepted one as an agent's runtime leaves it.
+/// Returns the dialling and the accepted end of a connection. The accepted end is non-blocking, as Tokio creates it.
 fn dialled() -> (TcpStream, TcpStream) {
     let port = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let dialler = TcpStream::connect(port.local_addr().expect("bound")).expect("listens");
