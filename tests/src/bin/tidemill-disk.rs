@@ -1,7 +1,7 @@
-//! How much disk and time a coordinator's log, state and snapshots need: `make bench-disk`.
+//! Measures the disk space and time that a coordinator's log, state and snapshots need: `make bench-disk`.
 //!
-//! Submits jobs that cannot be placed and cancels them, in one coordinator on a real disk, and reports what lies there;
-//! then measures what so many jobs that stay cost a snapshot.
+//! First times a snapshot of many jobs. Then submits and cancels unschedulable jobs on one coordinator, and reports its
+//! disk usage.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,19 +21,19 @@ use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_tests::load::waiting_job;
 use tonic::transport::Endpoint;
 
-/// How often the folder is looked at.
+/// Interval between samples of the folder's size.
 const POLL: Duration = Duration::from_millis(200);
 
-/// What to measure.
+/// Measures a coordinator's disk usage and snapshot cost.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// How many jobs are submitted and cancelled.
+    /// Number of jobs to submit and cancel.
     #[arg(long, default_value_t = 100_000)]
     submissions: usize,
-    /// How many clients do so at a time.
+    /// Number of concurrent clients.
     #[arg(long, default_value_t = 64)]
     clients: usize,
-    /// How many jobs stay, for the snapshot.
+    /// Number of jobs in the snapshot.
     #[arg(long, default_value_t = 100_000)]
     jobs: usize,
     /// The coordinator's folder [default: a temporary one].
@@ -52,7 +52,7 @@ fn millis(duration: Duration) -> u128 {
     duration.as_millis()
 }
 
-/// The parts of a snapshot that others wait for, and those that they do not.
+/// Times each phase of a snapshot. Only the copy blocks the state machine.
 fn snapshots(jobs: usize) {
     let clock = Clock::default();
     let mut state = ClusterState::default();
@@ -133,7 +133,7 @@ async fn submit(mut client: ClientClient<tonic::transport::Channel>, count: usiz
     for _ in 0..count {
         let spec = waiting_job();
         let id = pb::JobId::from(spec.id);
-        // The first ones come before the leadership has begun.
+        // The first requests arrive before a leader is ready.
         while let Err(status) = client.submit_job(pb::SubmitJobRequest { spec: Some(spec.clone().into()) }).await {
             anyhow::ensure!(status.code() == tonic::Code::Unavailable, "submit: {status}");
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -143,13 +143,13 @@ async fn submit(mut client: ClientClient<tonic::transport::Channel>, count: usiz
     Ok(())
 }
 
-/// Everything below a folder.
+/// Returns a folder's total size in bytes.
 fn size(folder: &Path) -> u64 {
     let entries = std::fs::read_dir(folder).into_iter().flatten().map_while(Result::ok);
     let sizes = entries.map(|entry| match entry.metadata() {
         Ok(metadata) if metadata.is_dir() => size(&entry.path()),
         Ok(metadata) => metadata.len(),
-        // It has just been removed.
+        // The file was removed concurrently.
         Err(_) => 0,
     });
     sizes.sum()

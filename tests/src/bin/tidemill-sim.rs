@@ -1,5 +1,5 @@
-//! Simulates the control plane from seeds: one, told aloud, or a range of them; with the feature `mutants`, also what
-//! they make of known bugs.
+//! Runs the control plane simulation for one seed, with a trace, or for a range of seeds. With the feature `mutants`,
+//! it also checks that known bugs are detected.
 
 use clap::Parser;
 use tidemill_tests::sim::{Outcome, Scenario, Telling, play, simulate, simulate_all};
@@ -7,23 +7,23 @@ use tidemill_tests::sim::{Outcome, Scenario, Telling, play, simulate, simulate_a
 /// Simulates the control plane from seeds.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// One seed, told aloud.
+    /// Run one seed and print its trace.
     #[arg(long)]
     seed: Option<u64>,
-    /// A directed scenario, told aloud.
+    /// Run a directed scenario and print its trace.
     #[arg(long, conflicts_with = "seed", value_parser = scenario)]
     scenario: Option<Scenario>,
     /// The first seed of a range.
     #[arg(long, default_value_t = 0)]
     first: u64,
-    /// How many seeds.
+    /// Number of seeds.
     #[arg(long, default_value_t = 200)]
     count: u64,
-    /// Puts this bug back.
+    /// Reintroduce this known bug.
     #[cfg(feature = "mutants")]
     #[arg(long)]
     mutant: Option<tidemill_model::mutant::Mutant>,
-    /// Hunts every mutant with up to `count` seeds, and prints the matrix.
+    /// Run every mutant with up to `count` seeds, and print the matrix.
     #[cfg(feature = "mutants")]
     #[arg(long)]
     matrix: bool,
@@ -73,7 +73,7 @@ fn matrix(seeds: u64) -> anyhow::Result<()> {
     use tidemill_model::mutant::Mutant;
     use tidemill_tests::sim::matrix::hunt;
 
-    // What a mutant breaks may panic: the matrix says so, in its own words.
+    // Silence panics caused by mutants; the matrix reports them.
     std::panic::set_hook(Box::new(|_| {}));
     let mut alive = 0;
     let hunted = Mutant::ALL.iter().filter(|mutant| !mutant.is_of_the_log() && !mutant.is_of_the_tasks());

@@ -1,4 +1,4 @@
-//! Promise `durable-before-visible`: a submission or cancellation that a client was told of is never lost.
+//! Guarantee `durable-before-visible`: an acknowledged submission or cancellation is never lost.
 
 use std::collections::BTreeSet;
 
@@ -8,26 +8,15 @@ use tidemill_model::job::JobStatus;
 use super::Truth;
 use crate::sim::fact::Fact;
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// An accepted job is not there.
     #[error("job {job} was accepted, and is not in the state")]
-    Lost {
-        /// Which.
-        job: JobId,
-    },
-    /// A cancelled job did something else.
+    Lost { job: JobId },
     #[error("the cancellation of job {job} was accepted, and it is {status}")]
-    NotCanceled {
-        /// Which.
-        job: JobId,
-        /// How it stands.
-        status: String,
-    },
+    NotCanceled { job: JobId, status: String },
 }
 
-/// Keeps what clients were told.
+/// Requests acknowledged to clients.
 #[derive(Debug, Default)]
 pub(crate) struct Acknowledged {
     submitted: BTreeSet<JobId>,

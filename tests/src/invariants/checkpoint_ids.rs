@@ -1,5 +1,5 @@
-//! Checkpoint ids of a job are used once, by one leadership, after they have been reserved; completed ones strictly grow;
-//! and what is completed was acknowledged by the attempts that are scheduled, none of which has been replaced since.
+//! Each checkpoint id is reserved first and used by only one leadership. Completed ids strictly increase. A checkpoint
+//! completes only if the scheduled attempts acknowledged it and none has been replaced since.
 
 use std::collections::BTreeMap;
 
@@ -11,62 +11,26 @@ use tidemill_model::protocol::TaskManagerCommand;
 use super::milestone::Milestone;
 use crate::sim::fact::Fact;
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// An id was triggered that nobody had reserved.
     #[error("checkpoint {checkpoint} of job {job} was triggered, and ids up to {reserved} are reserved")]
-    NotReserved {
-        /// Whose.
-        job: JobId,
-        /// Which.
-        checkpoint: CheckpointId,
-        /// How far ids were reserved.
-        reserved: CheckpointId,
-    },
-    /// Two leaderships used one id.
+    NotReserved { job: JobId, checkpoint: CheckpointId, reserved: CheckpointId },
     #[error("checkpoint {checkpoint} of job {job} was triggered under epoch {first} and under epoch {second}")]
-    UsedTwice {
-        /// Whose.
-        job: JobId,
-        /// Which.
-        checkpoint: CheckpointId,
-        /// Who used it first.
-        first: LeaderEpoch,
-        /// Who used it then.
-        second: LeaderEpoch,
-    },
-    /// A completed id is not above the one before.
+    UsedTwice { job: JobId, checkpoint: CheckpointId, first: LeaderEpoch, second: LeaderEpoch },
     #[error("checkpoint {checkpoint} of job {job} was completed after {before}")]
-    WentBack {
-        /// Whose.
-        job: JobId,
-        /// Which.
-        checkpoint: CheckpointId,
-        /// The one before.
-        before: CheckpointId,
-    },
-    /// It was completed although attempts had been replaced since it was triggered.
+    WentBack { job: JobId, checkpoint: CheckpointId, before: CheckpointId },
     #[error("checkpoint {checkpoint} of job {job} was completed after a failover that voided ids up to {void}")]
     Superseded {
-        /// Whose.
         job: JobId,
-        /// Which.
         checkpoint: CheckpointId,
-        /// The highest id that was reserved when attempts were replaced.
+        /// The highest reserved id when attempts were replaced.
         void: CheckpointId,
     },
-    /// Attempts took part that are not the scheduled ones.
     #[error("checkpoint {checkpoint} of job {job} was completed by attempts that are not scheduled")]
-    OtherAttempts {
-        /// Whose.
-        job: JobId,
-        /// Which.
-        checkpoint: CheckpointId,
-    },
+    OtherAttempts { job: JobId, checkpoint: CheckpointId },
 }
 
-/// Keeps who used which id, what was completed last, and what is void.
+/// The epoch that used each id, and each job's highest completed and void ids.
 #[derive(Debug, Default)]
 pub(crate) struct CheckpointIds {
     used: BTreeMap<(JobId, CheckpointId), LeaderEpoch>,
@@ -96,7 +60,7 @@ impl CheckpointIds {
         Ok(())
     }
 
-    /// An entry that nobody had applied before.
+    /// Called once per entry, when the first replica applies it.
     pub(super) fn decided(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
         let Fact::Applied { command, response: Response::Done, before, .. } = fact else { return Ok(()) };
         let Some(job) = command.body.job() else { return Ok(()) };

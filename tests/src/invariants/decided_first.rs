@@ -11,68 +11,29 @@ use tidemill_model::protocol::TaskManagerCommand;
 
 use crate::sim::fact::Fact;
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// An attempt was deployed that no schedule names.
     #[error("attempt {attempt} was deployed on {task_manager}, and is not in the schedule")]
-    Deployed {
-        /// Which.
-        attempt: ExecutionAttemptId,
-        /// Where.
-        task_manager: TaskManagerId,
-    },
-    /// A terminal state was acknowledged that is not replicated.
+    Deployed { attempt: ExecutionAttemptId, task_manager: TaskManagerId },
     #[error("the end of attempt {attempt} was acknowledged to {task_manager}, and is not replicated")]
-    Acknowledged {
-        /// Of which attempt.
-        attempt: ExecutionAttemptId,
-        /// To whom.
-        task_manager: TaskManagerId,
-    },
-    /// Output was to be published or dropped in a status that does not want it.
+    Acknowledged { attempt: ExecutionAttemptId, task_manager: TaskManagerId },
     #[error("{finalization} was asked for job {job} in status {status}")]
-    Finalized {
-        /// Of which job.
-        job: JobId,
-        /// What was asked for.
-        finalization: String,
-        /// How the job stood.
-        status: String,
-    },
-    /// A task manager was told to forget a job of which attempts are to run there.
+    Finalized { job: JobId, finalization: String, status: String },
     #[error("job {job} was released on {task_manager}, where attempts of it are scheduled and have not ended")]
-    Released {
-        /// Which job.
-        job: JobId,
-        /// Where.
-        task_manager: TaskManagerId,
-    },
-    /// Sinks were told of a completion that is not replicated.
+    Released { job: JobId, task_manager: TaskManagerId },
     #[error("sinks of job {job} were told that checkpoint {checkpoint} is complete, and it is not")]
-    Notified {
-        /// Whose.
-        job: JobId,
-        /// Of which checkpoint.
-        checkpoint: CheckpointId,
-    },
-    /// Attempts were stopped that are wanted.
+    Notified { job: JobId, checkpoint: CheckpointId },
     #[error("attempt {attempt} was cancelled in status {status}")]
-    Canceled {
-        /// Which.
-        attempt: ExecutionAttemptId,
-        /// How its job stood.
-        status: String,
-    },
+    Canceled { attempt: ExecutionAttemptId, status: String },
 }
 
-/// Keeps what has been deployed where, and judges what a leader sends by what its replica has applied.
+/// Checks a leader's commands against its replica's applied state.
 #[derive(Debug, Default)]
 pub(super) struct DecidedFirst {
     deployed: BTreeSet<(TaskManagerId, ExecutionAttemptId)>,
-    /// What any schedule has named, and where.
+    /// Placements from all applied schedules.
     scheduled: BTreeSet<(TaskManagerId, ExecutionAttemptId)>,
-    /// Attempts whose ends have been applied.
+    /// Attempts whose terminal state has been applied.
     ended: BTreeSet<ExecutionAttemptId>,
 }
 
@@ -109,8 +70,8 @@ impl DecidedFirst {
         }
     }
 
-    /// A deployment may be sent late, when another entry has replaced its attempts: the order to cancel them is behind it.
-    /// What the leader's replica has never applied may not be sent at all.
+    /// Requires that the leader's replica has applied the attempts' schedule. A late deployment of replaced attempts is
+    /// allowed, because their cancellation follows it.
     fn deployed(
         &self,
         task_manager: TaskManagerId,
@@ -120,7 +81,7 @@ impl DecidedFirst {
         let decided = |attempt: &&ExecutionAttemptId| {
             let Some(job) = state.jobs.get(&attempt.job) else { return false };
             let past = job.last_attempt >= Some(attempt.attempt) && self.scheduled.contains(&(task_manager, **attempt));
-            // A job that is being stopped has its schedule still: what was decided before may be under way.
+            // A stopping job keeps its schedule, and earlier deployments may still be in flight.
             wants(job, attempt) || past
         };
         match attempts.iter().find(|attempt| !decided(attempt)) {
@@ -129,7 +90,7 @@ impl DecidedFirst {
         }
     }
 
-    /// The ends of attempts that nobody wants may be forgotten; all others are replicated first.
+    /// Requires that a scheduled attempt's terminal state is replicated before it is acknowledged.
     fn acknowledged(
         &self,
         task_manager: TaskManagerId,
@@ -143,7 +104,7 @@ impl DecidedFirst {
         }
     }
 
-    /// A release that comes before the deployment of new attempts is meant for the old ones.
+    /// Forbids releasing live attempts. A release sent before new attempts are deployed refers to the old attempts.
     fn released(&self, task_manager: TaskManagerId, job: JobId, state: &ClusterState) -> Result<(), Violation> {
         let Some(state) = state.jobs.get(&job) else { return Ok(()) };
         let attempts = state.schedule.iter().flat_map(|schedule| schedule.attempt_ids(job));
@@ -161,13 +122,13 @@ fn wants(job: &JobState, attempt: &ExecutionAttemptId) -> bool {
     job.schedule.as_ref().is_some_and(|schedule| schedule.wants(attempt))
 }
 
-/// Sinks commit when they are told of a completion: it has to be one.
+/// Requires that a notified checkpoint is complete, because sinks commit on notification.
 fn notified(command: &CheckpointCommand, state: &ClusterState) -> Result<(), Violation> {
     let Some(attempt) = command.attempts.first().filter(|_| command.action == CheckpointAction::NotifyComplete) else {
         return Ok(());
     };
     let Some(job) = state.jobs.get(&attempt.job) else { return Ok(()) };
-    // Older ones may have been subsumed since.
+    // A newer checkpoint may have subsumed the notified one.
     if job.status.is_terminal() || job.checkpoints.latest() >= Some(command.checkpoint) {
         return Ok(());
     }

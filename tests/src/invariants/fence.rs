@@ -1,5 +1,5 @@
-//! A task manager's fence never goes back, it is up before the report, and nothing lower and nothing that is meant for
-//! another incarnation is obeyed.
+//! A task manager's fence never decreases, and is raised before the report. Commands from lower epochs or for other
+//! incarnations are refused.
 
 use std::collections::BTreeMap;
 
@@ -7,54 +7,19 @@ use tidemill_model::id::{LeaderEpoch, TaskManagerId};
 
 use crate::sim::fact::Fact;
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// The fence fell.
     #[error("the fence of task manager {task_manager} fell from {before} to {after}")]
-    WentBack {
-        /// Whose.
-        task_manager: TaskManagerId,
-        /// What it was.
-        before: LeaderEpoch,
-        /// What it is.
-        after: LeaderEpoch,
-    },
-    /// A command of an older leadership was obeyed.
+    WentBack { task_manager: TaskManagerId, before: LeaderEpoch, after: LeaderEpoch },
     #[error("task manager {task_manager} obeyed {command} of epoch {epoch} although it had heard of epoch {highest}")]
-    Obeyed {
-        /// Who.
-        task_manager: TaskManagerId,
-        /// What.
-        command: String,
-        /// Of which leadership.
-        epoch: LeaderEpoch,
-        /// The highest that it had heard of.
-        highest: LeaderEpoch,
-    },
-    /// A command for another incarnation was obeyed.
+    Obeyed { task_manager: TaskManagerId, command: String, epoch: LeaderEpoch, highest: LeaderEpoch },
     #[error("task manager {task_manager} obeyed {command}, which was meant for {addressee}")]
-    NotAddressed {
-        /// Who.
-        task_manager: TaskManagerId,
-        /// For whom it was meant.
-        addressee: TaskManagerId,
-        /// What.
-        command: String,
-    },
-    /// It reported before it had raised its fence.
+    NotAddressed { task_manager: TaskManagerId, addressee: TaskManagerId, command: String },
     #[error("task manager {task_manager} reported to epoch {epoch} behind a fence of {fence}")]
-    ReportedFirst {
-        /// Who.
-        task_manager: TaskManagerId,
-        /// To whom.
-        epoch: LeaderEpoch,
-        /// Its fence.
-        fence: LeaderEpoch,
-    },
+    ReportedFirst { task_manager: TaskManagerId, epoch: LeaderEpoch, fence: LeaderEpoch },
 }
 
-/// Keeps the highest epoch that each incarnation has heard of.
+/// The highest epoch that each incarnation has seen.
 #[derive(Debug, Default)]
 pub(crate) struct Fence {
     highest: BTreeMap<TaskManagerId, LeaderEpoch>,

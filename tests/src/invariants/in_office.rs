@@ -1,4 +1,4 @@
-//! Promise `one-leader`, at apply: a command has an effect only while the leadership that decided it is in office.
+//! Guarantee `one-leader`, at apply: a command takes effect only if its epoch is current.
 
 use std::collections::BTreeMap;
 
@@ -7,32 +7,15 @@ use tidemill_model::id::{LeaderEpoch, NodeId};
 
 use crate::sim::fact::Fact;
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// A command of a leadership that had ended was accepted.
     #[error("{command} at index {index} was answered {response:?} although epoch {current} had begun")]
-    Accepted {
-        /// The command.
-        command: String,
-        /// Its place.
-        index: u64,
-        /// The answer.
-        response: Response,
-        /// The leadership in office.
-        current: LeaderEpoch,
-    },
-    /// A command that was refused changed the state.
+    Accepted { command: String, index: u64, response: Response, current: LeaderEpoch },
     #[error("{command} at index {index} was refused, and changed the state")]
-    Changed {
-        /// The command.
-        command: String,
-        /// Its place.
-        index: u64,
-    },
+    Changed { command: String, index: u64 },
 }
 
-/// Keeps the epoch in office, as each replica has come to it.
+/// Each replica's last applied index and current epoch.
 #[derive(Debug, Default)]
 pub(crate) struct InOffice {
     current: BTreeMap<NodeId, (u64, LeaderEpoch)>,
@@ -43,7 +26,7 @@ impl InOffice {
         let Fact::Applied { node, index, term, command, response, before, after } = fact else { return Ok(()) };
         let (last, current) = self.current.entry(*node).or_default();
         if index < last {
-            // It has started again, from the beginning.
+            // The replica restarted and replays the log from the beginning.
             *current = LeaderEpoch::default();
         }
         *last = *index;

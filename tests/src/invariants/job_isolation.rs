@@ -1,4 +1,4 @@
-//! Promise `job-isolation`: a job's master that panics and begins again aborts no other job's checkpoint.
+//! Guarantee `job-isolation`: a job master's panic and restart aborts no other job's checkpoint.
 
 use std::collections::BTreeSet;
 
@@ -7,17 +7,14 @@ use tidemill_model::id::JobId;
 
 use crate::sim::fact::Fact;
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a checkpoint of job {job} was aborted although only masters of other jobs had failed: {reason}")]
 pub struct Violation {
-    /// Whose checkpoint.
     job: JobId,
-    /// The reason that the leader gave.
     reason: AbortReason,
 }
 
-/// Keeps what has failed so far. Once anything but a job's master has, a broken stream proves nothing.
+/// Faults seen so far. Any fault other than a job master panic can explain a broken stream.
 #[derive(Debug, Default)]
 pub(crate) struct JobIsolation {
     panicked: BTreeSet<JobId>,

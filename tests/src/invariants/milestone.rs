@@ -1,21 +1,20 @@
-//! What an entry means to a job's checkpoints, for those invariants that follow them.
+//! Classifies log entries by their effect on a job's checkpoints.
 
 use std::collections::BTreeMap;
 
 use tidemill_coordinator::engine::replicated::CommandBody;
 use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionVertexId};
 
-/// A turn in the life of a job's checkpoints.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Milestone<'a> {
-    /// A checkpoint is completed, by these attempts; none: the final one, by what finished tasks have left.
+    /// These attempts completed a checkpoint. `None` marks the final checkpoint, built from finished tasks' snapshots.
     Completed(CheckpointId, Option<&'a BTreeMap<ExecutionVertexId, AttemptNumber>>),
-    /// Attempts are replaced: what they took part in is void.
+    /// Attempts were replaced, which voids their pending checkpoints.
     Replaced,
 }
 
 impl<'a> Milestone<'a> {
-    /// None: it means nothing to them.
+    /// Returns `None` for a command that is not a milestone.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few commands are milestones")]
     pub(super) fn of(body: &'a CommandBody) -> Option<Self> {
         match body {

@@ -1,7 +1,7 @@
-//! What must hold in every simulated step, one invariant a file.
+//! Invariants of the simulation, one per file.
 //!
-//! Each sees the facts of a simulation and keeps what it needs to judge them, apart from the product's own bookkeeping:
-//! a fence that forgets to rise does not take its invariant along. What is broken is said with its evidence.
+//! Each checker tracks its own state from the simulation's facts, so bugs in the product's bookkeeping cannot affect
+//! it. Violations include their evidence.
 
 pub mod acknowledged;
 pub mod checkpoint_ids;
@@ -31,70 +31,52 @@ pub(crate) use truth::Truth;
 /// A broken invariant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// See [`acknowledged`].
     #[error("acknowledged: {0}")]
     Acknowledged(#[from] acknowledged::Violation),
-    /// See [`checkpoint_ids`].
     #[error("checkpoint-ids: {0}")]
     CheckpointIds(#[from] checkpoint_ids::Violation),
-    /// See [`converged`].
     #[error("converged: {0}")]
     Converged(#[from] converged::Violation),
-    /// See [`decided_first`].
     #[error("decided-first: {0}")]
     DecidedFirst(#[from] decided_first::Violation),
-    /// See [`fence`].
     #[error("fence: {0}")]
     Fence(#[from] fence::Violation),
-    /// See [`in_office`].
     #[error("in-office: {0}")]
     InOffice(#[from] in_office::Violation),
-    /// See [`job_isolation`].
     #[error("job-isolation: {0}")]
     JobIsolation(#[from] job_isolation::Violation),
-    /// See [`no_zombie`].
     #[error("no-zombie: {0}")]
     NoZombie(#[from] no_zombie::Violation),
-    /// See [`nothing_left`].
     #[error("nothing-left: {0}")]
     NothingLeft(#[from] nothing_left::Violation),
-    /// See [`one_execution`].
     #[error("one-execution: {0}")]
     OneExecution(#[from] one_execution::Violation),
-    /// See [`one_leader`].
     #[error("one-leader: {0}")]
     OneLeader(#[from] one_leader::Violation),
-    /// See [`output`].
     #[error("output: {0}")]
     Output(#[from] output::Violation),
-    /// See [`replicas_agree`].
     #[error("replicas-agree: {0}")]
     ReplicasAgree(#[from] replicas_agree::Violation),
-    /// See [`restores`].
     #[error("restores: {0}")]
     Restores(#[from] restores::Violation),
-    /// See [`result_delivered`].
     #[error("result-delivered: {0}")]
     ResultDelivered(#[from] result_delivered::Violation),
-    /// See [`transactions`].
     #[error("transactions: {0}")]
     Transactions(#[from] transactions::Violation),
-    /// See [`terminal`].
     #[error("terminal: {0}")]
     Terminal(#[from] terminal::Violation),
-    /// See [`undisturbed`].
     #[error("undisturbed: {0}")]
     Undisturbed(#[from] undisturbed::Violation),
-    /// An answer that no client should get.
+    /// A client received an invalid response.
     #[error("answer: {0}")]
     Answer(String),
-    /// An engine panicked: one of its own invariants is broken.
+    /// An engine panicked on an internal assertion.
     #[error("panic: {0}")]
     Panic(String),
 }
 
 impl Violation {
-    /// The broken invariant's name.
+    /// Returns the violated invariant's name.
     #[must_use]
     pub fn invariant(&self) -> &'static str {
         match self {
@@ -122,10 +104,9 @@ impl Violation {
     }
 }
 
-/// All of them, and what they judge by.
+/// All invariant checkers.
 #[derive(Debug, Default)]
 pub(crate) struct Invariants {
-    /// What has been decided, as the first replica that applied it has it.
     pub(crate) truth: Truth,
     acknowledged: acknowledged::Acknowledged,
     checkpoint_ids: checkpoint_ids::CheckpointIds,
@@ -145,7 +126,7 @@ pub(crate) struct Invariants {
 }
 
 impl Invariants {
-    /// Judges one fact.
+    /// Checks one fact against all invariants.
     pub(crate) fn observe(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
         let news = self.truth.observe(fact);
         self.replicas_agree.observe(fact)?;

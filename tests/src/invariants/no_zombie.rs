@@ -1,5 +1,4 @@
-//! Promise `no-zombie`, for failures: a job is restarted or fails because of an attempt that is scheduled, never because
-//! of one that is superseded.
+//! Guarantee `no-zombie`, for failures: a superseded attempt never causes a job to restart or fail.
 
 use std::collections::BTreeSet;
 
@@ -10,20 +9,13 @@ use tidemill_model::job::JobStatus;
 
 use crate::sim::fact::Fact;
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// No scheduled attempt had failed.
     #[error("job {job} was disturbed although none of its scheduled attempts had failed: {cause}")]
-    Baseless {
-        /// Which.
-        job: JobId,
-        /// The reason that the leader gave.
-        cause: String,
-    },
+    Baseless { job: JobId, cause: String },
 }
 
-/// Keeps which attempts task managers said had ended without finishing.
+/// Attempts that task managers reported as failed or cancelled.
 #[derive(Debug, Default)]
 pub(crate) struct NoZombie {
     failed: BTreeSet<ExecutionAttemptId>,
@@ -40,7 +32,7 @@ impl NoZombie {
         }
     }
 
-    /// An entry that nobody had applied before.
+    /// Called once per entry, when the first replica applies it.
     pub(super) fn decided(&self, fact: &Fact<'_>) -> Result<(), Violation> {
         let Fact::Applied { command, response: Response::Done, before, .. } = fact else { return Ok(()) };
         let (CommandBody::FailOver { job, cause, .. } | CommandBody::FailJob { job, cause }) = &command.body else {
@@ -48,9 +40,9 @@ impl NoZombie {
         };
         let Some(state) = before.jobs.get(job) else { return Ok(()) };
         let by_attempt = match cause.kind {
-            // The leader's own observations.
+            // The leader detects these failures itself.
             FailureKind::TaskManagerLost | FailureKind::Checkpoint | FailureKind::Drained => false,
-            // The job's own master's.
+            // The job master panicked.
             FailureKind::Panic if cause.vertex.is_none() => false,
             FailureKind::Panic
             | FailureKind::InvalidInput

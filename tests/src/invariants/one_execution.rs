@@ -1,4 +1,4 @@
-//! An attempt is executed at most once: it is started in one place, and never again.
+//! An attempt is started at most once, across all task managers.
 
 use std::collections::BTreeMap;
 
@@ -6,22 +6,12 @@ use tidemill_model::id::{ExecutionAttemptId, TaskManagerId};
 
 use crate::sim::fact::Fact;
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// It was started a second time.
     #[error("attempt {attempt} was started on task manager {second} after it had been on {first}")]
-    Again {
-        /// Which attempt.
-        attempt: ExecutionAttemptId,
-        /// Where it was started first.
-        first: TaskManagerId,
-        /// And then.
-        second: TaskManagerId,
-    },
+    Again { attempt: ExecutionAttemptId, first: TaskManagerId, second: TaskManagerId },
 }
 
-/// Keeps who has started what.
 #[derive(Debug, Default)]
 pub(crate) struct OneExecution {
     started: BTreeMap<ExecutionAttemptId, TaskManagerId>,

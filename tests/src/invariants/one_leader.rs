@@ -1,4 +1,5 @@
-//! Promise `one-leader`: an epoch belongs to one leader, is the index of its own entry, and epochs only grow.
+//! Guarantee `one-leader`: each epoch has one leader and equals the index of its `LeaderStarted` entry. Epochs only
+//! increase.
 
 use std::collections::BTreeMap;
 
@@ -7,52 +8,23 @@ use tidemill_model::id::{LeaderEpoch, NodeId};
 
 use crate::sim::fact::Fact;
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// Two leaderships have one epoch.
     #[error("epoch {epoch} was begun by node {first} and by node {second}")]
-    Twice {
-        /// The epoch.
-        epoch: LeaderEpoch,
-        /// Who began it.
-        first: NodeId,
-        /// Who began it again.
-        second: NodeId,
-    },
-    /// A leadership began with an epoch that is not higher than the one before.
+    Twice { epoch: LeaderEpoch, first: NodeId, second: NodeId },
     #[error("epoch {epoch} was decided after epoch {before}")]
-    WentBack {
-        /// The new one.
-        epoch: LeaderEpoch,
-        /// The one before.
-        before: LeaderEpoch,
-    },
-    /// A `LeaderStarted` that had lingered took office.
+    WentBack { epoch: LeaderEpoch, before: LeaderEpoch },
+    /// A delayed `LeaderStarted` from an earlier term took effect.
     #[error("epoch {epoch} began with an entry of term {appended} that names term {elected}: it lingered")]
-    Lingering {
-        /// The epoch.
-        epoch: LeaderEpoch,
-        /// In which term the entry was appended.
-        appended: u64,
-        /// In which its proposer had been elected.
-        elected: u64,
-    },
-    /// The epoch is not the index of the entry.
+    Lingering { epoch: LeaderEpoch, appended: u64, elected: u64 },
     #[error("the leadership that began at index {index} has epoch {epoch}")]
-    NotItsIndex {
-        /// The epoch.
-        epoch: LeaderEpoch,
-        /// The entry's index.
-        index: u64,
-    },
+    NotItsIndex { epoch: LeaderEpoch, index: u64 },
 }
 
-/// Keeps the leaders of all epochs.
 #[derive(Debug, Default)]
 pub(crate) struct OneLeader {
     leaders: BTreeMap<LeaderEpoch, NodeId>,
-    /// By the index of the entry that decided it.
+    /// Epochs by the index of their `LeaderStarted` entry.
     decided: BTreeMap<u64, LeaderEpoch>,
 }
 

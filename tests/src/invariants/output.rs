@@ -1,5 +1,5 @@
-//! Promises `exactly-once` and `no-zombie`, for what becomes visible: it is published once, from the attempts that are
-//! in the schedule of a job whose tasks have all finished, and its content is that of a run without failures.
+//! Guarantees `exactly-once` and `no-zombie`, for output. Output is published once, from the scheduled attempts, after
+//! all tasks have finished. Its content equals that of a failure-free run.
 
 use std::collections::BTreeSet;
 
@@ -9,42 +9,18 @@ use tidemill_model::job::JobStatus;
 use super::Truth;
 use crate::sim::fact::{Fact, Written};
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// Published again.
     #[error("the output of job {job} was published twice")]
-    Twice {
-        /// Whose.
-        job: JobId,
-    },
-    /// Published although nobody had decided it.
+    Twice { job: JobId },
     #[error("the output of job {job} was published in status {status}")]
-    Undecided {
-        /// Whose.
-        job: JobId,
-        /// How the job stood.
-        status: String,
-    },
-    /// Published from an attempt that is superseded.
+    Undecided { job: JobId, status: String },
     #[error("output of attempt {attempt} was published, which is not the scheduled one")]
-    Zombie {
-        /// Which.
-        attempt: ExecutionAttemptId,
-    },
-    /// Records are missing, too many, or counted wrongly.
+    Zombie { attempt: ExecutionAttemptId },
     #[error("the output of job {job} lacks {missing:?} and has {surplus:?} too many (the first ones of each)")]
-    Content {
-        /// Whose.
-        job: JobId,
-        /// What should be there.
-        missing: Vec<Written>,
-        /// What should not.
-        surplus: Vec<Written>,
-    },
+    Content { job: JobId, missing: Vec<Written>, surplus: Vec<Written> },
 }
 
-/// Keeps whose output has been published.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     published: BTreeSet<JobId>,

@@ -7,50 +7,23 @@ use tidemill_model::id::NodeId;
 
 use crate::sim::fact::Fact;
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// Two entries have one index.
     #[error("node {node} applied {second} at index {index}, where {first} had been applied")]
-    Entries {
-        /// Who applied the other one.
-        node: NodeId,
-        /// The index.
-        index: u64,
-        /// What was applied first.
-        first: String,
-        /// What was applied then.
-        second: String,
-    },
-    /// One entry was answered in two ways.
+    Entries { node: NodeId, index: u64, first: String, second: String },
     #[error("node {node} answered index {index} with {second:?}, another one with {first:?}")]
-    Answers {
-        /// Who answered otherwise.
-        node: NodeId,
-        /// The index.
-        index: u64,
-        /// The first answer.
-        first: Box<Response>,
-        /// The other one.
-        second: Box<Response>,
-    },
-    /// Two states differ.
+    Answers { node: NodeId, index: u64, first: Box<Response>, second: Box<Response> },
     #[error("at index {index} node {one} has {state_of_one:?}, node {other} has {state_of_other:?}")]
     States {
-        /// The index.
         index: u64,
-        /// One of them.
         one: NodeId,
-        /// The other.
         other: NodeId,
-        /// What the one has.
         state_of_one: Box<ClusterState>,
-        /// What the other has.
         state_of_other: Box<ClusterState>,
     },
 }
 
-/// Keeps what was applied first.
+/// The term, command and response first applied at each index.
 #[derive(Debug, Default)]
 pub(crate) struct ReplicasAgree {
     applied: BTreeMap<u64, (u64, Command, Response)>,

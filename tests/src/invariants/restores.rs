@@ -1,5 +1,5 @@
-//! Promise `last-completed`: attempts start from the newest checkpoint that was completed when they were decided upon, all
-//! of one number from the same, each with its own state, and everything that this needs is there.
+//! Guarantee `last-completed`: attempts restore the newest checkpoint completed when their failover was decided.
+//! Attempts with the same number restore the same checkpoint. Each gets its own state, and all required files exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,56 +12,22 @@ use tidemill_model::savepoint::description;
 use super::milestone::Milestone;
 use crate::sim::fact::Fact;
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// A file that the checkpoint needs is gone.
     #[error("{attempt} starts from checkpoint {checkpoint}, of which the file {path} is gone")]
-    Missing {
-        /// Who.
-        attempt: ExecutionAttemptId,
-        /// From which checkpoint.
-        checkpoint: CheckpointId,
-        /// What is not there.
-        path: String,
-    },
-    /// The state is that of another kind of sub-task.
+    Missing { attempt: ExecutionAttemptId, checkpoint: CheckpointId, path: String },
     #[error("{attempt} was given the state of another sub-task")]
-    Foreign {
-        /// Who.
-        attempt: ExecutionAttemptId,
-    },
-    /// It is not the newest one that had been completed when the attempt before it was replaced.
+    Foreign { attempt: ExecutionAttemptId },
     #[error("{attempt} was deployed to start from {named:?}, and the newest one was {newest:?}")]
-    NotNewest {
-        /// Who.
-        attempt: ExecutionAttemptId,
-        /// From which checkpoint it is to start.
-        named: Option<CheckpointId>,
-        /// From which it should.
-        newest: Option<CheckpointId>,
-    },
-    /// A retained checkpoint cannot be started from without the cluster.
+    NotNewest { attempt: ExecutionAttemptId, named: Option<CheckpointId>, newest: Option<CheckpointId> },
+    /// A retained checkpoint lacks the metadata needed to restore it without the cluster.
     #[error("checkpoint {checkpoint} of job {job} is retained, and does not describe itself")]
-    Undescribed {
-        /// Whose.
-        job: JobId,
-        /// Which.
-        checkpoint: CheckpointId,
-    },
-    /// A file was deleted that a retained checkpoint needs.
+    Undescribed { job: JobId, checkpoint: CheckpointId },
     #[error("file {path} of job {job} was deleted, and checkpoint {checkpoint} needs it")]
-    Deleted {
-        /// Whose.
-        job: JobId,
-        /// Which file.
-        path: String,
-        /// For which checkpoint.
-        checkpoint: CheckpointId,
-    },
+    Deleted { job: JobId, path: String, checkpoint: CheckpointId },
 }
 
-/// Keeps the newest completed checkpoint of each job, and what replaced attempts have to start from.
+/// Each job's newest completed checkpoint, and the checkpoint that each replaced sub-task must restore.
 #[derive(Debug, Default)]
 pub(crate) struct Restores {
     newest: BTreeMap<JobId, CheckpointId>,
@@ -71,7 +37,7 @@ pub(crate) struct Restores {
 }
 
 impl Restores {
-    /// An entry that nobody had applied before.
+    /// Called once per entry, when the first replica applies it.
     pub(super) fn decided(&mut self, fact: &Fact<'_>) {
         let Fact::Applied { command, response: Response::Done, before, after, .. } = fact else { return };
         let Some(job) = command.body.job() else { return };

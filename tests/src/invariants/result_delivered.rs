@@ -1,32 +1,17 @@
-//! A client learns how its job ended, and it is what was decided.
+//! A client receives its job's terminal status, and that status equals the replicated one.
 
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// It was told nothing.
     #[error("job {job} is {status}, and its client was not told of an end")]
-    NotTold {
-        /// Which.
-        job: JobId,
-        /// How it stands.
-        status: String,
-    },
-    /// It was told something else.
+    NotTold { job: JobId, status: String },
     #[error("the client of job {job} was told {told}, and the job is {status}")]
-    Different {
-        /// Which.
-        job: JobId,
-        /// What it was told.
-        told: String,
-        /// How it stands.
-        status: String,
-    },
+    Different { job: JobId, told: String, status: String },
 }
 
-/// Compares what a client was told with what was decided.
+/// Compares the status that a client received with the replicated status.
 pub(crate) fn check(job: JobId, told: Option<&JobStatus>, decided: Option<&JobStatus>) -> Result<(), Violation> {
     let status = decided.map_or("nothing", |status| status.name()).to_owned();
     match told {

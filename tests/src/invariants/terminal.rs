@@ -1,4 +1,4 @@
-//! Terminal statuses absorb, `Finished` follows only on published output, and a client never sees an end taken back.
+//! Terminal statuses never change, in the state or in a client's reads. `Finished` requires published output.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,47 +7,20 @@ use tidemill_model::job::JobStatus;
 
 use crate::sim::fact::Fact;
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// A job went on after its end.
     #[error("job {job} went from {from} to {to}")]
-    Left {
-        /// Which.
-        job: JobId,
-        /// How it had ended.
-        from: String,
-        /// What it became.
-        to: String,
-    },
-    /// `Finished`, but nothing is visible.
+    Left { job: JobId, from: String, to: String },
     #[error("job {job} is FINISHED, and its output has not been published")]
-    NothingPublished {
-        /// Which.
-        job: JobId,
-    },
-    /// What was completed was not made visible: in simulations publishing never fails for good, and a client that waits no
-    /// longer may have it given up.
+    NothingPublished { job: JobId },
+    /// A commit was abandoned without a client's cancellation. Simulated commits never fail permanently.
     #[error("job {job} was committing, and became {to}")]
-    CommitLeft {
-        /// Which.
-        job: JobId,
-        /// What it became.
-        to: String,
-    },
-    /// A client read an end, and then something else.
+    CommitLeft { job: JobId, to: String },
     #[error("a client of job {job} read {then} after {first}")]
-    ReadBack {
-        /// Which.
-        job: JobId,
-        /// The end that was read.
-        first: String,
-        /// What was read then.
-        then: String,
-    },
+    ReadBack { job: JobId, first: String, then: String },
 }
 
-/// Keeps what has been published, and which ends have been read.
+/// Jobs with published output or a cancelled commit, and the terminal statuses that clients have read.
 #[derive(Debug, Default)]
 pub(crate) struct Terminal {
     published: BTreeSet<JobId>,
@@ -56,7 +29,7 @@ pub(crate) struct Terminal {
 }
 
 impl Terminal {
-    /// An entry that nobody had applied before.
+    /// Called once per entry, when the first replica applies it.
     pub(super) fn decided(&self, fact: &Fact<'_>) -> Result<(), Violation> {
         let Fact::Applied { command, before, after, .. } = fact else { return Ok(()) };
         let Some(job) = command.body.job() else { return Ok(()) };

@@ -1,5 +1,5 @@
-//! Promise `exactly-once`, record by record: what a sink makes visible goes on where it had stopped, with nothing lost,
-//! repeated or counted from another state.
+//! Guarantee `exactly-once`, per record: a sink's committed output has no gaps, duplicates or counts from the wrong
+//! state.
 
 use std::collections::BTreeMap;
 
@@ -7,22 +7,18 @@ use tidemill_model::id::{ExecutionAttemptId, ExecutionVertexId, JobId};
 
 use crate::sim::fact::{Fact, Written};
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// A record that does not follow the one before it.
     #[error("{sink} made {record:?} visible after {before:?}")]
     OutOfOrder {
-        /// Who.
         sink: ExecutionAttemptId,
-        /// The record.
         record: Written,
-        /// The last one of the same source.
+        /// The previous record from the same source, if any.
         before: Option<Written>,
     },
 }
 
-/// Keeps the last visible record of each source at each sink.
+/// The last committed record of each source at each sink.
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
     last: BTreeMap<(JobId, ExecutionVertexId, u32), Written>,

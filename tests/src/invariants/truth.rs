@@ -1,11 +1,11 @@
-//! What has been decided: the replicated state as the first replica that applied an entry has it.
+//! The committed state, taken from the first replica to apply each entry.
 
 use tidemill_coordinator::engine::replicated::{ClusterState, JobState};
 use tidemill_model::id::JobId;
 
 use crate::sim::fact::Fact;
 
-/// The newest state that anybody has applied.
+/// The newest state on any replica.
 #[derive(Debug, Default)]
 pub(crate) struct Truth {
     pub(crate) index: u64,
@@ -13,7 +13,7 @@ pub(crate) struct Truth {
 }
 
 impl Truth {
-    /// Takes note; whether this is an entry that nobody had applied before.
+    /// Updates the state. Returns true if the fact is the first application of an entry.
     pub(super) fn observe(&mut self, fact: &Fact<'_>) -> bool {
         if let Fact::Applied { index, after, .. } = fact
             && *index > self.index

@@ -1,4 +1,4 @@
-//! Promise `undisturbed`: as long as only coordinators, and the ways to and between them, fail, no task is restarted.
+//! Guarantee `undisturbed`: failures of coordinators and their network links restart no task.
 
 use std::collections::BTreeSet;
 
@@ -7,28 +7,15 @@ use tidemill_model::id::JobId;
 
 use crate::sim::fact::Fact;
 
-/// How it was broken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// A job was restarted, or failed for a reason that may pass.
     #[error("job {job} was disturbed although nothing had happened to workers: {cause}")]
-    Disturbed {
-        /// Which.
-        job: JobId,
-        /// The reason that the leader gave.
-        cause: String,
-    },
-    /// A takeover replaced attempts.
+    Disturbed { job: JobId, cause: String },
     #[error("the takeover of job {job} restarted {restarted} tasks although nothing had happened to workers")]
-    Restarted {
-        /// Which.
-        job: JobId,
-        /// How many.
-        restarted: u32,
-    },
+    Restarted { job: JobId, restarted: u32 },
 }
 
-/// Keeps whether anything has happened to workers, or to a job's tasks.
+/// Faults that have affected workers or a job's tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Undisturbed {
     workers_disturbed: bool,
@@ -36,7 +23,7 @@ pub(crate) struct Undisturbed {
 }
 
 impl Undisturbed {
-    /// An entry that nobody had applied before.
+    /// Called once per entry, when the first replica applies it.
     pub(super) fn decided(&self, fact: &Fact<'_>) -> Result<(), Violation> {
         let Fact::Applied { command, response: Response::Done, .. } = fact else { return Ok(()) };
         let own = command.body.job().is_some_and(|job| self.jobs_disturbed.contains(&job));

@@ -1,8 +1,8 @@
-//! Checkpoints as tasks see them: triggers, snapshots, transactions that wait for their checkpoint, and restores.
+//! The task side of checkpoints: triggers, snapshots, pending transactions and restores.
 //!
-//! This is what the real sources and sinks have to do: a sink's transaction ends with its snapshot and is committed
-//! when that checkpoint, or a later one, is known to be committed. An aborted checkpoint aborts no transaction. Only a
-//! restore does: of those that the restored snapshot does not list.
+//! This models the contract of real sources and sinks. A sink's snapshot ends its transaction, which commits on
+//! notification of that checkpoint or a later one. An aborted checkpoint aborts no transaction. Only a restore does: it
+//! aborts transactions that the restored snapshot does not list.
 
 use tidemill_model::checkpoint::{
     CheckpointAction, CheckpointCommand, CheckpointOutcome, CheckpointReport, RestoreFrom, SubtaskState,
@@ -21,11 +21,10 @@ use super::task::{At, Task, Work};
 use super::world::World;
 use crate::invariants::{Violation, restores};
 
-/// Commits everything, whatever its number: what the last snapshot of a sink leaves behind.
+/// The id of a task's final snapshot, above all real checkpoint ids.
 const LAST: CheckpointId = CheckpointId(u64::MAX);
 
 impl World {
-    /// An executor is told something about a checkpoint.
     pub(crate) fn checkpoint_command(&mut self, place: usize, executor: ExecutorId, command: &CheckpointCommand) {
         for &attempt in &command.attempts {
             let Some(process) = self.places[place].executors.get_mut(&executor) else { return };
@@ -48,7 +47,7 @@ impl World {
                 self.report(at, task.attempt, checkpoint, CheckpointOutcome::Notified);
             }
             CheckpointAction::Abort => self.aborted(task, checkpoint),
-            // No simulated client wishes for it.
+            // Simulated clients never drain a job.
             CheckpointAction::Drain => {}
         }
     }
@@ -68,12 +67,12 @@ impl World {
         );
     }
 
-    /// Sources take their snapshot at once; sinks when the barriers come.
+    /// Snapshots a source immediately. Sinks wait for the barriers instead.
     fn trigger(&mut self, at: At, task: &mut Task, checkpoint: CheckpointId) {
         let Work::Source { next, .. } = task.work else { return };
         let faulty = self.nemesis.active && self.plan.profile == Profile::Everything && self.random.chance(25);
         if !task.running || faulty {
-            // Of a job that tolerates no failed checkpoint, this restarts the tasks.
+            // Declining restarts the tasks if the job tolerates no failed checkpoint.
             self.watch.observe(&Fact::WorkersDisturbed { job: Some(task.attempt.job) });
             let reason = if task.running { "the storage is full" } else { "it does not run yet" };
             let outcome = CheckpointOutcome::Declined(reason.to_owned());
@@ -84,7 +83,7 @@ impl World {
         self.report(at, task.attempt, checkpoint, CheckpointOutcome::Acknowledged(state));
     }
 
-    /// Takes a sink's snapshot once the barrier has come on all its channels.
+    /// Snapshots a sink once the barrier has arrived on all its channels.
     pub(super) fn snapshot_if_aligned(&mut self, at: At, task: &mut Task) {
         let Work::Sink(sink) = &mut task.work else { return };
         let Some(checkpoint) = sink.aligned(&task.peers) else { return };
@@ -98,7 +97,7 @@ impl World {
         self.report(at, task.attempt, checkpoint, CheckpointOutcome::Acknowledged(state));
     }
 
-    /// The last snapshot of a task that has finished: its part of every later checkpoint, the final one included.
+    /// Takes a finished task's snapshot, used by every later checkpoint including the final one.
     pub(super) fn last_snapshot(&mut self, task: &mut Task) -> SubtaskState {
         let snapshot = match &mut task.work {
             Work::Source { next, .. } => Snapshot::Source { next: *next },
@@ -112,7 +111,7 @@ impl World {
 
     fn snapshot(&mut self, task: &mut Task, checkpoint: CheckpointId, snapshot: Snapshot) -> SubtaskState {
         let attempt = task.attempt;
-        // Small state is in the metadata.
+        // Small state is stored inline.
         let path = self.random.chance(600).then(|| format!("{checkpoint}/{}/{}", attempt.attempt, attempt.vertex));
         let state = self.storage.store(attempt.job, path, snapshot, task.base.clone());
         if let Some(own) = state.0.first() {
@@ -121,9 +120,9 @@ impl World {
         state
     }
 
-    /// A checkpoint is committed: every transaction up to it becomes visible, and its files may be built on.
+    /// Commits all transactions up to a completed checkpoint, and makes its files the base of incremental snapshots.
     fn notified(&mut self, task: &mut Task, checkpoint: CheckpointId) {
-        // Never on an older one: its files are garbage once this is confirmed.
+        // Never keep an older base: its files become garbage once this notification is confirmed.
         if let Some((_, own)) = task.written.iter().find(|(id, _)| *id == checkpoint) {
             task.base = own.path().map(|_| own.clone()).into_iter().collect();
         }
@@ -138,7 +137,7 @@ impl World {
         }
     }
 
-    /// A checkpoint came to nothing. Its transaction stays: a later checkpoint commits it.
+    /// Handles an aborted checkpoint. Its transaction stays pending until a later checkpoint commits it.
     fn aborted(&mut self, task: &mut Task, checkpoint: CheckpointId) {
         let Work::Sink(sink) = &mut task.work else { return };
         sink.aborted = sink.aborted.max(checkpoint);
@@ -158,11 +157,11 @@ impl World {
         }
     }
 
-    /// Starts a task from its part of a checkpoint, or from nothing.
+    /// Restores a task from a checkpoint, or starts it with empty state if `from` is `None`.
     ///
     /// # Errors
     ///
-    /// Of an attempt that was replaced before its deployment came: files that only it needed may be gone.
+    /// When files are missing. That is legal only for an attempt replaced before its deployment arrived.
     pub(super) fn restore(&mut self, task: &mut Task, from: Option<&RestoreFrom>) -> Result<(), Failure> {
         let attempt = task.attempt;
         let named = from.and_then(|from| Some((from.checkpoint, from.states.get(&attempt.vertex)?)));
@@ -189,7 +188,7 @@ impl World {
                 sink.counts = counts;
                 let kept: Vec<Transaction> = open.iter().map(|(transaction, _)| *transaction).collect();
                 self.storage.abort_all_but(attempt, &kept);
-                // What a completed checkpoint lists is committed, whether or not anybody was told.
+                // Commit the transactions that the checkpoint lists, since the notification may have been lost.
                 kept.into_iter().for_each(|transaction| self.commit(transaction));
             }
             (Work::Sink(_), None) => self.storage.abort_all_but(attempt, &[]),

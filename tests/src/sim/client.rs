@@ -1,6 +1,6 @@
-//! Clients: each has one job, which it submits, perhaps cancels, and watches until it has ended.
+//! Simulated clients. Each submits one job, may cancel it, and polls it until it ends.
 //!
-//! An answer may be lost at any time; a client then repeats its request, elsewhere, under the same id.
+//! Any reply may be lost. The client then retries on a random coordinator with the same job id.
 
 use tidemill_coordinator::engine::leader::JobMasterEvent;
 use tidemill_coordinator::engine::replicated::{CommandBody, Response};
@@ -18,53 +18,50 @@ use super::random::Random;
 use super::world::{World, node_id};
 use crate::invariants::Violation;
 
-/// How long a client waits for one answer.
+/// Timeout of one request.
 const PATIENCE: Time = 2 * SECOND;
 
-/// What a client wants next.
+/// A client's next request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wish {
     StoreArtifact,
     Submit,
     Cancel,
-    /// Have it stopped at a savepoint.
+    /// Stop the job with a savepoint.
     Suspend,
     Watch,
-    /// Its job has ended, and it knows how.
+    /// The client has received the job's terminal status.
     Nothing,
 }
 
-/// A request under way.
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
     pub(crate) client: usize,
-    /// Tells answers of earlier tries apart.
+    /// Sequence number, used to ignore replies to earlier tries.
     pub(crate) number: u64,
-    /// The coordinator that it was sent to.
+    /// The target coordinator.
     node: Node,
     pub(crate) job: JobId,
     wish: Wish,
 }
 
-/// An answer.
 #[derive(Debug, Clone)]
 pub(crate) enum Reply {
-    /// Ask again: there, if it says where.
+    /// Retry, at the given leader if known.
     Again(Option<Node>),
     Applied(Response),
     Status(Option<JobStatus>),
 }
 
-/// One client.
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) job: Job,
     pub(crate) wish: Wish,
-    /// It wants its job cancelled as soon as that is accepted.
+    /// Whether to cancel the job once its submission is accepted.
     wants_cancel: bool,
     pub(crate) submission_acknowledged: bool,
     pub(crate) cancellation_acknowledged: bool,
-    /// How its job ended, as it was told.
+    /// The terminal status; `None` until received.
     pub(crate) result: Option<JobStatus>,
     number: u64,
     node: Node,
@@ -86,7 +83,7 @@ impl Client {
         }
     }
 
-    /// Half of the jobs that can be suspended are, instead of being cancelled.
+    /// Chooses suspension for half of the checkpointing jobs, and cancellation otherwise.
     fn way_to_stop(&self) -> Wish {
         let spec = &self.job.spec;
         let suspends = spec.settings.checkpointing.is_some() && spec.id.0.as_u128().is_multiple_of(2);
@@ -110,7 +107,7 @@ impl World {
         client.wants_cancel = client.wish != Wish::Nothing;
     }
 
-    /// The next try is due: no answer has come, or it was time to ask again.
+    /// Sends the next request after a timeout or a delay.
     pub(crate) fn client_timer(&mut self, index: usize, number: u64) {
         let count = self.coordinators.len();
         let client = &mut self.clients[index];
@@ -139,7 +136,7 @@ impl World {
         }
     }
 
-    /// A coordinator gets a request.
+    /// Handles a request on a coordinator.
     pub(crate) fn request(&mut self, to: Node, request: Request) {
         if !self.coordinators[to].life.up {
             return;
@@ -232,7 +229,7 @@ impl World {
                 client.wish = Wish::Watch;
                 client.wants_cancel = false;
             }
-            // It ends otherwise already.
+            // The job is already ending in another way.
             (Wish::Cancel | Wish::Suspend, Response::Refused { .. }) => {
                 client.wish = Wish::Watch;
                 client.wants_cancel = false;

@@ -1,4 +1,4 @@
-//! Simulated time: one clock for the whole world, and what each process believes of it.
+//! Simulated time: one global clock, and a skewed view of it per process.
 
 use std::time::Duration;
 
@@ -13,12 +13,11 @@ pub(crate) const SECOND: Time = 1000 * MILLISECOND;
 /// The wall clock at the beginning of every simulation, in milliseconds since the epoch.
 pub(crate) const BEGINNING: u64 = 1_800_000_000_000;
 
-/// What one process takes for the time.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ProcessClock {
-    /// Its monotonic clock began this much earlier: it differs from process to process.
+    /// Offset of this process's monotonic clock from simulated time.
     pub(crate) origin: Time,
-    /// Its wall clock is behind by this many milliseconds.
+    /// Lag of this process's wall clock.
     pub(crate) behind_ms: u64,
 }
 

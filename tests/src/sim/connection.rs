@@ -1,7 +1,7 @@
-//! Streams between task managers and coordinators: each keeps its order, and ends as connections do.
+//! Ordered, breakable streams between task managers and coordinators.
 //!
-//! This imitates gRPC streams over TCP and `coordinator/src/runtime/server/task_manager_service.rs`. When a stream ends,
-//! each side notices in its own time, and what was under way is lost from some point on.
+//! Models gRPC streams over TCP and `coordinator/src/runtime/server/task_manager_service.rs`. When a stream breaks,
+//! messages in flight are lost, and each side notices after its own delay.
 
 use std::collections::VecDeque;
 
@@ -14,13 +14,12 @@ use super::raft::Node;
 use super::session::Session;
 use super::world::World;
 
-/// What has not got through for so long ends a connection (`TCP_USER_TIMEOUT`).
+/// Time after which undelivered data breaks a connection (`TCP_USER_TIMEOUT`).
 const USER_TIMEOUT: Time = 3 * SECOND;
 
-/// How many of the last commands of a stream may still turn up after its end.
+/// Number of recent commands that may still be delivered after a stream ends.
 const RECENT: usize = 4;
 
-/// One connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(super) place: usize,
@@ -29,17 +28,15 @@ pub(crate) struct Connection {
     node_boot: u64,
     up: Pipe<Upward>,
     pub(super) down: Pipe<Downward>,
-    /// The coordinator's half is in use.
+    /// Whether the coordinator has an open session on this connection.
     accepted: bool,
-    /// Nothing gets through any more.
     broken: bool,
-    /// The last commands that went down.
+    /// The latest commands sent to the task manager.
     recent: VecDeque<AddressedCommand>,
 }
 
 impl Connection {
-    /// One that a task manager opens, each side with its process's present start; over a way that is not reachable
-    /// nothing ever comes through.
+    /// Creates a connection between two (index, boot) pairs. Unless `reachable`, it never delivers anything.
     pub(super) fn new(place: (usize, u64), node: (Node, u64), reachable: bool) -> Self {
         Self {
             place: place.0,
@@ -101,7 +98,7 @@ impl World {
         self.after(delay, Event::Pump { connection, direction });
     }
 
-    /// Delivers what is next, unless the way is cut.
+    /// Delivers the next message, unless the link is cut.
     pub(crate) fn pump(&mut self, id: ConnectionId, direction: Direction) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         if connection.broken {
@@ -184,7 +181,7 @@ impl World {
         }
     }
 
-    /// Ends a connection from outside: what is under way is lost from some point on, and each side notices when it does.
+    /// Breaks a connection and discards queued messages. Each side notices after `notice` plus a random delay.
     pub(crate) fn break_connection(&mut self, id: ConnectionId, notice: Time) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         if std::mem::replace(&mut connection.broken, true) {
@@ -199,7 +196,7 @@ impl World {
         }
     }
 
-    /// What went down last may turn up late, when its leadership or its addressee is gone.
+    /// Redelivers some recent commands late, possibly after their leadership or addressee is gone.
     fn commands_linger(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let place = connection.place;
@@ -212,7 +209,7 @@ impl World {
         }
     }
 
-    /// The receiver of a direction learns that nothing comes any more.
+    /// Notifies one direction's receiver that the connection is closed.
     pub(crate) fn gone(&mut self, id: ConnectionId, direction: Direction) {
         let Some(connection) = self.connections.get(&id) else { return };
         let place = connection.place;
@@ -236,7 +233,7 @@ impl World {
         }
     }
 
-    /// A process is gone. The kernel of a machine that lives tells the other sides.
+    /// Breaks a dead process's connections. Its kernel notifies the peers, unless the whole machine is down (`dark`).
     pub(crate) fn drop_connections_of(&mut self, process: Process, dark: bool) {
         let of_process = |connection: &Connection| {
             !connection.broken
@@ -248,14 +245,14 @@ impl World {
             if !dark {
                 self.break_connection(id, 0);
             } else if let Some(connection) = self.connections.get_mut(&id) {
-                // Nobody is told: the others' own timers have to notice.
+                // The peers must detect this by timeout.
                 connection.broken = true;
                 self.commands_linger(id);
             }
         }
     }
 
-    /// A leadership has ended: its sessions close, so that task managers look for the other side.
+    /// Closes an ended leadership's sessions, so that task managers look for the new leader.
     pub(crate) fn close_sessions(&mut self, node: Node) {
         let open = |connection: &Connection| connection.node == node && connection.accepted && !connection.broken;
         let ids: Vec<ConnectionId> =
@@ -269,7 +266,7 @@ impl World {
         }
     }
 
-    /// Connections on which nothing can happen any more are forgotten.
+    /// Removes connections that neither side uses.
     pub(crate) fn sweep_connections(&mut self) {
         let in_use = |id: ConnectionId, place: usize| match self.places[place].search.session {
             Session::Opening { connection } | Session::Serving { connection, .. } => connection == id,

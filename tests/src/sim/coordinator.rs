@@ -1,8 +1,7 @@
-//! One coordinator process: its replica of the log, its state machine, and the leaderships that follow each other.
+//! A simulated coordinator process: log replica, state machine and successive leaderships.
 //!
-//! This imitates `coordinator/src/runtime/{raft,leader/run,leader/context}.rs`: a leadership begins with a proposal of
-//! `LeaderStarted`, its engines are built when that is applied, and it ends with its term, its lease, or with a
-//! proposal that has no answer.
+//! Models `coordinator/src/runtime/{raft,leader/run,leader/context}.rs`. A leadership proposes `LeaderStarted` and
+//! builds its engines once that is applied. It ends with its term, its lease or a failed proposal.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -22,13 +21,12 @@ use super::random::Random;
 use super::world::{Life, World, node_id};
 use tidemill_coordinator::engine::leader::JobMasterEvent;
 
-/// How often a replica looks at its timers.
 const RAFT_TICK: Time = 20 * MILLISECOND;
 
-/// How long to wait before a leadership that failed to begin, or ended, is tried again.
+/// Delay after a leadership ends or fails to start.
 const RETRY: Time = 20 * MILLISECOND;
 
-/// Who waits for what becomes of a proposal.
+/// The party that waits for a proposal's outcome.
 #[derive(Debug, Clone)]
 pub(crate) enum Proposer {
     Leadership,
@@ -39,12 +37,12 @@ pub(crate) enum Proposer {
 
 #[derive(Debug)]
 struct Waiting {
-    /// The term in which it was proposed.
+    /// The term at proposal time.
     term: u64,
     proposer: Proposer,
 }
 
-/// Where the next leadership stands.
+/// State of the leadership loop.
 #[derive(Debug)]
 pub(crate) enum Shell {
     Idle { retry_at: Time },
@@ -60,27 +58,25 @@ struct Read {
     request: Box<Request>,
 }
 
-/// Why a proposal has no answer.
+/// The reason why a proposal failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Lost {
     NotLeader,
     Unknown,
 }
 
-/// One coordinator.
 #[derive(Debug)]
 pub(crate) struct Coordinator {
     pub(crate) life: Life,
     pub(crate) replica: Replica,
-    /// What has been applied here.
     pub(crate) state: ClusterState,
     pub(crate) applied: u64,
     pub(crate) shell: Shell,
     waiting: BTreeMap<ProposalId, Waiting>,
     reads: Vec<Read>,
-    /// The log's queue is busy until then: proposals come to its head in order.
+    /// Time at which the FIFO proposal queue becomes idle.
     queue_free_at: Time,
-    /// Its disk is slow: proposals linger.
+    /// Whether a slow disk delays proposals.
     pub(crate) slow: bool,
     random: Random,
 }
@@ -101,14 +97,14 @@ impl Coordinator {
         }
     }
 
-    /// Whether a job's masters have proposed something that has no answer yet.
+    /// Returns whether a job's masters have a proposal in flight.
     pub(super) fn is_undecided(&self, epoch: LeaderEpoch, job: JobId) -> bool {
         let own =
             |proposer: &Proposer| matches!(proposer, Proposer::Master { epoch: e, job: j } if (*e, *j) == (epoch, job));
         self.waiting.values().any(|waiting| own(&waiting.proposer))
     }
 
-    /// What is in memory is lost; the state is made again from the log as it is known to be committed.
+    /// Discards volatile state. The state machine is rebuilt by replaying committed entries.
     pub(crate) fn restart(&mut self, now: Time) {
         self.replica.restart(now);
         self.state = ClusterState::default();
@@ -119,7 +115,7 @@ impl Coordinator {
         self.queue_free_at = now;
     }
 
-    /// The leadership, when it is this one.
+    /// Returns the current leadership if it has this epoch.
     pub(crate) fn leadership(&mut self, epoch: LeaderEpoch) -> Option<&mut Leadership> {
         match &mut self.shell {
             Shell::Leading(leadership) if leadership.epoch == epoch => Some(leadership),
@@ -127,7 +123,7 @@ impl Coordinator {
         }
     }
 
-    /// What a decision is stamped with: by its leadership, or when one is to begin.
+    /// Returns a proposal's timestamp: cluster time while leading, otherwise the wall clock.
     fn stamp(&mut self, now: Time) -> Timestamp {
         let instant = self.life.clock.instant(now);
         let wall = self.life.clock.wall(now);
@@ -137,7 +133,7 @@ impl Coordinator {
         }
     }
 
-    /// The epoch that this process leads, as its services see it.
+    /// Returns the epoch that the services see, or `None` if this process does not lead.
     pub(crate) fn leads(&self) -> Option<LeaderEpoch> {
         match &self.shell {
             Shell::Leading(leadership) => Some(leadership.epoch),
@@ -186,7 +182,7 @@ impl World {
         }
     }
 
-    /// What follows from any change of the replica.
+    /// Processes the effects of a change to the replica.
     fn after_raft(&mut self, node: Node) {
         if self.coordinators[node].replica.hurries() {
             self.tick_replica(node);
@@ -196,7 +192,7 @@ impl World {
         self.answer_reads(node);
     }
 
-    /// A leader without a quorum that answers does not lead here.
+    /// Starts or ends the leadership to match the replica. Leading requires a responsive quorum.
     fn judge_leadership(&mut self, node: Node) {
         let now = self.now;
         let coordinator = &mut self.coordinators[node];
@@ -222,7 +218,7 @@ impl World {
         }
     }
 
-    /// Hands a command to the log, under the epoch that decided it.
+    /// Queues a command for the log under `epoch`.
     pub(crate) fn propose(&mut self, node: Node, epoch: LeaderEpoch, body: CommandBody, proposer: Proposer) {
         let now = self.now;
         self.last_proposal += 1;
@@ -241,7 +237,7 @@ impl World {
             false => coordinator.random.between(20, 400),
         };
         coordinator.queue_free_at = coordinator.queue_free_at.max(now) + work;
-        // Each proposal is a task of its own: one that is not run for a while is overtaken by later ones.
+        // Each proposal runs in its own task, so later proposals can overtake it.
         let straggles =
             if coordinator.random.chance(60) { coordinator.random.between(1, 800) * MILLISECOND } else { 0 };
         let delay = coordinator.queue_free_at - now + straggles;
@@ -249,7 +245,7 @@ impl World {
         self.after(delay, Event::Append { node, boot, proposal, command });
     }
 
-    /// A proposal that has lingered is appended under whatever term this replica leads by now.
+    /// Appends a proposal in the replica's current term, which may be later than the term at proposal time.
     pub(crate) fn append(&mut self, node: Node, boot: u64, proposal: ProposalId, command: Rc<Command>) {
         if !self.coordinators[node].life.is(boot) {
             return;
@@ -296,7 +292,7 @@ impl World {
         }
     }
 
-    /// The leadership that decided it hears of every command, in the order of the log.
+    /// Delivers followed commands to the proposing leadership, in log order.
     fn tell_leadership(&mut self, node: Node, command: &Command, (index, now, response): (u64, Timestamp, Response)) {
         let Some(epoch) = self.coordinators[node].leads().filter(|epoch| *epoch == command.epoch) else { return };
         if command.body.is_followed() {
@@ -334,7 +330,7 @@ impl World {
                     self.coordinators[node].shell = Shell::Idle { retry_at: self.now + RETRY };
                 }
             }
-            // Masters hear of it from the log.
+            // The actors receive the result from the log.
             (Proposer::Master { .. } | Proposer::Operator { .. }, Some(_)) => {}
             (Proposer::Client { epoch, request }, Some(response)) => {
                 if matches!(response, Response::Submitted { .. }) {
@@ -342,7 +338,7 @@ impl World {
                 }
                 self.reply_to(&request, Reply::Applied(response));
             }
-            // A proposal without an answer ends the leadership, and only the next one reads what came of it.
+            // A failed proposal ends the leadership. The next one reads the outcome from the state.
             (Proposer::Master { epoch, .. } | Proposer::Operator { epoch }, None) => {
                 self.end_leadership_of(node, epoch)
             }
@@ -359,7 +355,7 @@ impl World {
         }
     }
 
-    /// Sessions end with their outbound halves: task managers look for the other side. Nothing is killed.
+    /// Ends the leadership and closes its sessions. Task managers look for the new leader; tasks keep running.
     fn end_leadership(&mut self, node: Node) {
         self.drain_resource_manager(node);
         self.coordinators[node].shell = Shell::Idle { retry_at: self.now + RETRY };
@@ -369,7 +365,8 @@ impl World {
         self.close_sessions(node);
     }
 
-    /// A read waits until a quorum has answered what was sent after it, and for what was committed before it.
+    /// Queues a linearizable read. It waits until a quorum acknowledges a later message and the current commit index is
+    /// applied.
     pub(crate) fn read(&mut self, node: Node, request: Box<Request>) {
         let index = self.coordinators[node].replica.commit();
         self.coordinators[node].reads.push(Read { since: self.now, index, request });

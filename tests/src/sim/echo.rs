@@ -1,8 +1,7 @@
-//! Proposals that turn up once more, when the leadership that decided them is over.
+//! Replays proposals after their leadership has ended.
 //!
-//! How a proposal can linger for so long is not modelled (a slow disk and a process that is stopped bring about a few of
-//! each kind in thousands of seeds): a later leadership finds a decision of an earlier one in its log, whatever it was, and
-//! apply has to refuse it.
+//! Slow disks and paused processes delay only a few proposals of each kind this long in thousands of seeds. This module
+//! therefore injects old commands directly into a later leader's log. The state machine must refuse them.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -16,14 +15,14 @@ use super::raft::{Node, ProposalId};
 use super::random::Random;
 use super::world::World;
 
-/// In so many of a thousand leaderships an earlier decision turns up.
+/// Probability per mille that a new leadership receives an old proposal.
 const CHANCE: u64 = 800;
 
-/// What has been proposed, and may turn up again.
+/// Past proposals available for replay.
 #[derive(Debug)]
 pub(crate) struct Echo {
     random: Random,
-    /// The last of each kind.
+    /// The latest command of each kind.
     proposed: BTreeMap<&'static str, Rc<Command>>,
 }
 
@@ -33,13 +32,13 @@ impl Echo {
     }
 
     pub(crate) fn remember(&mut self, command: &Rc<Command>) {
-        // One that lingers fences nobody for a reason of its own, and has its own faults.
+        // A delayed `LeaderStarted` is refused by a separate rule, which other faults exercise.
         if !matches!(command.body, CommandBody::LeaderStarted { .. }) {
             self.proposed.insert(command.body.name(), Rc::clone(command));
         }
     }
 
-    /// Takes out one that an earlier leadership decided.
+    /// Removes and returns a random command of an earlier epoch, with probability [`CHANCE`].
     fn draw(&mut self, epoch: LeaderEpoch) -> Option<Rc<Command>> {
         if !self.random.chance(CHANCE) {
             return None;
@@ -51,7 +50,7 @@ impl Echo {
 }
 
 impl World {
-    /// A leadership begins: something that an earlier one wanted may come to its log.
+    /// May append an earlier leadership's command to a new leader's log.
     pub(crate) fn echo(&mut self, node: Node, epoch: LeaderEpoch) {
         if !self.nemesis.active {
             return;

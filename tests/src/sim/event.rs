@@ -1,4 +1,4 @@
-//! Everything that can happen in a simulated cluster, each at its time.
+//! The events of a simulated cluster, and their order in the queue.
 
 use std::cmp::Ordering;
 use std::rc::Rc;
@@ -19,7 +19,7 @@ use super::raft::{self, Node, ProposalId};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ConnectionId(pub(crate) u64);
 
-/// What a task manager sends over its stream.
+/// A message from a task manager to a coordinator.
 #[derive(Debug, Clone)]
 pub(crate) enum Upward {
     Hello(Box<TaskManagerHello>),
@@ -27,11 +27,11 @@ pub(crate) enum Upward {
     End,
 }
 
-/// What a coordinator sends over it.
+/// A message from a coordinator to a task manager.
 #[derive(Debug, Clone)]
 pub(crate) enum Downward {
     Command(AddressedCommand),
-    /// It does not lead; who does, if it knows.
+    /// The coordinator is not the leader; contains the leader, if known.
     Refused(Option<Node>),
     End,
 }
@@ -44,10 +44,10 @@ pub(crate) enum Actor {
     Master(JobId),
 }
 
-/// What waits in an actor's mailbox.
+/// A message in an actor's mailbox.
 #[derive(Debug, Clone)]
 pub(crate) enum Mail {
-    /// Stands for what the actor is at.
+    /// Placeholder for the message being processed.
     UnderWay,
     /// A client's submission has been applied.
     Submitted(JobId),
@@ -74,33 +74,29 @@ pub(crate) enum Mail {
     Master(JobMasterEvent),
 }
 
-/// What a session's task waits for.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum SessionTimer {
     /// The pause before the next try is over.
     Resume,
-    /// A coordinator had time enough to welcome.
+    /// The wait for `Welcome` timed out.
     NoWelcome,
     /// A heartbeat is due.
     Beat,
 }
 
-/// What an executor waits for.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ExecutorTimer {
-    /// Its process has started.
     Started,
-    /// It has built its graph.
+    /// The executor has built its graph.
     Ready,
-    /// Its tasks go on.
+    /// The tasks advance by one step.
     Step,
-    /// It has obeyed the command that has waited longest.
+    /// The executor handles its oldest queued command.
     Obey,
-    /// Its process has gone.
     Exited,
 }
 
-/// What a job's master asks of the checkpoint storage.
+/// A job master's request to the checkpoint storage.
 #[derive(Debug, Clone)]
 pub(crate) enum StorageRequest {
     Delete(Garbage),
@@ -108,7 +104,6 @@ pub(crate) enum StorageRequest {
     Describe(CheckpointId),
 }
 
-/// One event.
 #[derive(Debug, Clone)]
 pub(crate) enum Event {
     Raft {
@@ -151,17 +146,17 @@ pub(crate) enum Event {
         boot: u64,
         epoch: LeaderEpoch,
         job: JobId,
-        /// How often again.
+        /// Number of further panics.
         again: u64,
     },
-    /// The pause is over after which a job that was given up gets another master.
+    /// The delay before an abandoned job gets a new master has elapsed.
     MasterBeginsAgain {
         node: Node,
         boot: u64,
         epoch: LeaderEpoch,
         job: JobId,
     },
-    /// A spawned task asks the storage, whatever has become of the leadership meanwhile.
+    /// A spawned task accesses the storage, even if its leadership has ended.
     AskStorage {
         node: Node,
         boot: u64,
@@ -180,7 +175,7 @@ pub(crate) enum Event {
         connection: ConnectionId,
         direction: Direction,
     },
-    /// One side notices that a connection is no more.
+    /// One side notices that a connection is closed.
     Gone {
         connection: ConnectionId,
         direction: Direction,
@@ -206,7 +201,7 @@ pub(crate) enum Event {
         executor: ExecutorId,
         timer: ExecutorTimer,
     },
-    /// What was sent over a stream that has been closed since.
+    /// A delayed command from a closed stream.
     Late {
         place: usize,
         command: Box<AddressedCommand>,
@@ -227,19 +222,18 @@ pub(crate) enum Event {
     ClientCancels {
         client: usize,
     },
-    /// Somebody drains a task manager, or takes that back.
+    /// An operator starts or stops draining a task manager.
     Operator,
     Fault,
     Heal(Fault),
-    /// A process starts again.
     Restart(Process),
-    /// A process that was stopped goes on.
+    /// A paused process resumes.
     Resume(Process),
-    /// Whether all is well is looked at again.
+    /// A convergence check is due.
     Look,
 }
 
-/// An event at its time; of equal times the one that was scheduled first is first.
+/// A queued event. Events with equal times run in scheduling order.
 #[derive(Debug)]
 pub(crate) struct Scheduled {
     pub(crate) at: Time,
@@ -262,7 +256,7 @@ impl PartialOrd for Scheduled {
 }
 
 impl Ord for Scheduled {
-    /// The earliest is the greatest, since a heap gives its greatest first.
+    /// Reverses the order, so that the max-heap yields the earliest event.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.sequence).cmp(&(self.at, self.sequence))
     }

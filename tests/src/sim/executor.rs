@@ -1,7 +1,7 @@
-//! Executor processes: they start, prove their graph, obey their agent in order, and end.
+//! Simulated executor processes: startup, fingerprint check, ordered commands and exit.
 //!
-//! This imitates `taskmanager/src/runtime/executor.rs` and the program behind it: what an executor says reaches its
-//! agent in order, and all of it before the news of its end.
+//! Models `taskmanager/src/runtime/executor.rs` and the user's program. An executor's messages reach its agent in
+//! order, and before its exit event.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -22,21 +22,20 @@ use super::storage::Publication;
 use super::task::{Task, expected_output};
 use super::world::World;
 
-/// How often tasks go on.
+/// Interval between task steps.
 const STEP: Time = 40 * MILLISECOND;
 
-/// One process.
 #[derive(Debug)]
 pub(crate) struct Executor {
     pub(crate) spec: Arc<JobSpec>,
     pub(crate) tasks: BTreeMap<ExecutionVertexId, Task>,
-    /// Every attempt that it was ever given: what they sent is lost with it.
+    /// All attempts ever deployed here. Their records in flight are lost when the process dies.
     hosted: BTreeSet<ExecutionAttemptId>,
     commands: VecDeque<ExecutorCommand>,
     stepping: bool,
-    /// When the last thing that it has said arrives.
+    /// Arrival time of the latest message to the agent.
     said_at: Time,
-    /// It has been killed, or has died: by this signal.
+    /// The signal that is killing the process, if any.
     dying: Option<i32>,
 }
 
@@ -68,7 +67,7 @@ impl World {
         self.executor_later(place, start.executor, delay, ExecutorTimer::Started);
     }
 
-    /// Says something to its agent, after all that it has said before.
+    /// Sends an event to the agent, preserving order.
     pub(crate) fn say(&mut self, place: usize, executor: ExecutorId, event: AgentEvent) {
         let now = self.now;
         let delay = self.random.between(50, 900);
@@ -99,7 +98,7 @@ impl World {
         }
     }
 
-    /// Ends a process by a signal, a little later.
+    /// Kills an executor after a short delay.
     pub(crate) fn kill_executor(&mut self, place: usize, executor: ExecutorId, signal: i32) {
         let now = self.now;
         let delay = self.random.between(1, 40) * MILLISECOND;
@@ -140,7 +139,7 @@ impl World {
     fn executor_exited(&mut self, place: usize, executor: ExecutorId) {
         let now = self.now;
         let Some(process) = self.executor(place, executor) else { return };
-        // It may have spoken since it was killed.
+        // The executor may have sent messages since the signal.
         let said_at = process.said_at;
         let status = ExitStatus::Signal(process.dying.unwrap_or(9));
         self.executor_gone(place, executor);
@@ -152,7 +151,7 @@ impl World {
         self.after(delay, Event::Agent { place, boot, event: Box::new(event) });
     }
 
-    /// The process is no more: its tasks have stopped, and nothing that they sent arrives any more.
+    /// Stops a dead executor's tasks and discards their records in flight.
     pub(crate) fn executor_gone(&mut self, place: usize, executor: ExecutorId) {
         let Some(process) = self.executor(place, executor) else { return };
         let running: Vec<ExecutionAttemptId> = process.tasks.values().map(|task| task.attempt).collect();
@@ -164,8 +163,8 @@ impl World {
         self.plane.lose(&hosted);
     }
 
-    /// A sink runs although its job has ended: on a task manager that no leader reaches, and that everybody else has given
-    /// up. What it stages once the others have removed theirs stays.
+    /// Exempts a job from the staged output check if a sink outlives it, on an unreachable task manager. Output staged
+    /// after the cleanup cannot be removed.
     fn excuse_if_ended(&mut self, attempt: ExecutionAttemptId) {
         let ended = self.watch.truth().jobs.get(&attempt.job).is_none_or(|state| state.status.is_terminal());
         if ended && attempt.vertex.vertex == SINKS {
@@ -245,7 +244,7 @@ impl World {
 
     fn cancel(&mut self, place: usize, executor: ExecutorId, attempts: &[ExecutionAttemptId]) {
         for &attempt in attempts {
-            // Some user code does not stop when it is told to: its executor will be killed.
+            // Some user code ignores cancellation, so the agent must kill its executor.
             let stuck = self.plan.profile == Profile::Everything && self.nemesis.active && self.random.chance(30);
             let Some(process) = self.executor(place, executor) else { return };
             let runs = process.tasks.get(&attempt.vertex).is_some_and(|task| task.attempt == attempt);

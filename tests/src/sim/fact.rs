@@ -1,4 +1,4 @@
-//! What can be observed of a simulated cluster: the invariants and the totals see this and nothing else.
+//! Observations of a simulated cluster, which feed the invariants and the totals.
 
 use tidemill_coordinator::engine::replicated::{ClusterState, Command, Response};
 use tidemill_model::checkpoint::AbortReason;
@@ -7,155 +7,119 @@ use tidemill_model::id::{ExecutionAttemptId, JobId, LeaderEpoch, NodeId, TaskMan
 use tidemill_model::job::JobStatus;
 use tidemill_model::protocol::TaskManagerCommand;
 
-/// One observation.
 #[derive(Debug)]
 pub enum Fact<'a> {
     /// A replica has applied an entry.
     Applied {
-        /// Which replica.
         node: NodeId,
-        /// The entry's place.
         index: u64,
-        /// The term in which it was appended.
+        /// The term in which the entry was appended.
         term: u64,
-        /// What was decided.
         command: &'a Command,
-        /// What applying it answered.
         response: &'a Response,
-        /// The replica's state before.
         before: &'a ClusterState,
-        /// And after.
         after: &'a ClusterState,
     },
     /// A leader's engines have been built.
     LeadershipBegan {
-        /// Where.
         node: NodeId,
-        /// Its fencing token.
         epoch: LeaderEpoch,
     },
     /// A leader sends a command to a task manager.
     Sent {
-        /// The leader's epoch.
         epoch: LeaderEpoch,
-        /// To whom.
         task_manager: TaskManagerId,
-        /// What.
         command: &'a TaskManagerCommand,
-        /// What the leader's replica has applied.
+        /// The applied state of the leader's replica.
         state: &'a ClusterState,
     },
     /// A welcome or command has reached an agent.
     Directed {
-        /// Who got it.
+        /// The actual receiver.
         task_manager: TaskManagerId,
-        /// For whom it was meant.
+        /// The intended receiver.
         addressee: TaskManagerId,
-        /// Who decided it.
         epoch: LeaderEpoch,
-        /// The agent's fence before.
+        /// The agent's fence before the command.
         before: LeaderEpoch,
-        /// And after.
+        /// The agent's fence after the command.
         after: LeaderEpoch,
-        /// What it was; none: a welcome.
+        /// `None` for `Welcome`.
         command: Option<&'a TaskManagerCommand>,
-        /// Whether the agent refused it.
         refused: bool,
     },
     /// An agent has made its report to a leader.
     Reported {
-        /// Who.
         task_manager: TaskManagerId,
-        /// To the leader of this epoch.
+        /// The receiving leader's epoch.
         epoch: LeaderEpoch,
         /// The agent's fence now.
         fence: LeaderEpoch,
     },
     /// An executor has started a task.
     TaskStarted {
-        /// Which.
         attempt: ExecutionAttemptId,
-        /// Where.
         task_manager: TaskManagerId,
     },
-    /// A task runs no more.
     TaskStopped {
-        /// Which.
         attempt: ExecutionAttemptId,
-        /// Where it ran.
         task_manager: TaskManagerId,
     },
-    /// A task manager says how an attempt stands.
+    /// A task manager reports an attempt's state.
     Told {
-        /// Which.
         attempt: ExecutionAttemptId,
-        /// How.
         state: &'a ExecutionState,
     },
     /// Staged output has become visible.
     Published {
-        /// Whose.
         job: JobId,
-        /// The attempts whose output it is.
         attempts: &'a [ExecutionAttemptId],
-        /// What became visible, sorted.
+        /// The published records, sorted.
         content: &'a [Written],
-        /// What a run without failures makes visible, sorted.
+        /// The output of a failure-free run, sorted.
         expected: &'a [Written],
     },
     /// A sink's transaction has become visible.
     Committed {
-        /// The attempt that wrote it.
         sink: ExecutionAttemptId,
-        /// What is in it, in its order.
+        /// The records, in write order.
         records: &'a [Written],
     },
     /// Files of a job's checkpoints have been deleted.
     Deleted {
-        /// Whose.
         job: JobId,
-        /// Which.
         paths: &'a [String],
     },
     /// A client has been told that its submission is accepted.
     SubmissionAcknowledged {
-        /// Which job.
         job: JobId,
     },
     /// A client has been told that its cancellation is accepted.
     CancellationAcknowledged {
-        /// Which job.
         job: JobId,
     },
-    /// A client has cancelled a job that publishes its output: it may be given up when a try fails.
+    /// A client has cancelled a committing job, so a failed commit need not be retried.
     CommitUnwanted {
-        /// Which job.
         job: JobId,
     },
     /// A client has read a job's status.
     StatusRead {
-        /// Which job.
         job: JobId,
-        /// How it stands; none: no such job.
+        /// `None` if the job is unknown.
         status: Option<&'a JobStatus>,
     },
-    /// A job's master has panicked.
     MasterPanicked {
-        /// Whose.
         job: JobId,
     },
-    /// A leader has given up a checkpoint.
     CheckpointAborted {
-        /// Whose.
         job: JobId,
-        /// Why.
         reason: &'a AbortReason,
     },
-    /// Something other than a job's master fails from now on: streams of task managers may break.
+    /// A fault other than a job master panic has occurred, so task manager streams may break.
     StreamsDisturbed,
-    /// Something has happened to a process or connection that tasks need, or to a task, so that restarts are due.
+    /// A fault has hit a task, or a process or connection that tasks need. Restarts are now allowed.
     WorkersDisturbed {
-        /// Of which job; none: of any.
+        /// The affected job; `None` means all jobs.
         job: Option<JobId>,
     },
 }
@@ -163,10 +127,9 @@ pub enum Fact<'a> {
 /// One record as a sink writes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Written {
-    /// Which source emitted it.
     pub source: u32,
-    /// Which of that source's records.
+    /// The record's position in its source.
     pub offset: u64,
-    /// How many of that source's records this sink had counted with it: its state.
+    /// The sink's state: its count of this source's records, including this one.
     pub count: u64,
 }

@@ -1,4 +1,4 @@
-//! What goes wrong, and when: crashes, stops, cuts, slow disks, a lossy network, broken streams, dying executors.
+//! Fault injection: crashes, pauses, partitions, slow disks, packet loss, broken streams and killed executors.
 
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::event::{ConnectionId, Event};
@@ -18,11 +18,10 @@ pub(crate) enum Fault {
     Cut(Vec<(Process, Process)>),
     /// This coordinator's disk is slow.
     SlowDisk(Node),
-    /// Datagrams are lost, doubled and late.
+    /// Datagrams are dropped, duplicated and delayed.
     Lossy,
 }
 
-/// What can be done to the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     CrashCoordinator,
@@ -39,12 +38,11 @@ enum Kind {
     Lossy,
     ResetStream,
     JumpWallClock,
-    /// A job's master begins again.
     PanicMaster,
     OfWorker(WorkerKind),
 }
 
-/// What can be done to task managers, executors and tasks.
+/// Faults of task managers, executors and tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WorkerKind {
     CrashTaskManager,
@@ -87,9 +85,9 @@ const WORKER_FAULTS: [(WorkerKind, u64); 6] = [
 pub(crate) struct Nemesis {
     random: Random,
     until: Time,
-    /// Faults may still come.
+    /// Whether faults are still being injected.
     pub(crate) active: bool,
-    /// What has to be healed at the end.
+    /// Faults that are not healed yet.
     open: Vec<Fault>,
 }
 
@@ -114,7 +112,7 @@ impl Nemesis {
         unreachable!("a number below the sum of all weights falls on one of them")
     }
 
-    /// How long a fault lasts: mostly short, sometimes longer than every timer of the leader.
+    /// Draws a fault's duration: usually short, sometimes well above the heartbeat timeout.
     fn length(&mut self) -> Time {
         match self.random.below(10) {
             0..=5 => self.random.between(30, 1500) * MILLISECOND,
@@ -140,7 +138,7 @@ impl World {
         }
         self.inflict(kind);
         let gap = match self.nemesis.random.below(4) {
-            // Another one at once: faults that overlap.
+            // A short gap makes faults overlap.
             0 => self.nemesis.random.between(1, 120),
             _ => self.nemesis.random.between(200, 3000),
         };
@@ -188,8 +186,8 @@ impl World {
                     self.pause_for(Process::Coordinator(node), length);
                 }
             }
-            // The lease lapses, and nobody else stands for election: the leader begins again, while what it proposed
-            // before lingers on its slow disk.
+            // The lease expires without a competing election. The same node starts a new leadership while its old
+            // proposals are delayed by the slow disk.
             Kind::PauseFollowers => {
                 let leader = self.some_leader();
                 self.coordinators[leader].slow = true;
@@ -288,7 +286,7 @@ impl World {
     }
 
     fn pause_for(&mut self, process: Process, length: Time) {
-        // A coordinator that is the only one leads on afterwards, and has heard nobody for longer than it waits.
+        // A single coordinator still leads after a pause, so let some pauses exceed the heartbeat timeout.
         let alone = matches!(process, Process::Coordinator(_)) && self.coordinators.len() == 1;
         let length = if alone && self.nemesis.random.chance(500) { length + 3 * SECOND } else { length };
         self.pause(process);
@@ -348,7 +346,7 @@ impl World {
         }
     }
 
-    /// Everything works from now on.
+    /// Heals all faults and stops injecting new ones.
     pub(crate) fn heal_everything(&mut self) {
         self.nemesis.active = false;
         for fault in self.nemesis.open.clone() {

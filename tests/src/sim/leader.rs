@@ -1,7 +1,7 @@
-//! The actors of one leadership around their engines.
+//! The simulated actors of one leadership.
 //!
-//! This imitates `coordinator/src/runtime/leader/{dispatcher,job_master,resource_manager}.rs`: mailboxes keep the order
-//! in which they were filled, actors run in any order, and what a spawned task has to say arrives some time later.
+//! Models `coordinator/src/runtime/leader/{dispatcher,job_master,resource_manager}.rs`. Mailboxes are FIFO, actors run
+//! in any order, and messages from spawned tasks arrive after a delay.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -20,31 +20,31 @@ use super::fact::Fact;
 use super::raft::Node;
 use super::world::{World, node_id};
 
-/// How often engines are told that time has passed.
+/// Interval between tick events to the engines.
 const TICK: Time = 100 * MILLISECOND;
 
-/// The timers of task managers, as the product has them by default.
+/// Failure detection with the server's default timeout and grace.
 const DETECTOR: DetectorSettings = DetectorSettings {
     timeout: Duration::from_secs(3),
     grace: Duration::from_millis(300),
     tick: Duration::from_micros(TICK),
 };
 
-/// How many ended jobs are remembered.
+/// Number of ended jobs to retain.
 const HISTORY: u32 = 100;
 
-/// As servers have it.
+/// The server's default.
 const LATE_WRITES: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct Master {
     engine: JobMaster,
-    /// The state that it started from was applied up to here.
+    /// Applied index of the engine's initial state.
     started_at: u64,
     pub(super) mailbox: VecDeque<Mail>,
-    /// It has not begun again yet.
+    /// True between a panic and the restart.
     pub(super) panicked: bool,
-    /// When it, or who was in its place, panicked lately.
+    /// Times of recent panics, carried across restarts.
     pub(super) panics: Vec<Time>,
 }
 
@@ -58,12 +58,12 @@ pub(crate) struct Leadership {
     pub(super) resource_manager: ResourceManager,
     mailbox: VecDeque<Mail>,
     pub(super) sessions: BTreeMap<SessionId, ConnectionId>,
-    /// Also of sessions that were closed: their last messages may still come.
+    /// Includes closed sessions, whose last messages may still arrive.
     session_of: BTreeMap<ConnectionId, SessionId>,
     pub(super) masters: BTreeMap<JobId, Master>,
-    /// Those that have no master for the moment, because it panicked too often.
+    /// Jobs without a master after too many panics.
     pub(super) given_up: BTreeSet<JobId>,
-    /// Those that the resource manager has been told of.
+    /// Jobs registered with the resource manager.
     pub(super) known: Vec<JobId>,
 }
 
@@ -76,14 +76,14 @@ impl Leadership {
         }
     }
 
-    /// The jobs that have a master, for those who look on.
+    /// Returns each job master's engine, for inspection.
     pub(crate) fn jobs(&self) -> impl Iterator<Item = (&JobId, &JobMaster)> + '_ {
         self.masters.iter().map(|(job, master)| (job, &master.engine))
     }
 }
 
 impl World {
-    /// The leader's engines are built when its own entry is applied.
+    /// Builds the leader's engines once `LeaderStarted` is applied.
     pub(crate) fn lead(&mut self, node: Node, term: u64, epoch: LeaderEpoch) {
         let state = &self.coordinators[node].state;
         let resource_manager = ResourceManager::new(DETECTOR, state.scheduled_slots())
@@ -106,7 +106,7 @@ impl World {
         self.coordinators[node].shell = Shell::Leading(Box::new(leadership));
         self.note(&Fact::LeadershipBegan { node: node_id(node), epoch });
         self.echo(node, epoch);
-        // Job masters must be known before task managers report, or their attempts would look unwanted.
+        // Job masters must register before task managers report, or running attempts would look unwanted.
         let unfinished: Vec<JobId> = self.coordinators[node].state.unfinished().map(|job| job.spec.id).collect();
         for job in unfinished {
             self.start_missing_master(node, epoch, job);
@@ -135,7 +135,7 @@ impl World {
         self.post(node, epoch, actor, mail);
     }
 
-    /// Puts something into an actor's mailbox; of an actor that has ended it is moot.
+    /// Queues a message for an actor, or drops it if the actor has stopped.
     pub(crate) fn post(&mut self, node: Node, epoch: LeaderEpoch, actor: Actor, mail: Mail) {
         let coordinator = &mut self.coordinators[node];
         let boot = coordinator.life.boot;
@@ -149,7 +149,7 @@ impl World {
         }
     }
 
-    /// A spawned task puts it there, whenever it runs.
+    /// Queues a message after a delay, as a spawned task would.
     pub(crate) fn post_later(&mut self, node: Node, epoch: LeaderEpoch, actor: Actor, mail: Mail) {
         let delay = self.moment();
         let boot = self.coordinators[node].life.boot;
@@ -162,7 +162,7 @@ impl World {
         }
     }
 
-    /// An actor handles what waits for it, or a part of that.
+    /// Lets an actor handle some or all of its queued messages.
     pub(crate) fn actor_wakes(&mut self, node: Node, boot: u64, epoch: LeaderEpoch, actor: Actor) {
         if !self.coordinators[node].life.is(boot) {
             return;
@@ -180,7 +180,7 @@ impl World {
                 return self.after(delay, Event::ActorWakes { node, boot, epoch, actor });
             }
             turns -= 1;
-            // It stays in the mailbox meanwhile: an actor that has not finished is not woken.
+            // The placeholder keeps the mailbox nonempty, so that `post` does not wake a busy actor.
             let mail = std::mem::replace(front, Mail::UnderWay);
             self.handle(node, epoch, actor, mail);
             if let Some(mailbox) = self.coordinators[node].leadership(epoch).and_then(|all| all.mailbox(actor)) {
@@ -228,7 +228,7 @@ impl World {
             }
             Mail::Send { task_manager, command } => {
                 let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
-                // A task manager that is not here gets nothing: it will report, and the job master will compare.
+                // Drop commands for a disconnected task manager. The job master reconciles after its next report.
                 if let Some(session) = leadership.resource_manager.session(task_manager) {
                     self.send_to(node, epoch, session, task_manager, command);
                 }
@@ -248,7 +248,7 @@ impl World {
         }
     }
 
-    /// Job masters hear of decisions in the order of the log, from the dispatcher.
+    /// Routes applied commands through the dispatcher, in log order.
     fn decided(&mut self, node: Node, epoch: LeaderEpoch, actor: Actor, index: u64, event: JobMasterEvent) {
         match (actor, &event) {
             (
@@ -269,7 +269,7 @@ impl World {
             }
             (Actor::Master(job), _) => {
                 let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
-                // Earlier ones are in the state that it started from.
+                // The master's initial state already includes earlier commands.
                 if leadership.masters.get(&job).is_some_and(|master| index > master.started_at) {
                     self.step_master(node, epoch, job, event);
                 }
@@ -282,7 +282,7 @@ impl World {
         self.coordinators[node].leadership(epoch)?.session_of.get(&connection).copied()
     }
 
-    /// A job that needs a master and has none gets one.
+    /// Starts a master for a job that needs one and has none.
     pub(super) fn start_missing_master(&mut self, node: Node, epoch: LeaderEpoch, job: JobId) {
         let state = self.coordinators[node].state.jobs.get(&job).filter(|state| state.needs_master()).cloned();
         let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
@@ -293,7 +293,7 @@ impl World {
         }
     }
 
-    /// One that follows another has its mailbox, and panics no less often.
+    /// Starts a master. After a restart, it inherits the mailbox and the panic history.
     pub(super) fn start_master(
         &mut self,
         node: Node,
@@ -314,7 +314,7 @@ impl World {
         let master =
             Master { engine: JobMaster::new(settings, job, now), started_at, mailbox, panicked: false, panics };
         leadership.masters.insert(id, master);
-        // It is known to the resource manager once it has started, and not before.
+        // A master registers with the resource manager during startup.
         self.post(node, epoch, Actor::ResourceManager, Mail::Resources(ResourceManagerEvent::JobStarted { job: id }));
         self.step_master(node, epoch, id, JobMasterEvent::Started);
     }
@@ -368,7 +368,7 @@ impl World {
         }
     }
 
-    /// An actor that is stopped handles what is in its mailbox first.
+    /// Lets the stopping resource manager handle its queued messages, in half of the cases.
     pub(crate) fn drain_resource_manager(&mut self, node: Node) {
         let Some(epoch) = self.coordinators[node].leads() else { return };
         if self.random.chance(500) {

@@ -1,5 +1,4 @@
-//! What a leadership's resource manager wants, carried out: messages to job masters and to task managers, closed
-//! sessions, probed ports.
+//! Performs the leader's actions: messages, session closes, port probes and storage requests.
 
 use tidemill_coordinator::engine::leader::{
     CheckpointNote, JobMasterEvent, ResourceManagerAction, ResourceManagerEvent, SessionId, StorageAnswer,
@@ -16,7 +15,6 @@ use super::network::Process;
 use super::raft::Node;
 use super::world::World;
 
-/// How long a probe of a port may take.
 const PROBE_TIMEOUT: Time = 500 * MILLISECOND;
 
 impl World {
@@ -60,7 +58,7 @@ impl World {
         }
     }
 
-    /// The machine answers that nobody listens; no answer is no proof of death.
+    /// Completes a port probe. Only a refused connection proves that the process died; a timeout does not.
     pub(crate) fn port_probed(&mut self, node: Node, boot: u64, epoch: LeaderEpoch, id: TaskManagerId, place: usize) {
         if !self.coordinators[node].life.is(boot) {
             return;
@@ -84,7 +82,7 @@ impl World {
         }
         let answer = match request {
             StorageRequest::Describe(id) if self.nemesis.active && self.random.chance(20) => {
-                // Of a job that tolerates no failed checkpoint, this restarts the tasks.
+                // This failure restarts the tasks if the job tolerates no failed checkpoint.
                 self.watch.observe(&Fact::WorkersDisturbed { job: Some(job) });
                 StorageAnswer::Described(id, Err("the storage is full".to_owned()))
             }

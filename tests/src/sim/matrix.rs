@@ -1,7 +1,7 @@
-//! The matrix of mutants: which known bug is found by which invariant, with which seed.
+//! The mutation matrix: for each known bug, the invariant and seed that detect it.
 //!
-//! Each mutant is put back in turn; the directed scenarios are played, then seeds simulated until one finds it. The same
-//! scenario or seed must find nothing in the code as it is.
+//! Each mutant runs against the directed scenarios, then against seeds until one fails. The unmutated code must pass
+//! that scenario or seed.
 
 use std::fmt;
 
@@ -9,28 +9,27 @@ use tidemill_model::mutant::{Mutant, with};
 
 use super::{Outcome, Scenario, Telling, play, simulate};
 
-/// How a mutant was found.
+/// The result of testing one mutant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// By this invariant, with this seed or scenario; the unmutated code passed it.
+    /// The mutant violated an invariant in a run that the unmutated code passes.
     Killed {
         /// The seed or scenario.
         by: String,
-        /// The invariant.
         invariant: &'static str,
-        /// What it said.
+        /// The violation's message.
         evidence: String,
     },
-    /// Not at all.
+    /// No run detected the mutant.
     Survived {
-        /// With so many seeds.
+        /// Number of seeds.
         tried: u64,
     },
     /// The unmutated code fails the same seed: this proves nothing.
     Unsound {
         /// The seed or scenario.
         by: String,
-        /// What the unmutated code did.
+        /// The unmutated code's violation.
         evidence: String,
     },
 }
@@ -38,9 +37,7 @@ pub enum Verdict {
 /// One line of the matrix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
-    /// The bug.
     pub mutant: Mutant,
-    /// What became of it.
     pub verdict: Verdict,
 }
 
@@ -61,14 +58,14 @@ impl fmt::Display for Row {
 }
 
 impl Row {
-    /// Whether the mutant was found, and by its own doing.
+    /// Returns whether the mutant caused a violation.
     #[must_use]
     pub fn killed(&self) -> bool {
         matches!(self.verdict, Verdict::Killed { .. })
     }
 }
 
-/// Looks for a scenario or a seed that finds a mutant.
+/// Searches for a scenario or seed that detects a mutant.
 #[must_use]
 pub fn hunt(mutant: Mutant, seeds: u64) -> Row {
     let scenarios = Scenario::ALL
@@ -80,7 +77,7 @@ pub fn hunt(mutant: Mutant, seeds: u64) -> Row {
     Row { mutant, verdict: found.unwrap_or(Verdict::Survived { tried: seeds }) }
 }
 
-/// What this shows of a mutant, if anything.
+/// Runs with the mutant and, on failure, again without it. Returns `None` if the mutant passes.
 fn judge(mutant: Mutant, by: &str, run: impl Fn() -> Outcome) -> Option<Verdict> {
     let failure = with(Some(mutant), &run).failure?;
     let by = by.to_owned();

@@ -1,12 +1,11 @@
-//! The control plane in one thread from one seed.
+//! Deterministic, single-threaded simulation of the control plane.
 //!
-//! The engines are the product's own: the replicated state and the leader's engines of every coordinator, the agents of
-//! all task managers. Around them everything is simulated: consensus, network, clocks, executors and their records,
-//! storage, clients, and what goes wrong. What the product's `runtime/` folders do is imitated here as a thin shell, and
-//! each file says what it imitates. Every step is judged by [`invariants`](crate::invariants); after a while all faults
-//! end, and everything must heal.
+//! The replicated state, the leader's engines and the task manager agents are production code. Consensus, network,
+//! clocks, executors, records, storage, clients and faults are simulated. Thin models replace the `runtime/` folders;
+//! each file names the code that it models. The [`invariants`](crate::invariants) check every step. Eventually all
+//! faults end, and the cluster must converge.
 //!
-//! A seed says everything: two runs of it are equal event by event, which [`Outcome::hash`] shows.
+//! The seed determines every event; [`Outcome::hash`] verifies this.
 
 mod checkpoint;
 mod client;
@@ -54,38 +53,32 @@ use self::trace::Trace;
 use self::watch::Watch;
 use self::world::World;
 
-/// Whether a simulation tells what happens.
+/// Whether a simulation prints its trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Telling {
-    /// It says nothing.
     Silent,
-    /// It prints what is decided and done.
     Aloud,
 }
 
-/// What came of one seed.
+/// The result of one simulation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
-    /// The seed.
     pub seed: u64,
-    /// Two runs of a seed have the same.
+    /// Hash of the trace, equal for all runs of a seed.
     pub hash: u64,
-    /// What was seen.
     pub totals: Totals,
-    /// What was wrong, if anything.
+    /// `None` if the run passed.
     pub failure: Option<Failure>,
 }
 
-/// The first thing that went wrong in a simulation.
+/// The first violation in a simulation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// The seed.
     pub seed: u64,
-    /// What was played instead of a seed.
+    /// The directed scenario; `None` for a random run.
     pub scenario: Option<Scenario>,
-    /// When, in microseconds from the beginning.
+    /// Simulated time in microseconds.
     pub at: u64,
-    /// What.
     pub violation: Violation,
 }
 
@@ -105,7 +98,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Runs so many seeds, from the first on, on as many threads as there are processors; failures in the order of seeds.
+/// Runs `count` seeds from `first`, with one thread per processor. Failures are sorted by seed.
 ///
 /// # Panics
 ///
@@ -147,7 +140,7 @@ pub fn simulate(seed: u64, telling: Telling) -> Outcome {
     run(Plan::of(seed), telling)
 }
 
-/// Plays a directed scenario.
+/// Runs a directed scenario.
 #[must_use]
 pub fn play(scenario: Scenario, telling: Telling) -> Outcome {
     run(Plan::of_scenario(scenario), telling)

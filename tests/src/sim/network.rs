@@ -1,4 +1,4 @@
-//! The network: who reaches whom, how long that takes, and what gets lost or doubled on the way.
+//! The simulated network: reachability, latency, loss and duplication.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,17 +10,16 @@ use super::random::Random;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Process {
     Coordinator(Node),
-    /// The task manager at this place, whichever incarnation.
+    /// Any incarnation of the task manager at this place.
     TaskManager(usize),
     Client(usize),
 }
 
-/// Directed cuts, and the weather.
 #[derive(Debug)]
 pub(crate) struct Network {
-    /// How many faults cut each direction.
+    /// Number of active faults that cut each direction.
     cuts: BTreeMap<(Process, Process), u32>,
-    /// Of a thousand datagrams, so many are lost, and so many come twice.
+    /// Enables [`LOSS`] and [`DUPLICATION`], both per mille, and more frequent long delays.
     pub(crate) lossy: bool,
     random: Random,
 }
@@ -50,7 +49,7 @@ impl Network {
         !self.cuts.contains_key(&(from, to))
     }
 
-    /// How long one message takes.
+    /// Draws one message's latency.
     pub(crate) fn delay(&mut self) -> Time {
         if self.random.chance(if self.lossy { 250 } else { 20 }) {
             self.random.between(5 * MILLISECOND, 120 * MILLISECOND)
@@ -59,7 +58,7 @@ impl Network {
         }
     }
 
-    /// When the copies of a datagram arrive, from now on: none, one or two.
+    /// Returns the delays of a datagram's zero, one or two copies.
     pub(crate) fn datagram(&mut self, from: Process, to: Process) -> Vec<Time> {
         if !self.reaches(from, to) || (self.lossy && self.random.chance(LOSS)) {
             return Vec::new();
@@ -72,13 +71,13 @@ impl Network {
     }
 }
 
-/// One direction of a stream: in order, and nothing is lost but by the end of it all.
+/// One direction of a stream. It preserves order and loses messages only when the stream breaks.
 #[derive(Debug)]
 pub(crate) struct Pipe<T> {
     pub(crate) queue: VecDeque<T>,
-    /// An event that will deliver the next one is under way.
+    /// Whether a delivery event is scheduled.
     pub(crate) pumping: bool,
-    /// Since when nothing gets through.
+    /// The time when delivery stalled; `None` while the link works.
     pub(crate) blocked_since: Option<Time>,
 }
 
@@ -88,7 +87,6 @@ impl<T> Default for Pipe<T> {
     }
 }
 
-/// Which way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Direction {
     /// To the coordinator.

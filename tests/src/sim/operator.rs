@@ -1,7 +1,7 @@
-//! Somebody who drains task managers and takes that back, now and then.
+//! A simulated operator who randomly starts and stops draining task managers.
 //!
-//! This imitates `Client.SetDraining` and whoever calls it. In the end at most one task manager drains still, and only where
-//! the others have room for every job without an end.
+//! Models `Client.SetDraining` and its caller. After the faults end, at most one task manager keeps draining, and only
+//! if the others can hold all unbounded jobs.
 
 use tidemill_coordinator::engine::replicated::CommandBody;
 use tidemill_model::id::TaskManagerId;
@@ -12,10 +12,9 @@ use super::event::Event;
 use super::random::Random;
 use super::world::World;
 
-/// How often what is left to do in the end is done again.
+/// Retry interval for ending drains after the faults.
 const AGAIN: Time = 500 * MILLISECOND;
 
-/// Chooses what is drained.
 #[derive(Debug)]
 pub(crate) struct Operator {
     random: Random,
@@ -28,7 +27,7 @@ impl Operator {
 }
 
 impl World {
-    /// Some simulations have an operator.
+    /// Enables the operator in some random runs.
     pub(crate) fn start_operator(&mut self) {
         if self.operator.random.chance(600) && self.plan.scenario.is_none() {
             let first = self.operator.random.between(2, 8) * SECOND;
@@ -53,7 +52,7 @@ impl World {
         self.after(pause, Event::Operator);
     }
 
-    /// Asks whoever leads; without a leader nothing comes of it.
+    /// Sends the request to the leader, or drops it if there is none.
     fn drain(&mut self, task_manager: TaskManagerId, draining: bool) {
         let leads = self.coordinators.iter().enumerate().find_map(|(node, coordinator)| {
             let epoch = coordinator.leads().filter(|_| coordinator.life.up && !coordinator.life.paused)?;
@@ -65,7 +64,7 @@ impl World {
         }
     }
 
-    /// Which task managers that are here must not drain any longer, or jobs would wait for ever.
+    /// Returns the current task managers that must stop draining, or jobs would wait forever.
     fn drained_too_much(&self) -> Vec<TaskManagerId> {
         let draining = |id: &TaskManagerId| self.watch.truth().draining.contains_key(id);
         let drained: Vec<TaskManagerId> = self.places.iter().map(|place| place.id).filter(draining).collect();

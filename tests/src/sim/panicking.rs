@@ -1,7 +1,7 @@
-//! Job masters that panic, and what follows them.
+//! Job master panics and their supervision.
 //!
-//! This imitates the supervision in `coordinator/src/runtime/leader/dispatcher.rs`: a master that panics begins again with
-//! the rest of its mailbox, and one that does so too often gives up.
+//! Models `coordinator/src/runtime/leader/dispatcher.rs`. A panicked master restarts with the rest of its mailbox, up
+//! to a restart limit.
 
 use tidemill_coordinator::engine::leader::Succession;
 use tidemill_coordinator::engine::replicated::CommandBody;
@@ -15,18 +15,18 @@ use super::fact::Fact;
 use super::raft::Node;
 use super::world::World;
 
-/// A master that panics more often within this time gives up.
+/// Maximum restarts within [`RESTART_WINDOW`].
 const RESTART_LIMIT: usize = 5;
 const RESTART_WINDOW: Time = 10 * SECOND;
 
-/// After this long the next master tries what the last one gave up.
+/// Delay before an abandoned job gets a new master.
 const GIVEN_UP: Time = 10 * SECOND;
 
-/// How soon one that panics again and again does it again.
+/// Interval between repeated panics.
 const AGAIN: Time = 20 * MILLISECOND;
 
 impl World {
-    /// The master of some job panics over a message, and perhaps again and again.
+    /// Makes the master selected by `chance` panic, then repeats this `again` times.
     pub(super) fn panic_some_master(&mut self, node: Node, chance: u64, again: u64) {
         let boot = self.coordinators[node].life.boot;
         let Shell::Leading(leadership) = &self.coordinators[node].shell else { return };
@@ -47,7 +47,7 @@ impl World {
         }
     }
 
-    /// Over whatever was first in its mailbox, or a later message; whether it was there to panic.
+    /// Makes a master panic and drops its first `lost` messages. Returns false if the master is not running.
     pub(super) fn panic_master(&mut self, node: Node, epoch: LeaderEpoch, job: JobId, lost: usize) -> bool {
         let now = self.now;
         let Some(leadership) = self.coordinators[node].leadership(epoch) else { return false };
@@ -60,8 +60,8 @@ impl World {
         true
     }
 
-    /// Whether an actor handles messages. A master that has panicked begins again with the rest of its mailbox, once all
-    /// that its former self proposed is decided.
+    /// Returns whether an actor can handle messages. Restarts a panicked master with its remaining mailbox once it has
+    /// no proposals in flight.
     pub(super) fn is_up(&mut self, node: Node, epoch: LeaderEpoch, actor: Actor) -> bool {
         let Actor::Master(job) = actor else { return true };
         let coordinator = &mut self.coordinators[node];
@@ -99,7 +99,7 @@ impl World {
         }
     }
 
-    /// A job that was given up does not fail: a cancellation came first.
+    /// Schedules a new master for an abandoned job whose `FailJob` lost to a cancellation.
     pub(super) fn failure_refused(&mut self, node: Node, epoch: LeaderEpoch, job: JobId) {
         let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
         if leadership.given_up.contains(&job) {

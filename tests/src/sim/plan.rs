@@ -1,4 +1,4 @@
-//! What one seed stands for: the cluster, its jobs, and which faults it will see.
+//! Derives the cluster, its jobs and the fault profile from a seed.
 
 use std::time::Duration;
 
@@ -13,19 +13,18 @@ use super::clock::{BEGINNING, MILLISECOND, SECOND, Time};
 use super::random::Random;
 use super::scenario::Scenario;
 
-/// The vertex of the sources and that of the sinks.
+/// The two vertices of every simulated job.
 pub(crate) const SOURCES: JobVertexId = JobVertexId(0);
 pub(crate) const SINKS: JobVertexId = JobVertexId(1);
 
 /// The largest parallelism of a job.
 const PARALLELISM: u64 = 3;
 
-/// Which processes see faults.
+/// The processes that faults may hit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Profile {
-    /// Coordinators and the ways to them only: running jobs must not notice.
+    /// Only coordinators and their links; running jobs must be unaffected.
     Coordinators,
-    /// Everything.
     Everything,
 }
 
@@ -33,15 +32,14 @@ pub enum Profile {
 #[derive(Debug, Clone)]
 pub(crate) struct Job {
     pub(crate) spec: JobSpec,
-    /// How many records each source emits; none: it never ends.
+    /// Records per source; `None` means unbounded.
     pub(crate) records: Option<u64>,
-    /// The program panics when a source gets to this record.
+    /// The record at which a source panics, if any.
     pub(crate) poison: Option<u64>,
     pub(crate) submit_at: Time,
     pub(crate) cancel_at: Option<Time>,
 }
 
-/// One simulation.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
@@ -50,17 +48,17 @@ pub(crate) struct Plan {
     pub(crate) task_managers: usize,
     pub(crate) slots: u32,
     pub(crate) jobs: Vec<Job>,
-    /// When the first fault comes, and when the last one is healed.
+    /// Time of the first fault. All faults are healed at `duration`.
     pub(crate) quiet_start: Time,
     pub(crate) duration: Time,
     pub(crate) reconcile_timeout: Duration,
     pub(crate) orphan_timeout: Duration,
     pub(crate) cancellation_timeout: Duration,
-    /// The first task manager is of a release that reports once a session only.
+    /// Whether the first task manager runs an older release, which reports only once per session.
     pub(crate) outdated: bool,
-    /// Played instead of faults by chance.
+    /// The directed scenario; `None` means random faults.
     pub(crate) scenario: Option<Scenario>,
-    /// Slots that are left when every job without an end and one other have theirs.
+    /// Slots left after placing all unbounded jobs and one other job.
     spare: u64,
 }
 
@@ -75,7 +73,7 @@ impl Plan {
         let count = random.between(2, 5);
         let mut endless: u64 = 0;
         let mut jobs: Vec<Job> = (0..count).map(|number| job(number, capacity, &mut random)).collect();
-        // Those without an end leave slots enough for each of the others.
+        // Unbounded jobs must leave enough slots for any other job.
         for job in jobs.iter_mut().filter(|job| job.records.is_none() && job.cancel_at.is_none()) {
             endless += u64::from(job.spec.graph.slots_needed());
             if endless + PARALLELISM > capacity {
@@ -105,13 +103,13 @@ impl Plan {
         }
     }
 
-    /// Whether all jobs find room when one task manager gives no slots.
+    /// Returns whether all jobs can run with one task manager fewer.
     pub(crate) fn can_spare_one(&self) -> bool {
         self.spare >= u64::from(self.slots)
     }
 }
 
-/// A job without an end that takes checkpoints often, on four sub-tasks.
+/// Returns an unbounded job with parallelism 4 and frequent checkpoints.
 pub(crate) fn endless_job(number: u64) -> Job {
     let mut job = job(number, 4, &mut Random::new(1));
     job.spec.graph = JobGraph {
@@ -138,7 +136,7 @@ fn job(number: u64, capacity: u64, random: &mut Random) -> Job {
     let poison = records.filter(|_| kind < 6).map(|records| random.below(records));
     let cancels = records.is_none() || kind % 10 == 9;
     let cancel_at = cancels.then(|| submit_at + random.between(10, 20_000) * MILLISECOND);
-    // Some jobs without an end go on to the end of it all.
+    // Some unbounded jobs run until the simulation ends.
     let cancel_at = cancel_at.filter(|_| records.is_some() || random.chance(600));
     let graph = JobGraph {
         vertices: vec![vertex(SOURCES, "Source", sources), vertex(SINKS, "Sink", sinks)],
@@ -165,7 +163,7 @@ fn checkpointing(random: &mut Random) -> CheckpointSettings {
     if settings.failures_tolerable > 0 {
         return settings;
     }
-    // What users have who set nothing. A short time-out would fail the job whenever its leader is stopped for longer.
+    // Use the default timeout. A short one would fail the job whenever the leader pauses for longer.
     CheckpointSettings { timeout: CheckpointSettings::default().timeout, ..settings }
 }
 
@@ -195,7 +193,7 @@ fn artifact(number: u64) -> ArtifactProgram {
     }
 }
 
-/// A UUIDv7 made at the beginning of the simulation, told apart by its random part.
+/// Returns a distinct UUIDv7 per job, dated at the start of the simulation.
 fn job_id(number: u64) -> JobId {
     let version_and_variant = (7 << 76) | (2 << 62);
     JobId(Uuid::from_u128((u128::from(BEGINNING + number) << 80) | version_and_variant | u128::from(number + 1)))

@@ -1,7 +1,7 @@
-//! Consensus, modelled: one replica of a Raft group with elections, a log with terms, lag, truncation and a lease.
+//! A model of one Raft replica, with elections, log replication, truncation and a leader lease.
 //!
-//! It is plain Raft without pre-votes, snapshots and changes of membership. What is on disk (term, vote, log) survives a
-//! crash; everything else does not. Messages may be lost, doubled, delayed and reordered.
+//! It has no pre-votes, snapshots or membership changes. Only term, vote and log survive a crash. Messages may be lost,
+//! duplicated, delayed and reordered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -11,26 +11,25 @@ use tidemill_coordinator::engine::replicated::Command;
 use super::clock::{MILLISECOND, Time};
 use super::random::Random;
 
-/// A replica's place in the list of coordinators.
+/// A replica's index in the list of coordinators.
 pub(crate) type Node = usize;
 
-/// How often a leader speaks.
 const HEARTBEAT: Time = 80 * MILLISECOND;
 
-/// After so long a silence a follower stands for election, at the earliest and at the latest.
+/// Minimum and maximum election timeout.
 const ELECTION: (Time, Time) = (220 * MILLISECOND, 440 * MILLISECOND);
 
-/// A leader whose quorum has been silent for so long does not lead here: the latest election and the earliest one.
+/// Time without a quorum's response after which a replica stops acting as leader.
 const LEASE: Time = ELECTION.0 + ELECTION.1;
 
-/// The most entries of one message: a replica that lags catches up over several.
+/// Batch limit; a lagging replica catches up over several messages.
 const ENTRIES_PER_MESSAGE: usize = 32;
 
-/// One proposal, so that its proposer hears what became of it.
+/// Links a log entry to its waiting proposer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ProposalId(pub(crate) u64);
 
-/// One entry of the log; the blank one with which a leader begins has no command.
+/// A log entry. A new leader's blank entry has no command.
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
     pub(crate) term: u64,
@@ -38,7 +37,6 @@ pub(crate) struct Entry {
     pub(crate) proposal: Option<ProposalId>,
 }
 
-/// What replicas say to each other.
 #[derive(Debug, Clone)]
 pub(crate) enum Message {
     RequestVote { term: u64, last_term: u64, last_index: u64 },
@@ -47,23 +45,23 @@ pub(crate) enum Message {
     Appended { term: u64, sent: Time, outcome: Outcome },
 }
 
-/// What became of an `Append`.
+/// The result of an `Append`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Outcome {
     /// The logs agree up to this index.
     Matched(u64),
-    /// They do not agree at the given place; the follower's log ends here.
+    /// The logs differ at the previous index; the leader should retry after `last_index`.
     Differs { last_index: u64 },
     /// The receiver knows a higher term.
     Behind,
 }
 
-/// What a leader knows of another replica.
+/// A follower's replication progress.
 #[derive(Debug, Clone, Copy)]
 struct Peer {
     next: u64,
     matched: u64,
-    /// When the newest message that it has answered was sent.
+    /// Send time of the newest acknowledged message, if any.
     acknowledged: Option<Time>,
 }
 
@@ -74,7 +72,6 @@ enum Role {
     Leader { peers: BTreeMap<Node, Peer>, next_heartbeat: Time },
 }
 
-/// One replica.
 #[derive(Debug)]
 pub(crate) struct Replica {
     me: Node,
@@ -110,7 +107,7 @@ impl Replica {
         }
     }
 
-    /// Only the disk is left.
+    /// Resets the volatile state.
     pub(crate) fn restart(&mut self, now: Time) {
         self.role = Role::Follower;
         self.leader = None;
@@ -127,18 +124,18 @@ impl Replica {
         &self.log[position(index)]
     }
 
-    /// Who leads, as far as this replica knows.
+    /// Returns the leader, if known.
     pub(crate) fn leader(&self) -> Option<Node> {
         self.leader
     }
 
-    /// The term that it leads with a quorum that answers.
+    /// Returns the term if this replica leads with a valid lease.
     pub(crate) fn leads(&self, now: Time) -> Option<u64> {
         let acknowledged = self.quorum_acknowledged(now)?;
         (now.saturating_sub(acknowledged) <= LEASE).then_some(self.term)
     }
 
-    /// When the newest messages that a quorum has answered were sent; none while it does not lead, or none was.
+    /// Returns the latest send time acknowledged by a quorum. `None` means not leading, or no quorum yet.
     pub(crate) fn quorum_acknowledged(&self, now: Time) -> Option<Time> {
         let Role::Leader { peers, .. } = &self.role else { return None };
         let mut times: Vec<Time> = peers.values().filter_map(|peer| peer.acknowledged).collect();
@@ -158,7 +155,7 @@ impl Replica {
         true
     }
 
-    /// Lets time pass.
+    /// Sends heartbeats or starts an election when due.
     pub(crate) fn tick(&mut self, now: Time, out: &mut Vec<(Node, Message)>) {
         match &mut self.role {
             Role::Leader { next_heartbeat, .. } if *next_heartbeat <= now => {
@@ -226,7 +223,7 @@ impl Replica {
     }
 
     fn vote(&mut self, now: Time, from: Node, term: u64, last: (u64, u64), out: &mut Vec<(Node, Message)>) {
-        // The lease of the leader that it hears: nobody else is wanted.
+        // Refuse to vote while the current leader's lease lasts.
         let served = self.heard.is_some_and(|heard| now.saturating_sub(heard) < ELECTION.0);
         if term < self.term || (served && self.leader.is_some()) {
             return;
@@ -277,7 +274,7 @@ impl Replica {
         self.put_off_election(now);
     }
 
-    /// Takes in entries; what contradicts them is truncated.
+    /// Appends the leader's entries and truncates conflicting ones.
     fn take(&mut self, previous_term: u64, previous_index: u64, entries: Vec<Entry>, commit: u64) -> Outcome {
         let last_index = self.last_index();
         if previous_index > last_index || self.term_at(previous_index) != previous_term {
@@ -321,19 +318,19 @@ impl Replica {
         }
     }
 
-    /// Speaks with the next tick, which is soon.
+    /// Makes the next tick replicate immediately.
     fn hurry(&mut self) {
         if let Role::Leader { next_heartbeat, .. } = &mut self.role {
             *next_heartbeat = 0;
         }
     }
 
-    /// Whether it has something to say that should not wait for the regular tick.
+    /// Returns whether replication is due before the regular tick.
     pub(crate) fn hurries(&self) -> bool {
         matches!(self.role, Role::Leader { next_heartbeat: 0, .. })
     }
 
-    /// Committed is what a quorum has, up to an entry of this leader's own term.
+    /// Commits up to the quorum's index, if that entry is from the current term.
     fn advance_commit(&mut self) {
         let Role::Leader { peers, .. } = &self.role else { return };
         let mut matched: Vec<u64> = peers.values().map(|peer| peer.matched).chain([self.log.len() as u64]).collect();
@@ -359,7 +356,7 @@ impl Replica {
     }
 }
 
-/// Where the entry of an index lies in the list.
+/// Converts a 1-based log index to a vector position.
 fn position(index: u64) -> usize {
     usize::try_from(index).expect("an index of a log in memory") - 1
 }

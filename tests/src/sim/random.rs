@@ -1,4 +1,4 @@
-//! Chance from a seed: every choice of the simulation comes from here, so that a seed says everything.
+//! The seeded generator behind every random choice of the simulation.
 
 /// A splitmix64 sequence.
 #[derive(Debug, Clone)]
@@ -9,7 +9,7 @@ impl Random {
         Self(seed)
     }
 
-    /// A sequence of its own for one component: what one draws does not move what others draw.
+    /// Creates an independent sequence, so that one component's draws do not shift another's.
     pub(crate) fn fork(&mut self) -> Self {
         Self(self.next())
     }
@@ -19,28 +19,28 @@ impl Random {
         mix(self.0)
     }
 
-    /// A number below `bound`, which is not 0.
+    /// Draws from `0..bound`; `bound` must not be 0.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         let wide = u128::from(self.next()) * u128::from(bound);
         u64::try_from(wide >> 64).expect("the high half of a product fits")
     }
 
-    /// A number of the closed interval.
+    /// Draws from `from..=to`.
     pub(crate) fn between(&mut self, from: u64, to: u64) -> u64 {
         from + self.below(to - from + 1)
     }
 
-    /// True so many times in a thousand.
+    /// Returns true with probability `permille` / 1000.
     pub(crate) fn chance(&mut self, permille: u64) -> bool {
         self.below(1000) < permille
     }
 
-    /// An index into something of this length, which is not 0.
+    /// Draws from `0..length`; `length` must not be 0.
     pub(crate) fn index(&mut self, length: usize) -> usize {
         usize::try_from(self.below(length as u64)).expect("below a usize")
     }
 
-    /// One of them; none of none.
+    /// Returns a random item, or `None` for an empty slice.
     pub(crate) fn pick<T: Copy>(&mut self, items: &[T]) -> Option<T> {
         if items.is_empty() { None } else { Some(items[self.index(items.len())]) }
     }

@@ -1,5 +1,4 @@
-//! Directed scenarios: one fault each, perhaps again and again, at the moment that matters, where seeds hit upon it too
-//! rarely.
+//! Directed scenarios. Each injects one kind of fault at a moment that random seeds rarely hit.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -17,31 +16,28 @@ use super::network::Process;
 use super::plan::{Plan, Profile};
 use super::world::World;
 
-/// How often it is looked at whether the moment has come: a message waits longer than that to be handled, mostly.
+/// Polling interval for a scenario's trigger, shorter than most messages wait in a mailbox.
 const LOOK: Time = 20;
 
-/// What is played.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scenario {
-    /// The only coordinator is stopped for longer than task managers may be silent, and sees its timers first when it goes
-    /// on: all of them have been heard of too long ago, and not one is dead.
+    /// The only coordinator pauses for longer than the heartbeat timeout, and handles its timers first on resuming.
+    /// Every task manager then looks dead, but is alive.
     LeaderStopped,
-    /// A task manager is stopped, its job is cancelled and has ended by the time it goes on: the order to take a checkpoint
-    /// that was waiting for it reaches its tasks, and they write where everything has been deleted.
+    /// A job is cancelled and ends while a task manager is paused. On resuming, a queued checkpoint trigger makes its
+    /// tasks write into the deleted folder.
     JobEndedMeanwhile,
-    /// A job's master panics over the grant of its slots, and the next one, and the one after that: nothing is scheduled in
-    /// them yet.
+    /// A job master panics three times on its slot grant, before scheduling anything.
     MasterPanicsOverGrant,
-    /// A job's master panics again and again while its sinks commit.
+    /// A job master panics repeatedly while its sinks commit.
     MasterPanicsOverCommit,
-    /// A job's master panics while another job has a checkpoint under way, and does so again.
+    /// A job master panics repeatedly while another job has a pending checkpoint.
     MasterPanicsBesideCheckpoint,
-    /// What a job has written cannot be published for long, and the leader changes meanwhile.
+    /// A job's output destination is unavailable for a long time, across a leader change.
     DestinationAway,
 }
 
 impl Scenario {
-    /// Every one.
     pub const ALL: [Self; 6] = [
         Self::LeaderStopped,
         Self::JobEndedMeanwhile,
@@ -66,8 +62,7 @@ impl fmt::Display for Scenario {
 }
 
 impl Plan {
-    /// A cluster with a job that has no end and takes checkpoints, in one case with two, and nothing that is left to chance
-    /// but what is under way when.
+    /// Builds a fixed cluster with one or two checkpointing jobs. Only the timing remains random.
     pub(crate) fn of_scenario(scenario: Scenario) -> Self {
         let (coordinators, profile) = match scenario {
             Scenario::LeaderStopped => (1, Profile::Coordinators),
@@ -88,7 +83,7 @@ impl Plan {
         if scenario == Scenario::JobEndedMeanwhile {
             let job = &mut plan.jobs[0];
             job.cancel_at = Some(7 * SECOND);
-            // Its tasks notice nothing of the end of those on the other task manager.
+            // With forward edges, the paused task manager's tasks do not notice that the others end.
             job.spec.graph.edges[0].partitioning = Partitioning::Forward;
         }
         plan.quiet_start = 6 * SECOND;
@@ -110,7 +105,7 @@ impl Plan {
 }
 
 impl World {
-    /// The one fault, or a look at whether its moment has come.
+    /// Injects the scenario's fault, or polls for its trigger.
     pub(crate) fn enact(&mut self, scenario: Scenario) {
         match scenario {
             Scenario::LeaderStopped => self.stop_for_long(scenario, Process::Coordinator(0)),
@@ -122,7 +117,7 @@ impl World {
             Scenario::MasterPanicsOverCommit => {
                 self.panic_when(scenario, usize::MAX, |job, _, _| (job.status == JobStatus::Committing).then_some(1));
             }
-            // One whose mailbox is empty would begin again with the next tick, when the checkpoint may be over.
+            // With an empty mailbox, the master would restart only at the next tick, possibly after the checkpoint.
             Scenario::MasterPanicsBesideCheckpoint => {
                 self.panic_when(scenario, 3, |_, mailbox, pending| (pending && !mailbox.is_empty()).then_some(1));
             }
@@ -146,8 +141,8 @@ impl World {
         self.after(8 * SECOND + 300 * MILLISECOND, Event::Resume(process));
     }
 
-    /// The first job's master panics so often, whenever its job, its mailbox and whether another job has a checkpoint under
-    /// way say over how many messages.
+    /// Makes the first job's master panic up to `times` times, whenever `over` returns a number of messages to drop.
+    /// `over` receives the job, the mailbox and whether another job has a pending checkpoint.
     fn panic_when(
         &mut self,
         scenario: Scenario,

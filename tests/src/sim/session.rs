@@ -1,6 +1,6 @@
-//! The task that looks for the leader, says hello, and keeps the stream alive or looks anew.
+//! A task manager's session: leader discovery, handshake, heartbeats and reconnection.
 //!
-//! This imitates `taskmanager/src/runtime/session.rs`.
+//! Models `taskmanager/src/runtime/session.rs`.
 
 use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand, TaskManagerMessage};
 
@@ -11,19 +11,18 @@ use super::network::Process;
 use super::raft::Node;
 use super::world::World;
 
-/// How long a coordinator may take to welcome or refuse: at first, and at most.
+/// Initial and maximum timeout for the reply to `Hello`.
 const WELCOME_TIMEOUTS: (Time, Time) = (500 * MILLISECOND, 3 * SECOND);
 
-/// How often a task manager says that it is there.
 const HEARTBEAT: Time = 500 * MILLISECOND;
 
-/// A leader that is silent for so long is left.
+/// Leader silence after which the task manager reconnects.
 const SILENCE: Time = 3 * SECOND;
 
-/// The first and the longest pause between tries.
+/// Initial and maximum delay between retries.
 const BACKOFF: (Time, Time) = (20 * MILLISECOND, SECOND);
 
-/// Where a task manager's search for the leader stands.
+/// A task manager's connection state.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Session {
     Pausing,
@@ -31,11 +30,11 @@ pub(crate) enum Session {
     Serving { connection: ConnectionId, heard: Time },
 }
 
-/// The search itself.
+/// State of leader discovery.
 #[derive(Debug)]
 pub(crate) struct Search {
     pub(crate) session: Session,
-    /// What waits for an earlier state of the search is void.
+    /// Incremented on each state change to invalidate earlier timers.
     generation: u64,
     turn: Node,
     hint: Option<Node>,
@@ -85,7 +84,7 @@ impl World {
         }
     }
 
-    /// Looks for the leader, from now on.
+    /// Starts looking for the leader after `delay`.
     pub(crate) fn search(&mut self, place: usize, delay: Time) {
         let search = &mut self.places[place].search;
         search.generation += 1;
@@ -116,7 +115,7 @@ impl World {
         self.places[place].search.session = Session::Opening { connection };
         let reachable = self.answers(Process::TaskManager(place), Process::Coordinator(node));
         if reachable && !self.coordinators[node].life.up {
-            // Nobody listens there.
+            // The connection is refused.
             return self.miss(place);
         }
         let boots = (self.places[place].life.boot, self.coordinators[node].life.boot);
@@ -128,7 +127,7 @@ impl World {
         self.session_later(place, patience, SessionTimer::NoWelcome);
     }
 
-    /// Every coordinator is tried once before a pause.
+    /// Handles a failed connection attempt. Backs off only after trying every coordinator.
     pub(super) fn miss(&mut self, place: usize) {
         let count = self.coordinators.len();
         let search = &mut self.places[place].search;
@@ -142,7 +141,7 @@ impl World {
         self.search(place, delay);
     }
 
-    /// A session that had been served has ended.
+    /// Handles the end of an established session.
     pub(super) fn lost(&mut self, place: usize, connection: ConnectionId) {
         self.leave(place, connection);
         self.session_lost(place);
@@ -164,7 +163,7 @@ impl World {
         }
     }
 
-    /// The agent would not have this leader, or gave up the stream.
+    /// Closes a session that the agent refused or dropped.
     pub(crate) fn drop_session(&mut self, place: usize) {
         let Some(connection) = self.places[place].handle.take() else { return };
         self.leave(place, connection);
@@ -204,7 +203,7 @@ impl World {
 
     fn refused(&mut self, place: usize, node: Node, leader: Option<Node>) {
         let search = &mut self.places[place].search;
-        // A hint is followed at once, but only once: two that name each other must not be believed.
+        // Follow a hint immediately, but never two in a row: two coordinators may point at each other.
         if search.followed || leader.is_none_or(|leader| leader == node) {
             return self.miss(place);
         }
@@ -213,7 +212,7 @@ impl World {
         self.search(place, delay);
     }
 
-    /// Fence first, report second; nothing may reach the leader before the report.
+    /// Handles `Welcome`. The agent raises its fence, then sends its report before any other message.
     fn welcomed(&mut self, place: usize, id: ConnectionId, command: AddressedCommand) {
         if command.command != TaskManagerCommand::Welcome {
             self.leave(place, id);

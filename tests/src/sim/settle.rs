@@ -1,4 +1,4 @@
-//! The end of a simulation: all faults are over, and everything has to heal.
+//! Convergence checks after all faults have ended.
 
 use std::collections::BTreeSet;
 
@@ -15,10 +15,10 @@ use super::raft::Node;
 use super::world::{World, node_id};
 use crate::invariants::{Violation, converged, nothing_left, restores, result_delivered};
 
-/// How often all is looked at.
+/// Interval between convergence checks.
 const LOOK: Time = 300 * MILLISECOND;
 
-/// How long healing may take: longer than every timer, so that what has not healed by then never will.
+/// Time allowed for convergence; longer than every timer involved.
 const LIMIT: Time = 120 * SECOND;
 
 impl World {
@@ -37,7 +37,7 @@ impl World {
         }
     }
 
-    /// The first thing that has not healed.
+    /// Returns the first unmet convergence condition as an error.
     fn unsettled(&self) -> Result<(), Violation> {
         let leader = self.coordinators.iter().position(|coordinator| coordinator.leads().is_some());
         let leader = leader.ok_or(converged::Violation::NoLeader)?;
@@ -83,7 +83,7 @@ impl World {
             if state.status != JobStatus::Running {
                 continue;
             }
-            // It goes on taking checkpoints: one since all faults are over.
+            // A running job must have completed a checkpoint since the faults ended.
             let settings = state.spec.settings.checkpointing.as_ref();
             if settings.is_some() && state.checkpoints.completed_count <= self.healed_at.get(&job).copied().unwrap_or(0)
             {
@@ -109,7 +109,7 @@ impl World {
         Ok(())
     }
 
-    /// Whatever drains in the end is left by all: the others have room.
+    /// Checks that no live attempt remains on a draining task manager. The others have enough slots.
     fn nothing_drains(&self, state: &JobState) -> Result<(), converged::Violation> {
         let draining = &self.watch.truth().draining;
         let attempts = state.schedule.iter().flat_map(|schedule| schedule.attempt_ids(state.spec.id));
@@ -131,7 +131,7 @@ impl World {
         Ok(())
     }
 
-    /// A job keeps the slots of its schedule and no others.
+    /// Checks that jobs hold only the slots in their schedules.
     fn slots_are_free(&self, leader: Node) -> Result<(), Violation> {
         let super::coordinator::Shell::Leading(leadership) = &self.coordinators[leader].shell else { return Ok(()) };
         let unfinished = self.watch.truth().jobs.values().filter(|job| !job.status.is_terminal());
@@ -181,7 +181,7 @@ impl World {
         }
         for (&job, state) in jobs {
             let checkpoints = &state.checkpoints;
-            // A job that has finished its work does not wait for a description of what it left.
+            // A finished job does not wait for its final checkpoint's metadata.
             let retained = checkpoints.completed.keys().filter(|id| Some(**id) != checkpoints.final_checkpoint);
             if let Some(&checkpoint) = retained.into_iter().find(|id| !self.storage.describes(job, **id)) {
                 return Err(restores::Violation::Undescribed { job, checkpoint }.into());

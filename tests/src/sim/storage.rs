@@ -1,5 +1,4 @@
-//! What outlives processes: the transactions of sinks and what they have made visible, the files of checkpoints, and the
-//! folders of jobs on task managers.
+//! Simulated durable storage: sink transactions, committed output, checkpoint files and local job folders.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,15 +9,14 @@ use tidemill_model::savepoint::description;
 use super::clock::Time;
 pub(crate) use super::fact::Written;
 
-/// One transaction of a sink: what it wrote between two snapshots. The output of a job without checkpoints is a single
-/// one for each attempt.
+/// A sink's output between two snapshots. Without checkpoints, each attempt has a single transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Transaction {
     pub(crate) sink: ExecutionAttemptId,
     pub(crate) number: u64,
 }
 
-/// What a sub-task's snapshot says.
+/// The content of a sub-task's snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Snapshot {
     Source {
@@ -31,13 +29,13 @@ pub(crate) enum Snapshot {
     },
 }
 
-/// What became of an attempt to publish.
+/// The result of publishing output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Publication {
     Done,
-    /// It had been done before.
+    /// The output was already published.
     Repeated,
-    /// Something that is to be published is not there.
+    /// An attempt's staged output is missing.
     Missing,
 }
 
@@ -45,38 +43,38 @@ pub(crate) enum Publication {
 #[derive(Debug, Default)]
 pub(crate) struct Storage {
     pending: BTreeMap<Transaction, Vec<Written>>,
-    /// Attempts of sinks that have made their first transaction.
+    /// Sink attempts that have begun a transaction.
     begun: BTreeSet<ExecutionAttemptId>,
-    /// What each sink sub-task has made visible, in the order in which that happened.
+    /// Committed records of each sink sub-task, in commit order.
     visible: BTreeMap<(JobId, ExecutionVertexId), Vec<Written>>,
     published: BTreeSet<JobId>,
     snapshots: Vec<Snapshot>,
     /// The files of checkpoints, by job and path.
     files: BTreeMap<(JobId, String), usize>,
-    /// Jobs of which something may stay staged: where removing has failed, which is tried once everywhere and then
-    /// given up, and where a task manager that no leader reached began to write after the job's end.
+    /// Jobs allowed to leave staged output. Either its removal failed, which is not retried, or an unreachable task
+    /// manager wrote after the job ended.
     pub(crate) excused: BTreeSet<JobId>,
-    /// Until then nothing can be published.
+    /// Publishing fails until this time.
     pub(crate) away_until: Time,
     /// Folders of jobs on task managers' own disks.
     pub(crate) local: BTreeSet<(TaskManagerId, JobId)>,
 }
 
 impl Storage {
-    /// A sink begins a transaction: it makes its file.
+    /// Creates a transaction's file.
     pub(crate) fn begin(&mut self, transaction: Transaction) {
         self.pending.entry(transaction).or_default();
         self.begun.insert(transaction.sink);
     }
 
-    /// A sink writes. Into a file that has been removed meanwhile it writes in vain, and does not notice.
+    /// Appends a record. Writes to a deleted file are silently lost.
     pub(crate) fn write(&mut self, transaction: Transaction, written: Written) {
         if let Some(file) = self.pending.get_mut(&transaction) {
             file.push(written);
         }
     }
 
-    /// Makes a transaction visible; nothing when that has been done, or it is not there.
+    /// Commits a transaction and returns its records, or `None` if it is missing or already committed.
     pub(crate) fn commit(&mut self, transaction: Transaction) -> Option<Vec<Written>> {
         let records = self.pending.remove(&transaction)?;
         let sink = (transaction.sink.job, transaction.sink.vertex);
@@ -84,8 +82,8 @@ impl Storage {
         Some(records)
     }
 
-    /// A sink starts from a snapshot: whatever of its sub-task is pending and not in there is aborted. Not what newer
-    /// attempts have begun: one that a late command starts although it was replaced must not undo their work.
+    /// Aborts a restored sub-task's pending transactions, except `kept`. Newer attempts' transactions also stay: a
+    /// stale attempt started by a late command must not undo their work.
     pub(crate) fn abort_all_but(&mut self, sink: ExecutionAttemptId, kept: &[Transaction]) {
         self.pending.retain(|transaction, _| {
             let own = transaction.sink.job == sink.job && transaction.sink.vertex == sink.vertex;
@@ -97,12 +95,12 @@ impl Storage {
         self.pending.remove(&transaction);
     }
 
-    /// The transactions that publishing these attempts has to commit, in their order.
+    /// Returns these attempts' pending transactions, in order.
     pub(crate) fn of_attempts(&self, attempts: &[ExecutionAttemptId]) -> Vec<Transaction> {
         self.pending.keys().copied().filter(|transaction| attempts.contains(&transaction.sink)).collect()
     }
 
-    /// Publishes a job's output as a whole, once all transactions are visible.
+    /// Marks a job's output as published. The caller commits the transactions.
     pub(crate) fn publish(&mut self, job: JobId, attempts: &[ExecutionAttemptId]) -> Publication {
         if self.published.contains(&job) {
             return Publication::Repeated;
@@ -114,7 +112,7 @@ impl Storage {
         Publication::Done
     }
 
-    /// Everything of a job that is visible, sorted.
+    /// Returns a job's committed records, sorted.
     pub(crate) fn content(&self, job: JobId) -> Vec<Written> {
         let sinks = self.visible.iter().filter(|((of, _), _)| *of == job);
         let mut content: Vec<Written> = sinks.flat_map(|(_, records)| records).copied().collect();
@@ -126,7 +124,7 @@ impl Storage {
         self.pending.retain(|transaction, _| transaction.sink.job != job);
     }
 
-    /// The sinks that have something pending.
+    /// Returns the sink of each pending transaction.
     pub(crate) fn pending(&self) -> impl Iterator<Item = ExecutionAttemptId> + '_ {
         self.pending.keys().map(|transaction| transaction.sink)
     }
@@ -135,7 +133,7 @@ impl Storage {
         self.local.remove(&(task_manager, job));
     }
 
-    /// Stores a snapshot: small ones in the metadata, others in a file; an incremental one also needs older files.
+    /// Stores a snapshot at `path`, or inline for `None`. An incremental snapshot also references `bases`.
     pub(crate) fn store(
         &mut self,
         job: JobId,
@@ -156,7 +154,7 @@ impl Storage {
         SubtaskState([own].into_iter().chain(bases).collect())
     }
 
-    /// Stores what a checkpoint says of itself.
+    /// Stores a checkpoint's metadata file.
     pub(crate) fn describe(&mut self, job: JobId, checkpoint: CheckpointId) {
         self.files.insert((job, description(checkpoint)), usize::MAX);
     }
@@ -169,7 +167,7 @@ impl Storage {
     ///
     /// # Errors
     ///
-    /// The file of it that is not there.
+    /// The path of a missing file.
     pub(crate) fn load(&self, job: JobId, state: &SubtaskState) -> Result<Option<Snapshot>, String> {
         let mut first = None;
         for handle in &state.0 {
@@ -188,19 +186,19 @@ impl Storage {
         Ok(first.and_then(|place| self.snapshots.get(place)).cloned())
     }
 
-    /// The newest snapshot file of a sub-task, whatever became of its checkpoint: what a mutant restores.
+    /// Returns a sub-task's newest snapshot file, even from an incomplete checkpoint. Only a mutant restores it.
     pub(crate) fn newest(&self, job: JobId, vertex: ExecutionVertexId) -> Option<Snapshot> {
         let of_vertex = |path: &str| path.ends_with(&format!("/{vertex}"));
         let files = self.files.iter().filter(|((of, path), _)| *of == job && of_vertex(path));
         files.map(|(_, &place)| place).max().and_then(|place| self.snapshots.get(place)).cloned()
     }
 
-    /// The files of a job's checkpoints.
+    /// Lists a job's checkpoint files.
     pub(crate) fn files_of(&self, job: JobId) -> Vec<String> {
         self.files.keys().filter(|(of, _)| *of == job).map(|(_, path)| path.clone()).collect()
     }
 
-    /// All files of checkpoints.
+    /// Lists all checkpoint files.
     pub(crate) fn files(&self) -> impl Iterator<Item = (JobId, &str)> + '_ {
         self.files.keys().map(|(job, path)| (*job, path.as_str()))
     }

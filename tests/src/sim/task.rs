@@ -1,7 +1,7 @@
-//! Tasks and the records between them: sources count up, sinks count what they get and write it down.
+//! Simulated tasks: sources emit sequence numbers, and sinks count and write them.
 //!
-//! What a sink writes with each record, the count of that source's records so far, is its state: a record that is lost,
-//! repeated or counted from a wrong state shows in the output.
+//! A sink's state is its record count per source, which it writes with each record. The output therefore reveals lost
+//! records, duplicates and wrongly restored state.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -16,13 +16,11 @@ use super::plan::{Job, SINKS, SOURCES};
 use super::storage::{Transaction, Written};
 use super::world::World;
 
-/// How many records may be under way on one channel.
+/// Capacity of a channel, in records.
 const CHANNEL: usize = 32;
 
-/// How far a task gets in one step.
 const RECORDS_PER_STEP: u64 = 12;
 
-/// What travels on a channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Element {
     Record(u64),
@@ -34,12 +32,12 @@ enum Element {
 #[derive(Debug, Default)]
 pub(crate) struct Plane {
     channels: BTreeMap<(ExecutionAttemptId, ExecutionAttemptId), VecDeque<Element>>,
-    /// Attempts whose executors are gone, or that have failed: who exchanges records with them notices.
+    /// Attempts that failed or lost their executor. Their peers eventually notice.
     lost: BTreeSet<ExecutionAttemptId>,
 }
 
 impl Plane {
-    /// What these have sent and nobody has read is lost.
+    /// Marks attempts as lost and discards their channels.
     pub(crate) fn lose(&mut self, attempts: &BTreeSet<ExecutionAttemptId>) {
         self.channels.retain(|(producer, consumer), _| !attempts.contains(producer) && !attempts.contains(consumer));
         self.lost.extend(attempts);
@@ -50,18 +48,17 @@ impl Plane {
     }
 }
 
-/// What a sink keeps.
 #[derive(Debug, Default)]
 pub(super) struct SinkState {
     pub(super) counts: BTreeMap<u32, u64>,
     pub(super) ended: BTreeSet<ExecutionAttemptId>,
-    /// The number of the transaction that it writes.
+    /// Number of the transaction being written.
     pub(super) current: u64,
-    /// Those that wait for their checkpoint.
+    /// Transactions that wait for their checkpoint.
     pub(super) open: Vec<(Transaction, CheckpointId)>,
-    /// The barrier that it aligns, and those channels that have brought it: they are held up.
+    /// The checkpoint being aligned, if any, and the channels blocked after its barrier.
     pub(super) aligning: Option<(CheckpointId, BTreeSet<ExecutionAttemptId>)>,
-    /// Barriers of checkpoints up to this one are nothing to it any more.
+    /// Barriers up to this id are ignored.
     pub(super) aborted: CheckpointId,
 }
 
@@ -75,13 +72,13 @@ pub(super) enum Work {
 #[derive(Debug)]
 pub(crate) struct Task {
     pub(crate) attempt: ExecutionAttemptId,
-    /// Those that it sends to or reads from.
+    /// A source's consumers, or a sink's producers.
     pub(super) peers: Vec<ExecutionAttemptId>,
     pub(crate) running: bool,
     pub(crate) ended: bool,
-    /// Files that incremental snapshots build on: of the newest checkpoint of which it knows that it is committed.
+    /// Base files for incremental snapshots, from the newest notified checkpoint.
     pub(super) base: Vec<StateHandle>,
-    /// Its own snapshots that may become a base.
+    /// Snapshots that may become the base.
     pub(super) written: Vec<(CheckpointId, StateHandle)>,
     pub(super) work: Work,
 }
@@ -110,19 +107,19 @@ impl Task {
     }
 }
 
-/// The numbers of sources and sinks, and how records get from ones to the others.
+/// Returns the source parallelism, sink parallelism and partitioning.
 fn shape(graph: &JobGraph) -> (u32, u32, Partitioning) {
     let parallelism = |id| graph.vertex(id).map_or(0, |vertex| vertex.parallelism);
     (parallelism(SOURCES), parallelism(SINKS), graph.edges[0].partitioning)
 }
 
-/// Which of so many consumers gets a record.
+/// Returns the index of a record's consumer.
 fn route(source: u32, offset: u64, consumers: usize) -> usize {
     let spread = u64::from(source) * 7 + offset * 3 + offset / 5;
     usize::try_from(spread % consumers as u64).expect("below a usize")
 }
 
-/// What a run without any failure writes.
+/// Returns the output of a failure-free run.
 pub(crate) fn expected_output(job: &Job) -> Vec<Written> {
     let (sources, sinks, partitioning) = shape(&job.spec.graph);
     let mut output = Vec::new();
@@ -139,14 +136,14 @@ pub(crate) fn expected_output(job: &Job) -> Vec<Written> {
     output
 }
 
-/// The executor that runs a task: on which task manager, and which of that one's.
+/// A task's location: task manager index and executor.
 pub(super) type At = (usize, ExecutorId);
 
-/// How a step of a task ends, when its state changes.
+/// A task's state after a step; `None` if unchanged.
 pub(super) type Change = Option<ExecutionState>;
 
 impl World {
-    /// Lets a task go on a little; its new state, when it has one.
+    /// Advances a task by one step.
     pub(crate) fn step_task(&mut self, at: At, task: &mut Task) -> Change {
         if !task.running {
             task.running = true;
@@ -229,7 +226,7 @@ impl World {
         Some(finished(accumulators, state))
     }
 
-    /// A source lets a barrier into all its channels, whether they are full or not.
+    /// Appends a barrier to all of a source's channels, even full ones.
     pub(super) fn inject(&mut self, task: &Task, checkpoint: CheckpointId) {
         for &peer in &task.peers {
             self.plane.channel(task.attempt, peer).push_back(Element::Barrier(checkpoint));
@@ -238,7 +235,7 @@ impl World {
 }
 
 impl SinkState {
-    /// A barrier has come: of a newer checkpoint than the one that is aligned, it takes that one's place.
+    /// Handles a barrier. A newer checkpoint's barrier replaces the current alignment.
     fn arrived(&mut self, checkpoint: CheckpointId, peer: ExecutionAttemptId) {
         if checkpoint <= self.aborted {
             return;
@@ -252,7 +249,7 @@ impl SinkState {
         }
     }
 
-    /// The checkpoint whose barrier has come on every channel that is open.
+    /// Returns the checkpoint whose barrier has arrived on every open channel, if any.
     pub(super) fn aligned(&self, peers: &[ExecutionAttemptId]) -> Option<CheckpointId> {
         let (checkpoint, arrived) = self.aligning.as_ref()?;
         peers.iter().all(|peer| arrived.contains(peer) || self.ended.contains(peer)).then_some(*checkpoint)

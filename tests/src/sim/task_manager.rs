@@ -1,6 +1,6 @@
-//! One task manager: the agent's engine, and what carries out what it decides.
+//! A simulated task manager: the agent's engine and a model of its runtime.
 //!
-//! This imitates `taskmanager/src/runtime/agent_loop.rs`.
+//! Models `taskmanager/src/runtime/agent_loop.rs`.
 
 use std::collections::BTreeMap;
 
@@ -22,21 +22,19 @@ use super::random::Random;
 use super::session::Search;
 use super::world::{Life, World};
 
-/// How often the agent looks at its timers.
 const TICK: Time = 100 * MILLISECOND;
 
-/// The simulated cluster's id.
 const CLUSTER: ClusterId = ClusterId(Uuid::from_u128(0xC1));
 
-/// A place for a task manager, and the incarnation that lives there.
+/// A task manager's machine and its current incarnation.
 #[derive(Debug)]
 pub(crate) struct Place {
     pub(crate) life: Life,
     place: usize,
-    /// Where its data port is, whichever incarnation listens.
+    /// The data port's address, stable across incarnations.
     pub(crate) address: String,
     pub(crate) id: TaskManagerId,
-    /// False: it is of a release that reports once a session only.
+    /// False for an older release that reports only once per session.
     reports_jobs: bool,
     offer: SlotOffer,
     pub(crate) agent: Agent,
@@ -60,7 +58,7 @@ impl Place {
         Self { life, place, address, id, reports_jobs, offer, agent, handle, search, executors, random }
     }
 
-    /// Another incarnation, which knows nothing.
+    /// Starts a new incarnation with empty state.
     pub(crate) fn restart(&mut self, now: Time, plan: &Plan) {
         self.id = incarnation(self.place, self.life.boot);
         self.agent = Agent::new(settings(self.id, self.offer, plan), self.life.clock.instant(now));
@@ -122,7 +120,7 @@ impl World {
         self.step_agent(place, AgentEvent::SessionLost);
     }
 
-    /// Hands a welcome to the agent; false when it would not have this leader.
+    /// Passes `Welcome` to the agent. Returns false if the agent refuses the leader.
     pub(crate) fn welcome_agent(&mut self, place: usize, epoch: LeaderEpoch, to: TaskManagerId) -> bool {
         let event = AgentEvent::Welcomed { epoch, task_manager: to, cluster: CLUSTER };
         let id = self.places[place].id;
@@ -147,7 +145,7 @@ impl World {
         !refused
     }
 
-    /// Hands a leader's command to the agent; those that belong to the session itself end here.
+    /// Passes a command to the agent, except for session-level commands.
     pub(crate) fn directed(
         &mut self,
         place: usize,
@@ -172,8 +170,8 @@ impl World {
         }
     }
 
-    /// What a stream that has been closed since still brings: only to an agent that has heard of a later leadership, or
-    /// to another incarnation. A stream of the leadership that is in office ends in order.
+    /// Delivers a closed stream's command, but only if its epoch or addressee is stale. The current leadership's
+    /// commands are never reordered.
     pub(crate) fn late(&mut self, place: usize, command: AddressedCommand) {
         let here = &self.places[place];
         if here.life.up && (command.epoch < here.agent.fence() || command.task_manager != here.id) {
@@ -203,7 +201,7 @@ impl World {
                 if let TaskManagerMessage::Attempt(report) = &outbound {
                     self.note(&Fact::Told { attempt: report.attempt, state: &report.state });
                 }
-                // Removing is tried once everywhere and then given up, by design.
+                // By design, each task manager tries only once to remove staged output.
                 let failed = |outcome: &&FinalizationReport| {
                     outcome.failure.is_some() && outcome.kind == FinalizationKind::Abort
                 };
@@ -225,7 +223,7 @@ impl World {
             Action::StoreCollected { .. } | Action::AbandonCollected { .. } => {
                 unreachable!("simulated programs do not collect")
             }
-            // Those of the job go in the end, with whatever is left of generations.
+            // `RemoveJobFiles` later removes the job's folder, including all generations.
             Action::RemoveGenerationFiles { .. } => {}
             Action::RemoveJobFiles { job } => {
                 let id = self.places[place].id;
@@ -236,7 +234,7 @@ impl World {
         }
     }
 
-    /// The agent is gone, and its executors with it: they end with the thread that started them.
+    /// Kills a crashed agent's executors, which die with the thread that spawned them.
     pub(crate) fn task_manager_crashed(&mut self, place: usize) {
         let executors: Vec<ExecutorId> = self.places[place].executors.keys().copied().collect();
         for executor in executors {
@@ -244,7 +242,7 @@ impl World {
         }
         self.places[place].executors.clear();
         self.places[place].handle = None;
-        // What is left in its folders goes when the next agent starts there.
+        // The next agent on this machine clears the folders at startup.
         let id = self.places[place].id;
         self.storage.local.retain(|(task_manager, _)| *task_manager != id);
     }

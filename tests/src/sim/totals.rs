@@ -1,4 +1,4 @@
-//! What was seen, counted: a simulation in which nothing happens proves nothing.
+//! Counters that show which situations the simulations covered.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,33 +13,29 @@ use super::fact::Fact;
 /// Counts of one or many simulations.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// How many simulations.
     pub seeds: u64,
-    /// Events that were simulated.
     pub events: u64,
     /// Simulated time, in seconds.
     pub seconds: u64,
-    /// Faults that were inflicted.
     pub faults: u64,
-    /// Leaderships that began.
     pub leaderships: u64,
-    /// Entries that the first replica to do so applied, by the command's name.
+    /// Applied entries by command name, each counted once.
     pub applied: BTreeMap<&'static str, u64>,
     /// Commands that were refused at apply because another leadership had begun, by name.
     pub stale: BTreeMap<&'static str, u64>,
-    /// `LeaderStarted` entries that lingered.
+    /// `LeaderStarted` entries refused because they were appended in a later term.
     pub lingered: u64,
     /// Commands and welcomes that task managers refused, by kind.
     pub refused: BTreeMap<&'static str, u64>,
     /// Reports of task managers.
     pub reports: u64,
-    /// Tasks that ran on undisturbed through a change of leaders.
+    /// Tasks adopted by a new leader.
     pub adopted: u64,
-    /// Tasks that ran.
+    /// Tasks started.
     pub tasks: u64,
     /// Jobs whose output was published.
     pub published: u64,
-    /// Answers that clients read.
+    /// Status reads by clients.
     pub reads: u64,
     /// Pairs of replicas whose states were compared.
     pub comparisons: u64,
@@ -86,7 +82,7 @@ impl Totals {
         }
     }
 
-    /// How often a command of this name was applied.
+    /// Returns the number of applied commands with this name.
     #[must_use]
     pub fn applied(&self, name: &str) -> u64 {
         self.applied.get(name).copied().unwrap_or(0)

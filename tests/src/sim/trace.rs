@@ -1,11 +1,11 @@
-//! What happened, as one number that two runs of a seed must agree on, and in words for one who reads.
+//! A run's trace: a hash for checking determinism, and optional readable output.
 
 use super::clock::Time;
 use super::event::Event;
 use super::fact::Fact;
 use super::random::mix;
 
-/// The hash of everything so far; prints the facts when it is asked to.
+/// A running hash of events and facts. Also prints facts if `verbose` is set.
 #[derive(Debug)]
 pub(crate) struct Trace {
     pub(crate) hash: u64,
@@ -49,7 +49,7 @@ pub(crate) fn seconds(now: Time) -> String {
     format!("{:>4}.{:06}", now / 1_000_000, now % 1_000_000)
 }
 
-/// Tells events apart by their kind and by whom they happen to.
+/// Encodes an event's kind and target for the hash.
 fn tag(event: &Event) -> u64 {
     let process = |kind: u64, number: usize| (kind << 32) | number as u64;
     match event {
@@ -83,7 +83,7 @@ fn tag(event: &Event) -> u64 {
     }
 }
 
-/// What a fact adds to the hash.
+/// Returns a fact's contribution to the hash.
 fn weight(fact: &Fact<'_>) -> u64 {
     match fact {
         Fact::Applied { node, index, term, command, .. } => {
@@ -112,7 +112,7 @@ fn weight(fact: &Fact<'_>) -> u64 {
     }
 }
 
-/// A fact in words; none for those that would fill the page.
+/// Formats a fact, or returns `None` for facts too noisy to print.
 fn line(fact: &Fact<'_>) -> Option<String> {
     Some(match fact {
         Fact::Applied { node, index, term, command, response, .. } => {

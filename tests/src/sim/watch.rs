@@ -1,4 +1,4 @@
-//! Those who look on: the invariants, the totals, the trace, and what was found wrong.
+//! The simulation's observers: invariants, totals and trace.
 
 use tidemill_coordinator::engine::replicated::ClusterState;
 use tidemill_model::id::NodeId;
@@ -9,13 +9,13 @@ use super::totals::Totals;
 use super::trace::Trace;
 use crate::invariants::{Invariants, Violation};
 
-/// Sees every fact.
+/// Passes every fact to all observers.
 pub(crate) struct Watch {
     pub(crate) now: Time,
     invariants: Invariants,
     pub(crate) totals: Totals,
     pub(crate) trace: Trace,
-    /// The first thing that was found wrong: when, and what.
+    /// The first violation and its time, if any.
     pub(crate) violation: Option<(Time, Violation)>,
 }
 
@@ -34,7 +34,7 @@ impl Watch {
         }
     }
 
-    /// Two replicas have applied the same entries.
+    /// Compares the states of two replicas at the same index.
     pub(crate) fn compare(&mut self, one: NodeId, other: NodeId, index: u64, a: &ClusterState, b: &ClusterState) {
         self.totals.comparisons += 1;
         if let Err(violation) = crate::invariants::replicas_agree::compare(one, other, index, a, b) {
@@ -42,7 +42,7 @@ impl Watch {
         }
     }
 
-    /// What the replicated state is, as far as anybody has applied it.
+    /// Returns the newest state that any replica has applied.
     pub(crate) fn truth(&self) -> &ClusterState {
         &self.invariants.truth.state
     }

@@ -1,4 +1,4 @@
-//! The simulated cluster as a whole: its processes, the events to come, and the one loop.
+//! The simulated cluster: its processes, event queue and main loop.
 
 use std::collections::{BTreeMap, BinaryHeap};
 
@@ -23,19 +23,19 @@ use super::task::Plane;
 use super::task_manager::Place;
 use super::watch::Watch;
 
-/// The most messages that wait for a process which has been stopped; the kernel drops what is beyond.
+/// Maximum events queued for a paused process. Further events are dropped, as by a full kernel buffer.
 const BACKLOG: usize = 4096;
 
-/// What every simulated process has.
+/// The life cycle state of a simulated process.
 #[derive(Debug)]
 pub(crate) struct Life {
-    /// Counts its starts: what was meant for an earlier one is void.
+    /// Start counter. Events for an earlier boot are ignored.
     pub(crate) boot: u64,
     pub(crate) up: bool,
-    /// Its machine answers nothing, not even that nobody listens.
+    /// Whether the whole machine is down, so that connections time out instead of being refused.
     pub(crate) dark: bool,
     pub(crate) paused: bool,
-    /// What happened while it was stopped.
+    /// Events queued during a pause.
     backlog: Vec<Event>,
     pub(crate) clock: ProcessClock,
 }
@@ -46,13 +46,12 @@ impl Life {
         Self { boot: 1, up: true, dark: false, paused: false, backlog: Vec::new(), clock }
     }
 
-    /// Whether something that was meant for this start of the process still finds it.
+    /// Returns whether the process is up and has not restarted since `boot`.
     pub(crate) fn is(&self, boot: u64) -> bool {
         self.up && self.boot == boot
     }
 }
 
-/// Everything.
 pub(crate) struct World {
     pub(crate) now: Time,
     sequence: u64,
@@ -73,9 +72,9 @@ pub(crate) struct World {
     pub(crate) last_proposal: u64,
     pub(crate) last_connection: u64,
     pub(crate) last_process: u32,
-    /// How many checkpoints of each job had been completed when the faults ended.
+    /// Each job's number of completed checkpoints when the faults ended.
     pub(crate) healed_at: BTreeMap<JobId, u64>,
-    /// Set when all is well after the faults have ended.
+    /// Set once all convergence checks pass.
     pub(crate) converged: bool,
 }
 
@@ -136,7 +135,7 @@ impl World {
         self.after(self.plan.duration, Event::Look);
     }
 
-    /// Runs until all is well, something is wrong, or time is up.
+    /// Runs until convergence or a violation, including a convergence timeout.
     pub(crate) fn run(&mut self) {
         while let Some(Scheduled { at, event, .. }) = self.queue.pop() {
             self.now = at;
@@ -208,7 +207,7 @@ impl World {
         }
     }
 
-    /// The process that has to run for this to happen to it.
+    /// Returns the process whose pause delays this event, if any.
     fn addressee(&self, event: &Event) -> Option<Process> {
         match event {
             Event::Raft { to: node, .. }
@@ -229,7 +228,7 @@ impl World {
             Event::Pump { connection, direction } | Event::Gone { connection, direction } => {
                 Some(self.connections.get(connection)?.receiver(*direction))
             }
-            // Executors are processes of their own: they go on while their agent is stopped.
+            // Executors are separate processes and keep running while their agent is paused.
             Event::Executor { .. }
             | Event::Reply { .. }
             | Event::ClientTimer { .. }
@@ -251,7 +250,7 @@ impl World {
         }
     }
 
-    /// Everything that came meanwhile is there at once; timers that are due and what has arrived are seen in any order.
+    /// Resumes a process and delivers its backlog at once, with either timers or messages first.
     fn resume(&mut self, process: Process) {
         let Some(life) = self.life(process) else { return };
         if !life.paused {
@@ -270,7 +269,7 @@ impl World {
         }
     }
 
-    /// Ends a process. A dark machine answers nothing; one that lost only the process refuses connections.
+    /// Crashes a process. If `dark`, its machine stops responding; otherwise the machine refuses connections.
     pub(crate) fn crash(&mut self, process: Process, dark: bool) {
         let Some(life) = self.life(process) else { return };
         if !life.up {
@@ -312,7 +311,7 @@ impl World {
         }
     }
 
-    /// Whether a datagram or the opening of a connection would find the process at all.
+    /// Returns whether the target's machine is up and reachable in both directions.
     pub(crate) fn answers(&self, from: Process, to: Process) -> bool {
         let dark = match to {
             Process::Coordinator(node) => self.coordinators[node].life.dark,
@@ -326,13 +325,13 @@ impl World {
         self.watch.observe(fact);
     }
 
-    /// Work inside a process takes this long.
+    /// Draws the duration of a unit of work inside a process.
     pub(crate) fn moment(&mut self) -> Time {
         if self.random.chance(10) { self.random.between(1, 30) * MILLISECOND } else { self.random.between(5, 300) }
     }
 }
 
-/// The replica's id, as the product counts: from 1.
+/// Converts a replica's index to its 1-based node id.
 pub(crate) fn node_id(node: Node) -> NodeId {
     NodeId(node as u64 + 1)
 }
