@@ -8,8 +8,12 @@ mod code;
 mod guarantees;
 #[path = "tidy/imports.rs"]
 mod imports;
+#[path = "tidy/language.rs"]
+mod language;
 #[path = "tidy/layout.rs"]
 mod layout;
+#[path = "tidy/links.rs"]
+mod links;
 #[path = "tidy/operators.rs"]
 mod operators;
 
@@ -274,6 +278,20 @@ fn sources() -> Vec<(String, String)> {
     for member in members.split(',').map(|member| member.trim().trim_matches('"')).filter(|member| !member.is_empty()) {
         collect(&root().join(member), &mut files);
     }
+    read_all(files)
+}
+
+/// Returns the Markdown pages of the root and its direct subfolders, with their paths from the root.
+fn pages() -> Vec<(String, String)> {
+    let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let paths = entries(root()).flat_map(|path| entries(&path)).chain(entries(root()));
+    let files: Vec<PathBuf> =
+        paths.filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect();
+    assert!(files.len() > 10, "only {} pages found under {}", files.len(), root().display());
+    read_all(files)
+}
+
+fn read_all(mut files: Vec<PathBuf>) -> Vec<(String, String)> {
     files.sort();
     let relative = |path: &PathBuf| path.strip_prefix(root()).expect("below the root").display().to_string();
     files.iter().map(|path| (relative(path), fs::read_to_string(path).expect("a text file"))).collect()
