@@ -40,7 +40,7 @@ pub struct JobGraph {
     #[prost(message, repeated, tag = "2")]
     pub edges: ::prost::alloc::vec::Vec<JobEdge>,
 }
-/// Whether and when what has failed is started again.
+/// The policy for restarts after recoverable failures.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestartStrategy {
     #[prost(oneof = "restart_strategy::Strategy", tags = "1, 2, 3, 4")]
@@ -114,17 +114,17 @@ pub struct CheckpointSettings {
     /// A URL or an absolute path.
     #[prost(string, tag = "9")]
     pub directory: ::prost::alloc::string::String,
-    /// After how long a sub-task takes its snapshot without the barriers that are missing. Absent: never.
+    /// Time after which a sub-task stops waiting for barriers and takes an unaligned snapshot. Absent means never.
     #[prost(uint64, optional, tag = "10")]
     pub unaligned_after_ms: ::core::option::Option<u64>,
 }
-/// What a new job starts from.
+/// The savepoint that a new job restores.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SavepointRestore {
     /// The savepoint's folder, as a URL or an absolute path.
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
-    /// Whether state is left behind whose operator the program does not have.
+    /// Whether to skip state that matches no operator in the program.
     #[prost(bool, tag = "2")]
     pub leave_unclaimed: bool,
 }
@@ -139,12 +139,12 @@ pub struct JobSettings {
     pub checkpointing: ::core::option::Option<CheckpointSettings>,
     #[prost(uint64, optional, tag = "4")]
     pub executor_memory_bytes: ::core::option::Option<u64>,
-    /// Absent: from nothing.
+    /// Absent if the job starts with empty state.
     #[prost(message, optional, tag = "5")]
     pub savepoint: ::core::option::Option<SavepointRestore>,
     #[prost(enumeration = "StateBackend", tag = "6")]
     pub state_backend: i32,
-    /// The memory of each slot for the back-end; absent: the slot's share of the managed memory.
+    /// Memory per slot for the state back-end. Absent selects the slot's share of the managed memory.
     #[prost(uint64, optional, tag = "7")]
     pub state_slot_memory_bytes: ::core::option::Option<u64>,
 }
@@ -176,7 +176,7 @@ pub struct JobSpec {
     pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub graph: ::core::option::Option<JobGraph>,
-    /// Absent: the program runs in process (never seen on a wire between processes).
+    /// Absent only for in-process programs, whose specs are never sent between processes.
     #[prost(message, optional, tag = "4")]
     pub program: ::core::option::Option<ArtifactProgram>,
     #[prost(message, optional, tag = "5")]
@@ -300,7 +300,7 @@ pub mod state_handle {
         File(super::StateFile),
     }
 }
-/// What one sub-task's snapshot consists of; empty: it keeps no state.
+/// A sub-task's snapshot; empty for a stateless sub-task.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubtaskState {
     #[prost(message, repeated, tag = "1")]
@@ -313,7 +313,7 @@ pub struct VertexState {
     #[prost(message, optional, tag = "2")]
     pub state: ::core::option::Option<SubtaskState>,
 }
-/// What attempts start from.
+/// The checkpoint state that new attempts restore.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreFrom {
     #[prost(uint64, tag = "1")]
@@ -349,13 +349,13 @@ pub mod checkpoint_command {
         Unspecified = 0,
         /// Take a snapshot.
         Trigger = 1,
-        /// It is committed: publish every transaction up to it. Repeated until it is confirmed.
+        /// Commit all transactions up to this completed checkpoint. Resent until confirmed.
         NotifyComplete = 2,
-        /// It came to nothing. No transaction is aborted: a later checkpoint commits it.
+        /// Discard the checkpoint. Transactions are not aborted, because a later checkpoint commits them.
         Abort = 3,
         /// Take a snapshot that every state back-end reads.
         TriggerSavepoint = 4,
-        /// Sources are to end as if they had no more input; about no checkpoint.
+        /// End the sources as if their input were exhausted. Refers to no checkpoint.
         Drain = 5,
     }
     impl Action {
@@ -387,7 +387,7 @@ pub mod checkpoint_command {
         }
     }
 }
-/// What one attempt says of a checkpoint.
+/// An attempt's report on a checkpoint.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckpointReport {
     #[prost(message, optional, tag = "1")]
@@ -403,10 +403,10 @@ pub mod checkpoint_report {
     pub enum Outcome {
         #[prost(message, tag = "3")]
         Acknowledged(super::SubtaskState),
-        /// Why there is no snapshot.
+        /// The reason for taking no snapshot.
         #[prost(string, tag = "4")]
         Declined(::prost::alloc::string::String),
-        /// The notification of its completion has been acted upon.
+        /// The attempt has processed the completion notification.
         #[prost(message, tag = "5")]
         Notified(super::Empty),
     }
@@ -420,7 +420,7 @@ pub struct FinishedAttempt {
     >,
     #[prost(message, repeated, tag = "2")]
     pub collected: ::prost::alloc::vec::Vec<CollectedPart>,
-    /// Its last snapshot.
+    /// The attempt's final snapshot.
     #[prost(message, optional, tag = "3")]
     pub state: ::core::option::Option<SubtaskState>,
 }
@@ -502,12 +502,11 @@ pub struct JobDeployment {
     pub schedule: ::core::option::Option<Schedule>,
     #[prost(message, repeated, tag = "3")]
     pub start: ::prost::alloc::vec::Vec<ExecutionAttemptId>,
-    /// Absent: they start from nothing.
+    /// Absent if the attempts start without a checkpoint.
     #[prost(message, optional, tag = "4")]
     pub restore: ::core::option::Option<RestoreFrom>,
 }
-/// What to do with the output that a job's sinks have staged.
-/// Which attempt's staged output of a sub-task is published.
+/// The attempt whose staged output is published for a sub-task.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StagedAttempt {
     #[prost(message, optional, tag = "1")]
@@ -623,7 +622,7 @@ impl CheckpointingMode {
         }
     }
 }
-/// What becomes of the retained checkpoints of a job that ends without having finished.
+/// Retention policy for the checkpoints of a failed or cancelled job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ExternalizedRetention {
@@ -656,11 +655,11 @@ impl ExternalizedRetention {
         }
     }
 }
-/// Where the state of keyed operators is.
+/// The storage for keyed state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum StateBackend {
-    /// Jobs of releases before there was a choice: in memory.
+    /// Treated as HEAP, for releases that do not set the field.
     Unspecified = 0,
     Heap = 1,
     Rocksdb = 2,
@@ -700,7 +699,7 @@ pub enum FailureKind {
     ConnectionLost = 7,
     Io = 8,
     Checkpoint = 9,
-    /// No failure: a task manager drains, and what ran there was moved.
+    /// Tasks were relocated from a draining task manager. This does not count as a failure.
     Drained = 10,
     Restore = 11,
 }
@@ -748,9 +747,9 @@ impl FailureKind {
 #[repr(i32)]
 pub enum Finalization {
     Unspecified = 0,
-    /// Publish the output of the given attempts, drop what other attempts staged.
+    /// Publish the output of the given attempts, and discard the output of other attempts.
     Commit = 1,
-    /// Drop whatever is staged.
+    /// Publish the output of the newest completed checkpoint, and discard other staged output.
     Abort = 2,
 }
 impl Finalization {
@@ -782,7 +781,7 @@ pub struct JobLog {
     pub attempt: u32,
     #[prost(enumeration = "LogStream", tag = "2")]
     pub stream: i32,
-    /// What is kept, in bytes since the stream began: what was before `start` has made room.
+    /// The retained range, in bytes from the start of the stream. Bytes before `start` have been discarded.
     #[prost(uint64, tag = "3")]
     pub start: u64,
     #[prost(uint64, tag = "4")]
@@ -797,10 +796,10 @@ pub struct LogPlace {
     #[prost(uint64, tag = "3")]
     pub offset: u64,
 }
-/// What was written from here on, as far as one message goes; empty at the end.
+/// One chunk of a log; empty at the end of the log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogPiece {
-    /// The place that was asked for, or the next one that is kept.
+    /// The requested offset, or the next retained offset.
     #[prost(uint64, tag = "1")]
     pub offset: u64,
     #[prost(bytes = "bytes", tag = "2")]
@@ -810,18 +809,18 @@ pub struct LogPiece {
 pub struct LogQuestion {
     #[prost(bytes = "bytes", tag = "1")]
     pub job: ::prost::bytes::Bytes,
-    /// Absent: which logs of the job there are.
+    /// The position to read. Absent requests the list of the job's logs.
     #[prost(message, optional, tag = "2")]
     pub place: ::core::option::Option<LogPlace>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LogAnswer {
-    /// The newest attempts first, and of very many only these.
+    /// Newest attempts first. A very long list is truncated.
     #[prost(message, repeated, tag = "1")]
     pub logs: ::prost::alloc::vec::Vec<JobLog>,
     #[prost(message, optional, tag = "2")]
     pub piece: ::core::option::Option<LogPiece>,
-    /// Why there is no answer.
+    /// The error message; absent on success.
     #[prost(string, optional, tag = "3")]
     pub failure: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -854,12 +853,12 @@ impl LogStream {
         }
     }
 }
-/// Travels in the details of a gRPC status.
+/// Carried in the details of a gRPC status.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ErrorDetail {
     #[prost(enumeration = "ErrorKind", tag = "1")]
     pub kind: i32,
-    /// `host:port` for clients of the leader.
+    /// The leader's client address, as `host:port`.
     #[prost(string, optional, tag = "2")]
     pub leader: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -870,10 +869,10 @@ pub struct SubmitJobRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubmitJobResponse {
-    /// True when this submission made the job, false when the id was there already with the same content.
+    /// True if this submission created the job; false if a job with the same id and content existed.
     #[prost(bool, tag = "1")]
     pub created: bool,
-    /// Where the decision stands in the log.
+    /// Log index of the submission.
     #[prost(uint64, tag = "2")]
     pub log_index: u64,
 }
@@ -882,18 +881,18 @@ pub struct JobId {
     #[prost(bytes = "bytes", tag = "1")]
     pub id: ::prost::bytes::Bytes,
 }
-/// What an answer rests on.
+/// The origin and freshness of a read's response.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadInfo {
     #[prost(enumeration = "ReadConsistency", tag = "1")]
     pub consistency: i32,
-    /// Who answered, and up to which log index it had applied.
+    /// The responding coordinator and its applied log index.
     #[prost(uint64, tag = "2")]
     pub node_id: u64,
     #[prost(uint64, tag = "3")]
     pub applied_index: u64,
-    /// How long ago this coordinator last heard of a leader that leads, or its quorum of it; absent when it has not since
-    /// its start. What is missing from a stale answer is not older than this and what it had not applied then.
+    /// Time since this coordinator last heard from an active leader or, if it leads, from a quorum. Absent if it has had
+    /// no such contact since its start. A stale read lacks only later entries, and entries that were still unapplied then.
     #[prost(uint64, optional, tag = "4")]
     pub age_ms: ::core::option::Option<u64>,
 }
@@ -908,13 +907,13 @@ pub struct ReadJobRequest {
 pub struct AttemptDetails {
     #[prost(message, optional, tag = "1")]
     pub report: ::core::option::Option<AttemptReport>,
-    /// The stable name of the task manager, empty when it has none yet.
+    /// The task manager's name; empty if the attempt is not yet assigned.
     #[prost(string, tag = "2")]
     pub task_manager: ::prost::alloc::string::String,
-    /// The executor's process id there, 0 when unknown.
+    /// The executor's process id; 0 if unknown.
     #[prost(uint32, tag = "3")]
     pub process_id: u32,
-    /// Its slot there; attempts with the same task manager and slot share it. Absent when it has none.
+    /// Slot index on the task manager, which several attempts may share. Absent if the attempt has no slot.
     #[prost(uint32, optional, tag = "4")]
     pub slot: ::core::option::Option<u32>,
 }
@@ -932,32 +931,29 @@ pub struct JobDetails {
     pub history: ::prost::alloc::vec::Vec<HistoryEntry>,
     #[prost(message, repeated, tag = "6")]
     pub attempts: ::prost::alloc::vec::Vec<AttemptDetails>,
-    /// Why the job waits, when it does.
+    /// Absent if the job is not waiting.
     #[prost(string, optional, tag = "7")]
     pub waiting_reason: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "8")]
     pub graph: ::core::option::Option<JobGraph>,
-    /// Records that sources emitted and sinks took, as last reported by the task managers, in this run of the job.
+    /// Records emitted by sources and received by sinks in the job's current run, as last reported by the task managers.
     #[prost(uint64, tag = "9")]
     pub records_in: u64,
     #[prost(uint64, tag = "10")]
     pub records_out: u64,
-    /// How often the job was restarted.
     #[prost(uint32, tag = "11")]
     pub restarts: u32,
-    /// How many of its checkpoints were completed.
     #[prost(uint64, tag = "12")]
     pub checkpoints_completed: u64,
-    /// The newest of them; absent: none.
+    /// The newest completed checkpoint, if any.
     #[prost(uint64, optional, tag = "13")]
     pub latest_checkpoint: ::core::option::Option<u64>,
-    /// The checkpoint that the newest restart went on from; absent: there was none.
+    /// The checkpoint that the latest restart restored, if any.
     #[prost(uint64, optional, tag = "14")]
     pub restored_checkpoint: ::core::option::Option<u64>,
-    /// Absent: the job takes none.
+    /// Absent if checkpointing is disabled.
     #[prost(message, optional, tag = "15")]
     pub checkpoints: ::core::option::Option<CheckpointOverview>,
-    /// What this answer rests on.
     #[prost(message, optional, tag = "30")]
     pub read: ::core::option::Option<ReadInfo>,
 }
@@ -968,14 +964,14 @@ pub struct CheckpointOverview {
     /// A URL or an absolute path.
     #[prost(string, tag = "2")]
     pub directory: ::prost::alloc::string::String,
-    /// Those that a restart may use, oldest first.
+    /// Checkpoints that a restart may restore, oldest first.
     #[prost(message, repeated, tag = "3")]
     pub retained: ::prost::alloc::vec::Vec<RetainedCheckpoint>,
-    /// What the leader observes; absent: it has not been asked.
+    /// The leader's observations; absent if they were not obtained.
     #[prost(message, optional, tag = "4")]
     pub activity: ::core::option::Option<CheckpointActivity>,
-    /// How long ago the newest of them was completed, whatever wall clocks say; absent: there is none, or the coordinator is of
-    /// an earlier release.
+    /// Age of the newest completed checkpoint, independent of wall clock offsets. Absent if no checkpoint is retained, or
+    /// the coordinator runs an earlier release.
     #[prost(uint64, optional, tag = "5")]
     pub newest_age_ms: ::core::option::Option<u64>,
 }
@@ -989,21 +985,21 @@ pub struct RetainedCheckpoint {
     pub completed_ms: u64,
     #[prost(uint64, tag = "4")]
     pub size_bytes: u64,
-    /// Whether every attempt that took part has confirmed that it heard of its completion.
+    /// Whether all participating attempts have confirmed the completion notification.
     #[prost(bool, tag = "5")]
     pub notified: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckpointActivity {
-    /// Whoever led.
+    /// Number of failed checkpoints, under all leaders.
     #[prost(uint64, tag = "1")]
     pub failed: u64,
-    /// The newest of those since the leader began.
+    /// The latest failure under the current leader.
     #[prost(message, optional, tag = "2")]
     pub last_failure: ::core::option::Option<CheckpointFailure>,
     #[prost(message, repeated, tag = "3")]
     pub pending: ::prost::alloc::vec::Vec<PendingCheckpoint>,
-    /// The newest completed one; absent: none was since the leader began.
+    /// The newest checkpoint completed under the current leader, if any.
     #[prost(uint64, optional, tag = "4")]
     pub newest: ::core::option::Option<u64>,
     #[prost(message, repeated, tag = "5")]
@@ -1031,7 +1027,7 @@ pub struct PendingCheckpoint {
 pub struct SubtaskSnapshot {
     #[prost(message, optional, tag = "1")]
     pub vertex: ::core::option::Option<ExecutionVertexId>,
-    /// From the trigger to the acknowledgement.
+    /// Time from the trigger to the acknowledgement.
     #[prost(uint64, tag = "2")]
     pub duration_ms: u64,
     #[prost(uint64, tag = "3")]
@@ -1057,20 +1053,19 @@ pub struct ListJobsRequest {
 pub struct ListJobsResponse {
     #[prost(message, repeated, tag = "1")]
     pub jobs: ::prost::alloc::vec::Vec<JobSummary>,
-    /// Up to where the log was applied when they were listed.
+    /// Applied log index at the time of the listing.
     #[prost(uint64, tag = "2")]
     pub log_index: u64,
-    /// What this answer rests on.
     #[prost(message, optional, tag = "3")]
     pub read: ::core::option::Option<ReadInfo>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelJobResponse {
-    /// Where the decision stands in the log.
+    /// Log index of the cancellation.
     #[prost(uint64, tag = "1")]
     pub log_index: u64,
 }
-/// A piece of a blob; the first one of an upload carries its id.
+/// A chunk of a blob. An upload's first chunk carries the id.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BlobChunk {
     #[prost(bytes = "bytes", tag = "1")]
@@ -1108,13 +1103,13 @@ pub struct NodeStatus {
     pub raft_address: ::prost::alloc::string::String,
     #[prost(bool, tag = "5")]
     pub leader: bool,
-    /// Whether it votes; else it is a learner, which only receives the log.
+    /// False for a learner, which only receives the log.
     #[prost(bool, tag = "6")]
     pub voter: bool,
-    /// Up to where the leader knows its log to agree with its own; only the leader knows.
+    /// Last index known to match the leader's log. Only the leader reports it.
     #[prost(uint64, optional, tag = "7")]
     pub matched_index: ::core::option::Option<u64>,
-    /// How long ago it last answered the leader; only the leader knows, and not of itself.
+    /// Time since the node's last response to the leader. Only the leader reports it, and not for itself.
     #[prost(uint64, optional, tag = "8")]
     pub answered_ms: ::core::option::Option<u64>,
 }
@@ -1136,14 +1131,14 @@ pub struct TaskManagerStatus {
     pub heartbeat_age_ms: u64,
     #[prost(uint32, tag = "8")]
     pub process_id: u32,
-    /// It gets nothing new, and what runs there moves to others once these have room.
+    /// A draining task manager gets no new work. Its tasks move when other task managers have free slots.
     #[prost(bool, tag = "9")]
     pub draining: bool,
-    /// The jobs that hold slots of it.
+    /// The jobs that hold slots on this task manager.
     #[prost(bytes = "bytes", repeated, tag = "10")]
     pub jobs: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// One leadership's inheritance of one running job.
+/// A new leader's takeover of one running job.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Takeover {
     #[prost(uint64, tag = "1")]
@@ -1159,12 +1154,12 @@ pub struct Takeover {
 pub struct ClusterStatusResponse {
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
-    /// The leader's, when there is one.
+    /// The leader's epoch; 0 if no leader is known.
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
     #[prost(message, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<NodeStatus>,
-    /// Only the leader knows these.
+    /// Only the leader reports task managers.
     #[prost(message, repeated, tag = "4")]
     pub task_managers: ::prost::alloc::vec::Vec<TaskManagerStatus>,
     #[prost(message, repeated, tag = "5")]
@@ -1176,18 +1171,17 @@ pub struct ClusterStatusResponse {
     pub applied_index: u64,
     #[prost(uint64, tag = "8")]
     pub state_checksum: u64,
-    /// The end of its log, and up to where it knows it committed.
+    /// The responding node's last log index and known commit index.
     #[prost(uint64, tag = "9")]
     pub last_log_index: u64,
     #[prost(uint64, tag = "10")]
     pub committed_index: u64,
-    /// What a person must look at on the answering coordinator, such as a full disk.
+    /// Problems on the responding coordinator that need attention, such as a full disk.
     #[prost(string, repeated, tag = "11")]
     pub alarms: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// What this answer rests on.
     #[prost(message, optional, tag = "12")]
     pub read: ::core::option::Option<ReadInfo>,
-    /// Which program answers. Only replicas of the same one encode equal states equally.
+    /// Id of the coordinator's executable. State checksums are comparable only between identical executables.
     #[prost(fixed64, tag = "13")]
     pub program: u64,
 }
@@ -1212,7 +1206,7 @@ pub mod chaos_request {
         /// Adds to the end of the list.
         #[prost(int64, tag = "4")]
         Append(i64),
-        /// Linearizable, as every read.
+        /// Reads the register and the list, linearizably.
         #[prost(message, tag = "5")]
         Read(super::ChaosRead),
     }
@@ -1229,22 +1223,22 @@ pub struct ChaosSwap {
 pub struct ChaosRead {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChaosResponse {
-    /// Where the decision stands in the log, or up to where it was applied when it was read.
+    /// Log index of a write, or the applied index of a read.
     #[prost(uint64, tag = "1")]
     pub log_index: u64,
     /// False when a swap found another value.
     #[prost(bool, tag = "2")]
     pub done: bool,
-    /// The register's value, of reads and of swaps that failed; absent when it was never written.
+    /// The register's value, for reads and failed swaps. Absent if the register was never written.
     #[prost(int64, optional, tag = "3")]
     pub register: ::core::option::Option<i64>,
-    /// The list, of reads.
+    /// The list's content, for reads.
     #[prost(int64, repeated, tag = "4")]
     pub list: ::prost::alloc::vec::Vec<i64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InitClusterRequest {
-    /// How many coordinators the caller knows of: a cluster of fewer is not made. 0: any number will do.
+    /// Number of coordinators that the client knows, and so the minimum cluster size. 0 accepts any size.
     #[prost(uint32, tag = "1")]
     pub coordinators: u32,
 }
@@ -1253,7 +1247,7 @@ pub struct InitClusterResponse {
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
 }
-/// A change of who the coordinators are. A member is named by its node id or its name.
+/// A change of the coordinator membership. Members are identified by node id or name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MembershipChange {
     #[prost(oneof = "membership_change::Change", tags = "1, 2, 3, 4")]
@@ -1270,12 +1264,12 @@ pub mod membership_change {
         Remove(::prost::alloc::string::String),
         #[prost(message, tag = "3")]
         Replace(super::ReplaceMember),
-        /// Hands leadership to this voter; empty: to the one that is furthest.
+        /// Transfers leadership to this voter. Empty selects the most up-to-date voter.
         #[prost(string, tag = "4")]
         TransferLeader(::prost::alloc::string::String),
     }
 }
-/// Puts a waiting coordinator in a member's place, in one step.
+/// Replaces a member with a waiting coordinator, in one step.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplaceMember {
     #[prost(string, tag = "1")]
@@ -1290,13 +1284,13 @@ pub struct MembershipChanged {
     pub node_id: u64,
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// Who the coordinators are now.
+    /// The membership after the change.
     #[prost(message, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<NodeStatus>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetDrainingRequest {
-    /// Its id, as `tidemill taskmanager list` prints it, or its name.
+    /// The task manager's name, or its id as printed by `tidemill taskmanager list`.
     #[prost(string, tag = "1")]
     pub task_manager: ::prost::alloc::string::String,
     #[prost(bool, tag = "2")]
@@ -1304,12 +1298,12 @@ pub struct SetDrainingRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainingSet {
-    /// The incarnation: the next one at the same place drains only when it is told to.
+    /// The affected incarnation. A restarted task manager does not inherit draining.
     #[prost(bytes = "bytes", tag = "1")]
     pub id: ::prost::bytes::Bytes,
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// Where the decision stands in the log.
+    /// Log index of the change.
     #[prost(uint64, tag = "3")]
     pub log_index: u64,
 }
@@ -1317,10 +1311,11 @@ pub struct DrainingSet {
 pub struct BackupRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupChunk {
-    /// What is backed up; in the first piece only.
+    /// Set only in the first chunk.
     #[prost(message, optional, tag = "1")]
     pub info: ::core::option::Option<BackupInfo>,
-    /// A piece of the file. Its form is the coordinator's own; its last 32 bytes are the SHA-256 of what is before.
+    /// A chunk of the file, whose format is internal to the coordinator. The file's last 32 bytes are the SHA-256 of all
+    /// preceding bytes.
     #[prost(bytes = "bytes", tag = "2")]
     pub data: ::prost::bytes::Bytes,
 }
@@ -1328,7 +1323,7 @@ pub struct BackupChunk {
 pub struct BackupInfo {
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
-    /// Up to where the log is contained.
+    /// Last log index that the backup includes.
     #[prost(uint64, tag = "2")]
     pub log_index: u64,
     #[prost(uint32, tag = "3")]
@@ -1336,7 +1331,7 @@ pub struct BackupInfo {
     #[prost(uint32, tag = "4")]
     pub blobs: u32,
 }
-/// A completed checkpoint of a job, whole: what a savepoint is made of.
+/// The full description of a completed checkpoint, from which a client builds a savepoint.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SavepointDetails {
     #[prost(bytes = "bytes", tag = "1")]
@@ -1345,25 +1340,25 @@ pub struct SavepointDetails {
     pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub graph: ::core::option::Option<JobGraph>,
-    /// The folder that the paths are relative to, without the job's own.
+    /// The checkpoint storage. Paths are relative to the job's folder in it.
     #[prost(string, tag = "4")]
     pub directory: ::prost::alloc::string::String,
-    /// Absent: there is none.
+    /// Absent if the job has no savepoint.
     #[prost(message, optional, tag = "5")]
     pub checkpoint: ::core::option::Option<RestoreFrom>,
     #[prost(uint64, tag = "6")]
     pub completed_ms: u64,
-    /// The checkpoint at which the job was suspended; absent: it was not.
+    /// The checkpoint at which the job was suspended, if any.
     #[prost(uint64, optional, tag = "7")]
     pub suspended_at: ::core::option::Option<u64>,
 }
-/// On the wire a `JobId` with one field more: earlier releases send and read that.
+/// Wire-compatible with `JobId`, which earlier releases use for this call.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TriggerSavepointRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub job_id: ::prost::bytes::Bytes,
-    /// One that is newer than this checkpoint is enough, whoever had it taken: so the call can be repeated. Absent: only one
-    /// that is under way is.
+    /// Any savepoint newer than this checkpoint satisfies the request, which makes the call idempotent. If absent, only a
+    /// pending savepoint satisfies it.
     #[prost(uint64, optional, tag = "2")]
     pub newer_than: ::core::option::Option<u64>,
 }
@@ -1376,10 +1371,10 @@ pub struct KeepSavepointRequest {
     /// The checkpoint that the client copies.
     #[prost(uint64, tag = "2")]
     pub checkpoint: u64,
-    /// 16 bytes that no other copy has.
+    /// Unique 16-byte id of the copy.
     #[prost(bytes = "bytes", tag = "3")]
     pub copy_id: ::prost::bytes::Bytes,
-    /// How long its files stay, unless this is repeated; 0: the client has done with them.
+    /// Time for which the files are retained, unless the call is repeated. 0 releases them.
     #[prost(uint64, tag = "4")]
     pub keep_ms: u64,
 }
@@ -1408,9 +1403,9 @@ pub mod stop_job_request {
     #[repr(i32)]
     pub enum Mode {
         Unspecified = 0,
-        /// At a savepoint, from which another job can go on.
+        /// Stops at a savepoint, which another job can restore.
         Suspend = 1,
-        /// As if its sources had no more input.
+        /// Ends the sources as if their input were exhausted.
         Drain = 2,
     }
     impl Mode {
@@ -1438,7 +1433,7 @@ pub mod stop_job_request {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StopJobResponse {
-    /// The place of the decision in the log.
+    /// Log index of the stop request.
     #[prost(uint64, tag = "1")]
     pub log_index: u64,
 }
@@ -1446,7 +1441,7 @@ pub struct StopJobResponse {
 pub struct ReadSavepointRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub job_id: ::prost::bytes::Bytes,
-    /// Any checkpoint that is retained; absent: the newest that was taken as a savepoint.
+    /// Any retained checkpoint. Absent selects the newest savepoint.
     #[prost(uint64, optional, tag = "2")]
     pub checkpoint: ::core::option::Option<u64>,
 }
@@ -1462,12 +1457,12 @@ pub struct ListLogsResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskManagerLogs {
-    /// Its name.
+    /// The task manager's name.
     #[prost(string, tag = "1")]
     pub task_manager: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "2")]
     pub logs: ::prost::alloc::vec::Vec<JobLog>,
-    /// Why it is not known what is there; absent: it has answered.
+    /// Reason why the logs could not be listed; absent on success.
     #[prost(string, optional, tag = "3")]
     pub unavailable: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -1475,30 +1470,30 @@ pub struct TaskManagerLogs {
 pub struct ReadLogRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub job_id: ::prost::bytes::Bytes,
-    /// Its name.
+    /// The task manager's name.
     #[prost(string, tag = "2")]
     pub task_manager: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub place: ::core::option::Option<LogPlace>,
 }
-/// Who must react to a refusal.
+/// The category of an error, which tells the client how to react.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ErrorKind {
     Unspecified = 0,
-    /// The request is wrong; sending it again will not help.
+    /// The request is invalid, and a retry will not help.
     User = 1,
-    /// This coordinator does not lead; `leader` says who does, when it is known.
+    /// This coordinator does not lead. `leader` names the leader, if known.
     NotLeader = 2,
-    /// The cluster has no leader at the moment, or its leader no quorum: try again.
+    /// The cluster has no leader, or the leader has no quorum. Retry the request.
     NoLeader = 3,
     /// No `tidemill cluster init` has been run.
     NotInitialized = 4,
-    /// The thing that was named does not exist.
+    /// The requested resource does not exist.
     NotFound = 5,
-    /// A defect or an external fault of this coordinator.
+    /// A bug or an external fault on this coordinator.
     Internal = 6,
-    /// The answer was lost: the request may have taken effect all the same.
+    /// The request may or may not have taken effect.
     UnknownOutcome = 7,
 }
 impl ErrorKind {
@@ -1533,17 +1528,16 @@ impl ErrorKind {
         }
     }
 }
-/// How much a read must know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ReadConsistency {
-    /// The call's default: LINEARIZABLE, for ClusterStatus STALE.
+    /// The call's default: STALE for ClusterStatus, otherwise LINEARIZABLE.
     Unspecified = 0,
-    /// Everything that was acknowledged anywhere before the call: the leader asks its quorum first.
+    /// Reflects every write acknowledged before the call. The leader first confirms its leadership with a quorum.
     Linearizable = 1,
-    /// The same, as long as the machines' clocks run about equally fast: the leader relies on its lease.
+    /// Linearizable if the machines' clocks run at about the same rate. The leader relies on its lease.
     Lease = 2,
-    /// What the answering coordinator has applied, however old that is.
+    /// The responding coordinator's applied state, however old.
     Stale = 3,
 }
 impl ReadConsistency {
@@ -1687,8 +1681,8 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "SubmitJob"));
             self.inner.unary(req, path, codec).await
         }
-        /// Answered by any coordinator. One that does not lead asks the leader for what is not replicated (states of running
-        /// attempts, records, processes) and leaves it out when it gets no answer, or the read may be stale.
+        /// Answered by any coordinator. A follower asks the leader for unreplicated details: attempt states, record counts and
+        /// processes. It omits them for a stale read, or if the leader does not respond.
         pub async fn get_job(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadJobRequest>,
@@ -1734,8 +1728,8 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "GetSavepoint"));
             self.inner.unary(req, path, codec).await
         }
-        /// The job's details now and after each change, up to and including its end. Answered by any coordinator; the
-        /// consistency is that of the first message, and those that follow never go back.
+        /// Streams the job's details, initially and after each change, up to and including the job's end. Answered by any
+        /// coordinator. The consistency applies to the first message, and later messages are monotonic.
         pub async fn watch_job(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadJobRequest>,
@@ -1785,8 +1779,8 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "ListJobs"));
             self.inner.unary(req, path, codec).await
         }
-        /// Has the next checkpoint taken as a savepoint, and soon; GetSavepoint tells when it is completed. Lost with the
-        /// leader: ask again.
+        /// Requests that the next checkpoint be taken soon, as a savepoint. GetSavepoint reports its completion. A leader
+        /// change loses the request, so the client must repeat it.
         pub async fn trigger_savepoint(
             &mut self,
             request: impl tonic::IntoRequest<super::TriggerSavepointRequest>,
@@ -1811,8 +1805,8 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "TriggerSavepoint"));
             self.inner.unary(req, path, codec).await
         }
-        /// Has the files of a savepoint stay while a client copies them, also when the job takes another one or ends. Lost with
-        /// the leader: the next one waits a while for it to be repeated.
+        /// Retains a savepoint's files while a client copies them, even if the job takes another savepoint or ends. A leader
+        /// change loses the request, and the new leader allows time for the client to repeat it.
         pub async fn keep_savepoint(
             &mut self,
             request: impl tonic::IntoRequest<super::KeepSavepointRequest>,
@@ -1837,7 +1831,7 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "KeepSavepoint"));
             self.inner.unary(req, path, codec).await
         }
-        /// Answers when the wish is committed; the job stops later, at the latest when it runs again.
+        /// Returns once the request is committed. The job stops later, at the latest when it runs again.
         pub async fn stop_job(
             &mut self,
             request: impl tonic::IntoRequest<super::StopJobRequest>,
@@ -1862,7 +1856,7 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "StopJob"));
             self.inner.unary(req, path, codec).await
         }
-        /// Answers when the cancellation is committed; the job ends later.
+        /// Returns once the cancellation is committed. The job ends later.
         pub async fn cancel_job(
             &mut self,
             request: impl tonic::IntoRequest<super::JobId>,
@@ -1887,7 +1881,7 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "CancelJob"));
             self.inner.unary(req, path, codec).await
         }
-        /// Answers when the blob is on a majority of coordinators' disks.
+        /// Returns once the blob is durable on a majority of coordinators.
         pub async fn put_blob(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::BlobChunk>,
@@ -1961,7 +1955,7 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "GetBlob"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Answered by any coordinator; a follower leaves out what only the leader knows.
+        /// Answered by any coordinator. A follower omits the leader-only fields.
         pub async fn cluster_status(
             &mut self,
             request: impl tonic::IntoRequest<super::ClusterStatusRequest>,
@@ -1986,7 +1980,7 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "ClusterStatus"));
             self.inner.unary(req, path, codec).await
         }
-        /// Once in a cluster's life; repeating it on the same coordinators answers the same cluster id.
+        /// Creates the cluster. Repeating the call on the same coordinators returns the same cluster id.
         pub async fn init_cluster(
             &mut self,
             request: impl tonic::IntoRequest<super::InitClusterRequest>,
@@ -2030,8 +2024,8 @@ pub mod client_client {
             req.extensions_mut().insert(GrpcMethod::new("tidemill.v1.Client", "Chaos"));
             self.inner.unary(req, path, codec).await
         }
-        /// Answers when the change is committed, which for a new member is when it has everything. Repeating it goes on where
-        /// it ended. A leader that is to be removed hands leadership over first and refuses, naming its successor.
+        /// Returns once the change is committed; a new member first receives the log and all blobs. A retry resumes the
+        /// change. A leader asked to remove itself transfers leadership, then redirects the client to its successor.
         pub async fn change_membership(
             &mut self,
             request: impl tonic::IntoRequest<super::MembershipChange>,
@@ -2056,8 +2050,7 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "ChangeMembership"));
             self.inner.unary(req, path, codec).await
         }
-        /// Has a task manager left by what runs there, or lets it be used again. Answers when that is committed, which is before
-        /// anything has moved.
+        /// Starts or stops draining a task manager. Returns once the change is committed, before any task has moved.
         pub async fn set_draining(
             &mut self,
             request: impl tonic::IntoRequest<super::SetDrainingRequest>,
@@ -2079,7 +2072,7 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "SetDraining"));
             self.inner.unary(req, path, codec).await
         }
-        /// Everything that the cluster knows at one moment, and every registered blob, as a file. Answered by any coordinator.
+        /// Streams a file with a snapshot of the replicated state and all registered blobs. Answered by any coordinator.
         pub async fn backup(
             &mut self,
             request: impl tonic::IntoRequest<super::BackupRequest>,
@@ -2103,8 +2096,8 @@ pub mod client_client {
             req.extensions_mut().insert(GrpcMethod::new("tidemill.v1.Client", "Backup"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// What a job's processes wrote, also those of former attempts and of jobs that the cluster has forgotten: of each task
-        /// manager that is here, and which of the job's task managers are not.
+        /// Lists a job's logs on each connected task manager, and names the job's disconnected task managers. Includes earlier
+        /// attempts, and works for jobs that have left the history.
         pub async fn list_logs(
             &mut self,
             request: impl tonic::IntoRequest<super::ListLogsRequest>,
@@ -2129,7 +2122,7 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "ListLogs"));
             self.inner.unary(req, path, codec).await
         }
-        /// A piece of one of them; the next one begins where it ends.
+        /// Reads a chunk of one log. The next chunk starts at this chunk's end.
         pub async fn read_log(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadLogRequest>,
@@ -2175,8 +2168,8 @@ pub mod client_server {
             tonic::Response<super::SubmitJobResponse>,
             tonic::Status,
         >;
-        /// Answered by any coordinator. One that does not lead asks the leader for what is not replicated (states of running
-        /// attempts, records, processes) and leaves it out when it gets no answer, or the read may be stale.
+        /// Answered by any coordinator. A follower asks the leader for unreplicated details: attempt states, record counts and
+        /// processes. It omits them for a stale read, or if the leader does not respond.
         async fn get_job(
             &self,
             request: tonic::Request<super::ReadJobRequest>,
@@ -2195,8 +2188,8 @@ pub mod client_server {
             >
             + std::marker::Send
             + 'static;
-        /// The job's details now and after each change, up to and including its end. Answered by any coordinator; the
-        /// consistency is that of the first message, and those that follow never go back.
+        /// Streams the job's details, initially and after each change, up to and including the job's end. Answered by any
+        /// coordinator. The consistency applies to the first message, and later messages are monotonic.
         async fn watch_job(
             &self,
             request: tonic::Request<super::ReadJobRequest>,
@@ -2209,8 +2202,8 @@ pub mod client_server {
             tonic::Response<super::ListJobsResponse>,
             tonic::Status,
         >;
-        /// Has the next checkpoint taken as a savepoint, and soon; GetSavepoint tells when it is completed. Lost with the
-        /// leader: ask again.
+        /// Requests that the next checkpoint be taken soon, as a savepoint. GetSavepoint reports its completion. A leader
+        /// change loses the request, so the client must repeat it.
         async fn trigger_savepoint(
             &self,
             request: tonic::Request<super::TriggerSavepointRequest>,
@@ -2218,8 +2211,8 @@ pub mod client_server {
             tonic::Response<super::TriggerSavepointResponse>,
             tonic::Status,
         >;
-        /// Has the files of a savepoint stay while a client copies them, also when the job takes another one or ends. Lost with
-        /// the leader: the next one waits a while for it to be repeated.
+        /// Retains a savepoint's files while a client copies them, even if the job takes another savepoint or ends. A leader
+        /// change loses the request, and the new leader allows time for the client to repeat it.
         async fn keep_savepoint(
             &self,
             request: tonic::Request<super::KeepSavepointRequest>,
@@ -2227,12 +2220,12 @@ pub mod client_server {
             tonic::Response<super::KeepSavepointResponse>,
             tonic::Status,
         >;
-        /// Answers when the wish is committed; the job stops later, at the latest when it runs again.
+        /// Returns once the request is committed. The job stops later, at the latest when it runs again.
         async fn stop_job(
             &self,
             request: tonic::Request<super::StopJobRequest>,
         ) -> std::result::Result<tonic::Response<super::StopJobResponse>, tonic::Status>;
-        /// Answers when the cancellation is committed; the job ends later.
+        /// Returns once the cancellation is committed. The job ends later.
         async fn cancel_job(
             &self,
             request: tonic::Request<super::JobId>,
@@ -2240,7 +2233,7 @@ pub mod client_server {
             tonic::Response<super::CancelJobResponse>,
             tonic::Status,
         >;
-        /// Answers when the blob is on a majority of coordinators' disks.
+        /// Returns once the blob is durable on a majority of coordinators.
         async fn put_blob(
             &self,
             request: tonic::Request<tonic::Streaming<super::BlobChunk>>,
@@ -2260,7 +2253,7 @@ pub mod client_server {
             &self,
             request: tonic::Request<super::BlobId>,
         ) -> std::result::Result<tonic::Response<Self::GetBlobStream>, tonic::Status>;
-        /// Answered by any coordinator; a follower leaves out what only the leader knows.
+        /// Answered by any coordinator. A follower omits the leader-only fields.
         async fn cluster_status(
             &self,
             request: tonic::Request<super::ClusterStatusRequest>,
@@ -2268,7 +2261,7 @@ pub mod client_server {
             tonic::Response<super::ClusterStatusResponse>,
             tonic::Status,
         >;
-        /// Once in a cluster's life; repeating it on the same coordinators answers the same cluster id.
+        /// Creates the cluster. Repeating the call on the same coordinators returns the same cluster id.
         async fn init_cluster(
             &self,
             request: tonic::Request<super::InitClusterRequest>,
@@ -2281,8 +2274,8 @@ pub mod client_server {
             &self,
             request: tonic::Request<super::ChaosRequest>,
         ) -> std::result::Result<tonic::Response<super::ChaosResponse>, tonic::Status>;
-        /// Answers when the change is committed, which for a new member is when it has everything. Repeating it goes on where
-        /// it ended. A leader that is to be removed hands leadership over first and refuses, naming its successor.
+        /// Returns once the change is committed; a new member first receives the log and all blobs. A retry resumes the
+        /// change. A leader asked to remove itself transfers leadership, then redirects the client to its successor.
         async fn change_membership(
             &self,
             request: tonic::Request<super::MembershipChange>,
@@ -2290,8 +2283,7 @@ pub mod client_server {
             tonic::Response<super::MembershipChanged>,
             tonic::Status,
         >;
-        /// Has a task manager left by what runs there, or lets it be used again. Answers when that is committed, which is before
-        /// anything has moved.
+        /// Starts or stops draining a task manager. Returns once the change is committed, before any task has moved.
         async fn set_draining(
             &self,
             request: tonic::Request<super::SetDrainingRequest>,
@@ -2302,13 +2294,13 @@ pub mod client_server {
             >
             + std::marker::Send
             + 'static;
-        /// Everything that the cluster knows at one moment, and every registered blob, as a file. Answered by any coordinator.
+        /// Streams a file with a snapshot of the replicated state and all registered blobs. Answered by any coordinator.
         async fn backup(
             &self,
             request: tonic::Request<super::BackupRequest>,
         ) -> std::result::Result<tonic::Response<Self::BackupStream>, tonic::Status>;
-        /// What a job's processes wrote, also those of former attempts and of jobs that the cluster has forgotten: of each task
-        /// manager that is here, and which of the job's task managers are not.
+        /// Lists a job's logs on each connected task manager, and names the job's disconnected task managers. Includes earlier
+        /// attempts, and works for jobs that have left the history.
         async fn list_logs(
             &self,
             request: tonic::Request<super::ListLogsRequest>,
@@ -2316,7 +2308,7 @@ pub mod client_server {
             tonic::Response<super::ListLogsResponse>,
             tonic::Status,
         >;
-        /// A piece of one of them; the next one begins where it ends.
+        /// Reads a chunk of one log. The next chunk starts at this chunk's end.
         async fn read_log(
             &self,
             request: tonic::Request<super::ReadLogRequest>,
@@ -3320,10 +3312,10 @@ pub mod client_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// First message of a session. The report follows only after Welcome: fence first, report second.
+/// First message of a session. The task manager raises its fence on Welcome, and only then sends its Report.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {
-    /// empty: not known yet, take the cluster's
+    /// Empty if not yet known; the task manager then adopts the leader's cluster id.
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "2")]
@@ -3344,7 +3336,7 @@ pub struct Hello {
     /// A leader refuses a task manager whose protocol is newer than its own.
     #[prost(uint32, tag = "9")]
     pub protocol_version: u32,
-    /// Answers ReportJob. Of a task manager that does not, the leader closes the stream to have it report again.
+    /// Whether the task manager supports ReportJob. If not, the leader closes the stream to obtain a new report.
     #[prost(bool, tag = "10")]
     pub reports_jobs: bool,
 }
@@ -3354,11 +3346,11 @@ pub struct ExecutorReport {
     pub job: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "2")]
     pub process_id: u32,
-    /// The number of the attempts that it runs: a job has an executor for each that lives here.
+    /// The executor's attempt number. A job has one executor per active attempt number on this task manager.
     #[prost(uint32, tag = "3")]
     pub attempt: u32,
 }
-/// The complete truth of this incarnation: attempts that it runs, and ended ones not yet acknowledged.
+/// This incarnation's complete state, with running attempts and unacknowledged terminal states.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Report {
     #[prost(message, repeated, tag = "1")]
@@ -3368,14 +3360,14 @@ pub struct Report {
     /// Finalizations whose outcome is not yet acknowledged.
     #[prost(message, repeated, tag = "3")]
     pub finalized: ::prost::alloc::vec::Vec<JobFinalized>,
-    /// Every job of which anything is kept here, be it only a folder: what is not wanted any more is released.
+    /// All jobs with resources on this task manager, even just a folder. The leader releases the obsolete jobs.
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub hosted: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Acknowledged checkpoints of which the leader has not said yet what became of them.
+    /// Acknowledged checkpoints whose outcome the leader has not yet announced.
     #[prost(message, repeated, tag = "5")]
     pub checkpoints: ::prost::alloc::vec::Vec<CheckpointReport>,
 }
-/// Answers ReportJob: the complete truth about one job.
+/// The response to ReportJob: the task manager's complete state for one job.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobReport {
     #[prost(bytes = "bytes", tag = "1")]
@@ -3448,11 +3440,11 @@ pub struct Welcome {
 pub struct HeartbeatAnswer {
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
-    /// Why a job gets slots here only when no other task manager has any; absent: none is so.
+    /// Reason why a job uses this task manager only as a last resort; absent if no job avoids it.
     #[prost(string, optional, tag = "2")]
     pub avoided: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// The spec travels along so that a task manager needs no other question before it starts an executor.
+/// Includes the spec, so that the task manager need not request it before starting an executor.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Deploy {
     #[prost(message, optional, tag = "1")]
@@ -3465,7 +3457,7 @@ pub struct CancelTasks {
     #[prost(message, repeated, tag = "1")]
     pub attempts: ::prost::alloc::vec::Vec<ExecutionAttemptId>,
 }
-/// The terminal states of these attempts are applied: forget them.
+/// The leader has applied these attempts' terminal states, so the task manager may discard them.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AcknowledgeTerminal {
     #[prost(message, repeated, tag = "1")]
@@ -3477,23 +3469,23 @@ pub struct FinalizeJob {
     pub spec: ::core::option::Option<JobSpec>,
     #[prost(enumeration = "Finalization", tag = "2")]
     pub action: i32,
-    /// Whose output to publish: one attempt of each sub-task.
+    /// The attempts whose output is published, one per sub-task.
     #[prost(message, repeated, tag = "4")]
     pub attempts: ::prost::alloc::vec::Vec<StagedAttempt>,
-    /// The job's final checkpoint, if it takes any.
+    /// The job's final checkpoint for a commit, or its newest completed checkpoint for an abort, if any.
     #[prost(message, optional, tag = "5")]
     pub checkpoint: ::core::option::Option<RestoreFrom>,
-    /// An abort leaves staged output where it is.
+    /// Whether an abort retains staged output.
     #[prost(bool, tag = "6")]
     pub keeps_staged: bool,
 }
-/// The job has ended: end its executor and remove whatever it left.
+/// Stops an ended job's executors and releases its resources.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseJob {
     #[prost(bytes = "bytes", tag = "1")]
     pub job: ::prost::bytes::Bytes,
 }
-/// The job's master has begun anew: say again what is here of the job. Only for those whose hello has reports_jobs.
+/// Requests a job's report for a restarted job master. Sent only if Hello set reports_jobs.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportJob {
     #[prost(bytes = "bytes", tag = "1")]
@@ -3501,10 +3493,10 @@ pub struct ReportJob {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CoordinatorMessage {
-    /// The epoch that decided this; a task manager refuses one lower than the highest it has seen.
+    /// The sending leader's epoch. A task manager refuses epochs below its fence.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
-    /// The incarnation it is meant for; another one refuses.
+    /// The addressed incarnation. Any other incarnation refuses the message.
     #[prost(bytes = "bytes", tag = "2")]
     pub task_manager_id: ::prost::bytes::Bytes,
     #[prost(
@@ -3537,7 +3529,7 @@ pub mod coordinator_message {
         ReportJob(super::ReportJob),
     }
 }
-/// First who answers, then an answer to each question, in order.
+/// The task manager first sends its id, then one answer per question, in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LogMessage {
     #[prost(oneof = "log_message::Message", tags = "1, 2")]
@@ -3671,8 +3663,8 @@ pub mod task_manager_client {
                 .insert(GrpcMethod::new("tidemill.v1.TaskManager", "Session"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Beside a session, as long as that lasts: what clients ask of logs. Apart from it, so that no log holds up a
-        /// heartbeat, and releases that do not have it are no worse off.
+        /// Relays clients' log requests for the duration of a session. A separate stream keeps logs from delaying heartbeats,
+        /// and leaves releases without this call unaffected.
         pub async fn serve_logs(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::LogMessage>,
@@ -3729,8 +3721,8 @@ pub mod task_manager_server {
             >
             + std::marker::Send
             + 'static;
-        /// Beside a session, as long as that lasts: what clients ask of logs. Apart from it, so that no log holds up a
-        /// heartbeat, and releases that do not have it are no worse off.
+        /// Relays clients' log requests for the duration of a session. A separate stream keeps logs from delaying heartbeats,
+        /// and leaves releases without this call unaffected.
         async fn serve_logs(
             &self,
             request: tonic::Request<tonic::Streaming<super::LogMessage>>,
@@ -3956,16 +3948,16 @@ pub struct ExecutorStart {
     pub cluster_id: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "3")]
     pub task_manager_id: ::prost::bytes::Bytes,
-    /// The share of the task manager's network and state memory that this job's slots are worth, in bytes.
+    /// Managed memory (state and network buffers) of this job's slots.
     #[prost(uint64, tag = "4")]
     pub memory_bytes: u64,
-    /// The most private, writable memory that the process may use; absent: whatever there is.
+    /// Limit on the process's private writable memory; absent means unlimited.
     #[prost(uint64, optional, tag = "5")]
     pub memory_limit_bytes: ::core::option::Option<u64>,
-    /// Where copies of its state are to be kept on this machine, and read first; absent: nowhere.
+    /// Folder for local copies of checkpoint state, which a restore tries first. Absent disables local copies.
     #[prost(string, optional, tag = "6")]
     pub local_state_folder: ::core::option::Option<::prost::alloc::string::String>,
-    /// A folder of this process alone, deleted after its end.
+    /// The process's private folder, deleted after it exits.
     #[prost(string, tag = "7")]
     pub folder: ::prost::alloc::string::String,
 }
@@ -3987,10 +3979,10 @@ pub mod executor_command {
         pub action: i32,
         #[prost(message, repeated, tag = "3")]
         pub attempts: ::prost::alloc::vec::Vec<super::StagedAttempt>,
-        /// The job's final checkpoint, if it takes any.
+        /// The job's final checkpoint for a commit, or its newest completed checkpoint for an abort, if any.
         #[prost(message, optional, tag = "4")]
         pub checkpoint: ::core::option::Option<super::RestoreFrom>,
-        /// An abort leaves staged output where it is.
+        /// Whether an abort retains staged output.
         #[prost(bool, tag = "5")]
         pub keeps_staged: bool,
     }
@@ -4008,7 +4000,7 @@ pub mod executor_command {
         Checkpoint(super::CheckpointCommand),
     }
 }
-/// What a `collect()` sub-task gathered, inline; the agent turns it into a blob.
+/// The inline output of a `collect()` sub-task. The task manager stores it as a blob.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CollectedRecords {
     #[prost(uint32, tag = "1")]
@@ -4053,7 +4045,7 @@ pub mod executor_event {
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Event {
-        /// The program reached its `execute`, built its graph, and this is what it built.
+        /// The program reached its `execute` call and built a graph with this fingerprint.
         #[prost(message, tag = "1")]
         Ready(Ready),
         #[prost(message, tag = "2")]
@@ -4062,14 +4054,14 @@ pub mod executor_event {
         Finalized(Finalized),
         #[prost(message, tag = "4")]
         Progress(Progress),
-        /// The program cannot be an executor of this job, such as: it ended before the wanted `execute`.
+        /// The program cannot run this job, for example because it ended before the expected `execute` call.
         #[prost(message, tag = "5")]
         Refused(super::Failure),
         #[prost(message, tag = "6")]
         Checkpoint(super::CheckpointReport),
     }
 }
-/// The first frame on a data connection, from the dialling executor to the other task manager's data port.
+/// The first frame on a data connection, from the connecting executor to the other task manager's data port.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DataHandshake {
     #[prost(uint32, tag = "1")]
@@ -4086,7 +4078,7 @@ pub struct DataHandshake {
     #[prost(bytes = "bytes", tag = "6")]
     pub to_task_manager: ::prost::bytes::Bytes,
 }
-/// The answer, in one frame.
+/// The response to a DataHandshake, in one frame.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DataHandshakeAnswer {
     #[prost(enumeration = "data_handshake_answer::Answer", tag = "1")]
@@ -4111,7 +4103,7 @@ pub mod data_handshake_answer {
     pub enum Answer {
         Unspecified = 0,
         Accepted = 1,
-        /// The executor is not there yet: dial again.
+        /// The target executor is not ready yet. Connect again.
         NotYet = 2,
         Refused = 3,
     }
@@ -4140,8 +4132,8 @@ pub mod data_handshake_answer {
         }
     }
 }
-/// Every call between replicas says which cluster and replicas it is for, and in which version of the protocol its
-/// payload is written; a mismatch is refused.
+/// The envelope of a call between replicas. The receiver refuses a wrong cluster, a wrong node or an unsupported
+/// protocol version.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RaftFrame {
     #[prost(bytes = "bytes", tag = "1")]
@@ -4154,11 +4146,11 @@ pub struct RaftFrame {
     pub payload: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "5")]
     pub protocol_version: u32,
-    /// How much the sender has, and what it knows of others, by node id: an older copy of a data directory has less.
+    /// Durable write counts of the sender and its peers, by node id. They expose an outdated copy of a data directory.
     #[prost(btree_map = "uint64, message", tag = "6")]
     pub standings: ::prost::alloc::collections::BTreeMap<u64, Standing>,
 }
-/// How many writes of a replica were durable, and in which run of its process.
+/// A replica's count of durable writes, with the id of the process run.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Standing {
     #[prost(fixed64, tag = "1")]
@@ -4196,21 +4188,21 @@ pub struct IdentifyResponse {
     pub cluster_id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "6")]
     pub node_id: u64,
-    /// Whether its Raft log has a first entry: then the cluster is made, and no empty directory may join by `init`.
+    /// Whether the Raft log is initialized. If so, the cluster exists, and empty directories cannot join through `init`.
     #[prost(bool, tag = "7")]
     pub initialized: bool,
     #[prost(uint32, tag = "8")]
     pub protocol_version: u32,
-    /// Which run of its process answers: a copy of its data directory on another machine is another one.
+    /// Id of the process run. It distinguishes processes that run on copies of one data directory.
     #[prost(fixed64, tag = "9")]
     pub run: u64,
-    /// The cluster's time, when it leads.
+    /// The cluster time. Only the leader sets it.
     #[prost(uint64, optional, tag = "10")]
     pub cluster_ms: ::core::option::Option<u64>,
-    /// Room on the disk of its data directory.
+    /// Free space on the data directory's disk.
     #[prost(uint64, optional, tag = "11")]
     pub free_bytes: ::core::option::Option<u64>,
-    /// Of each job that has any, when it leads.
+    /// Counts for the jobs with failed checkpoints. Only the leader sets them.
     #[prost(message, repeated, tag = "12")]
     pub failed_checkpoints: ::prost::alloc::vec::Vec<FailedCheckpoints>,
 }
@@ -4446,7 +4438,7 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("tidemill.v1.Raft", "TransferLeader"));
             self.inner.unary(req, path, codec).await
         }
-        /// The log index that a read must have applied; asked of the leader.
+        /// Asks the leader for the log index that a follower must apply before a read.
         pub async fn read_index(
             &mut self,
             request: impl tonic::IntoRequest<super::RaftFrame>,
@@ -4468,7 +4460,7 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("tidemill.v1.Raft", "ReadIndex"));
             self.inner.unary(req, path, codec).await
         }
-        /// Has the receiver fetch every registered blob that it lacks; which ones it could not get.
+        /// Asks the receiver to fetch its missing blobs. Returns the blobs that it could not fetch.
         pub async fn sync_blobs(
             &mut self,
             request: impl tonic::IntoRequest<super::RaftFrame>,
@@ -4630,12 +4622,12 @@ pub mod raft_server {
             &self,
             request: tonic::Request<super::RaftFrame>,
         ) -> std::result::Result<tonic::Response<super::RaftFrame>, tonic::Status>;
-        /// The log index that a read must have applied; asked of the leader.
+        /// Asks the leader for the log index that a follower must apply before a read.
         async fn read_index(
             &self,
             request: tonic::Request<super::RaftFrame>,
         ) -> std::result::Result<tonic::Response<super::RaftFrame>, tonic::Status>;
-        /// Has the receiver fetch every registered blob that it lacks; which ones it could not get.
+        /// Asks the receiver to fetch its missing blobs. Returns the blobs that it could not fetch.
         async fn sync_blobs(
             &self,
             request: tonic::Request<super::RaftFrame>,
