@@ -1,7 +1,6 @@
-//! The pure vocabulary of Tidemill: ids, time, the job graph, keys, schedules and configuration.
+//! Tidemill's shared types: ids, time, the job graph, keys, schedules and configuration.
 //!
-//! Architecture invariant: nothing here reads a clock, a file, a socket, a random source or hash order,
-//! and nothing here knows the wire format.
+//! Architecture invariant: this crate uses no clock, file, socket, randomness, hash order or wire type.
 
 pub mod checkpoint;
 pub mod config;

@@ -1,28 +1,27 @@
-//! Known bugs that can be put back, to prove that simulation and chaos runs would find them.
+//! Known bugs that tests can enable, to show that simulation and chaos runs detect them.
 //!
-//! The switch is the feature `mutants`, which no ordinary build has: without it [`active`] is a constant, and the
-//! compiler drops what stands behind it. A simulation chooses a mutant for its thread ([`with`]), a binary for its
-//! process ([`activate`], from the environment variable [`VARIABLE`]).
+//! Mutants require the feature `mutants`, which normal builds omit. Without it, [`active`] is always false and the
+//! compiler removes the guarded code. A simulation selects a mutant per thread ([`with`]). A binary selects a mutant
+//! per process ([`activate`], from the environment variable [`VARIABLE`]).
 
 use std::fmt;
 use std::str::FromStr;
 
-/// The environment variable by which a binary that is built with the feature `mutants` is told its mutant.
+/// Environment variable that selects the mutant in a binary built with the feature `mutants`.
 pub const VARIABLE: &str = "TIDEMILL_MUTANT";
 
 macro_rules! mutants {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)*) => {
-        /// The closed list of bugs.
+        /// A bug that tests can enable.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Mutant {
             $($(#[doc = $doc])+ $variant,)*
         }
 
         impl Mutant {
-            /// Every one.
             pub const ALL: &[Self] = &[$(Self::$variant),*];
 
-            /// Its name, as [`VARIABLE`] and the matrix of mutants have it.
+            /// Returns the name used in [`VARIABLE`] and in the mutant matrix.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
@@ -30,7 +29,7 @@ macro_rules! mutants {
                 }
             }
 
-            /// What is wrong, in words.
+            /// Returns the variant's doc comment.
             #[must_use]
             pub fn description(self) -> &'static str {
                 match self {
@@ -44,72 +43,73 @@ macro_rules! mutants {
 mutants! {
     /// A leader deploys a schedule before it is applied.
     ActsBeforeCommit = "acts-before-commit",
-    /// A task manager obeys leaders of lower epochs than it has heard of.
+    /// A task manager accepts commands with an epoch below its fence.
     LowerEpochAccepted = "lower-epoch-accepted",
-    /// A command is applied although another leadership has begun since it was decided.
+    /// A command is applied although a newer epoch began after its proposal.
     LateProposalAccepted = "late-proposal-accepted",
-    /// A `LeaderStarted` that has lingered takes office in a later term.
+    /// A delayed `LeaderStarted` takes effect in a later term.
     LingeringLeaderStarted = "lingering-leader-started",
     /// A job is `FINISHED` before its sinks have committed.
     FinishedBeforeCommit = "finished-before-commit",
-    /// A leader acknowledges a terminal state before it is applied, so that its task manager forgets it.
+    /// A leader acknowledges a terminal state before it is applied, so the task manager discards it too early.
     ForgottenBeforeApply = "forgotten-before-apply",
     /// A task manager reports to a new leader and raises its fence only with that leader's first command.
     ReportBeforeFence = "report-before-fence",
     /// A new leader restarts the tasks that it finds running.
     RestartsAtTakeover = "restarts-at-takeover",
-    /// A new leader adopts what a task manager runs by sub-task, without comparing attempts.
+    /// A new leader adopts running tasks by sub-task, without comparing attempt numbers.
     AdoptsAnyAttempt = "adopts-any-attempt",
-    /// Task managers are told apart by name instead of incarnation.
+    /// Task managers are identified by name instead of incarnation.
     ComparedByName = "compared-by-name",
-    /// A task manager whose session breaks forgets the ends of attempts that the leader has not acknowledged.
+    /// A task manager discards unacknowledged terminal states when its session breaks.
     ResultDroppedAtFlap = "result-dropped-at-flap",
-    /// Every leadership counts checkpoints from 1, in its memory.
+    /// Each leader counts checkpoint ids in memory, starting from 1.
     CheckpointCounterInMemory = "checkpoint-counter-in-memory",
-    /// Sinks are told of a completed checkpoint before that is applied.
+    /// Sinks are notified of a checkpoint's completion before the completion is applied.
     NotifiesBeforeCommit = "notifies-before-commit",
-    /// A checkpoint is completed after attempts that took part in it were replaced.
+    /// A checkpoint completes after participating attempts were replaced.
     CompletionAfterFailover = "completion-after-failover",
-    /// A sink aborts the transaction of a checkpoint that is aborted, although a later checkpoint would commit it.
+    /// A sink aborts the transaction of an aborted checkpoint, although a later checkpoint would commit it.
     SinkAbortsOnCheckpointAbort = "sink-aborts-on-checkpoint-abort",
-    /// A task starts from the newest snapshot that lies in the storage, whether or not its checkpoint was completed.
+    /// A task restores the newest snapshot in storage, even if its checkpoint never completed.
     RestoresNewestDirectory = "restores-newest-directory",
-    /// A task manager that drains is given new work.
+    /// A draining task manager receives new work.
     DrainingGivesSlots = "draining-gives-slots",
-    /// Slots that are granted after a job has asked for others are forgotten, and stay taken.
+    /// Slots leak if they are granted after the job has changed its request.
     LateGrantDropped = "late-grant-dropped",
-    /// A job's master that begins anew forgets the slots that its former self was granted, and they stay taken.
+    /// A restarted job master leaks the slots granted to its predecessor.
     FormerSlotsForgotten = "former-slots-forgotten",
-    /// A job's master that begins anew closes the stream of every task manager to have it report again.
+    /// A restarted job master closes every task manager's session to obtain new reports.
     StreamsClosedByPanic = "streams-closed-by-panic",
-    /// A job that commits is failed when its master panics again and again.
+    /// A committing job fails when its job master panics repeatedly.
     CommitGivenUp = "commit-given-up",
-    /// A job whose output cannot be published is failed after five tries in a row, whatever its restart strategy says.
+    /// A job fails after five consecutive commit failures, regardless of its restart strategy.
     CommitInHaste = "commit-in-haste",
-    /// A leader that was itself stopped takes task managers for dead that it could not hear meanwhile.
+    /// A paused leader expires task managers for the heartbeats that it missed during the pause.
     ExpiryAfterPause = "expiry-after-pause",
-    /// What a task manager wrote after the end of its job, while no leader reached it, is left where it is.
+    /// Files that a disconnected task manager wrote after its job ended are never deleted.
     StragglersForgotten = "stragglers-forgotten",
-    /// What a task manager wrote after the end of its job is to be deleted, and no master of that job does it.
+    /// Files written after a job ended are recorded for deletion, but no job master starts to delete them.
     StragglersWithoutMaster = "stragglers-without-master",
-    /// What is replaced starts from the checkpoint before the newest completed one.
+    /// A failover restores the second newest completed checkpoint.
     RestoresSecondNewest = "restores-second-newest",
-    /// A sink publishes what it prepared at the barrier, whether or not the checkpoint is completed.
+    /// A sink commits at the barrier, without waiting for the checkpoint to complete.
     SinkCommitsAtBarrier = "sink-commits-at-barrier",
-    /// A source goes on one byte behind the place that it had read to.
+    /// A source resumes one byte past its read position.
     SourceOffsetOffByOne = "source-offset-off-by-one",
-    /// A sink renames files whose content may not be on the disk yet.
+    /// A sink renames files without syncing them first.
     RenameWithoutSync = "rename-without-sync",
-    /// An unaligned checkpoint leaves out what was in flight.
+    /// An unaligned checkpoint omits in-flight data.
     InFlightForgotten = "in-flight-forgotten",
-    /// A key group starts from the state of the one before it.
+    /// A key group restores the state of the preceding key group.
     ForeignKeyGroup = "foreign-key-group",
-    /// A leader answers reads from what it has applied, without asking a quorum whether it still leads.
+    /// A leader serves reads from local state without confirming its leadership with a quorum.
     ReadsWithoutQuorum = "reads-without-quorum",
 }
 
 impl Mutant {
-    /// Whether it lies in the log itself: a simulation models that, so only real processes show such a bug.
+    /// Returns whether the bug is in the Raft log. The simulation replaces the log, so only real processes show the
+    /// bug.
     #[must_use]
     pub fn is_of_the_log(self) -> bool {
         matches!(self, Self::ReadsWithoutQuorum)
@@ -117,7 +117,7 @@ impl Mutant {
 }
 
 impl Mutant {
-    /// Whether it lies in the tasks themselves: a simulation of the control plane has others.
+    /// Returns whether the bug is in task code, which the control plane simulation replaces.
     #[must_use]
     pub fn is_of_the_tasks(self) -> bool {
         matches!(
@@ -137,7 +137,6 @@ impl fmt::Display for Mutant {
     }
 }
 
-/// A name that is no mutant's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("find mutant {0:?}: there is none of that name")]
 pub struct UnknownMutant(String);
@@ -151,7 +150,7 @@ impl FromStr for Mutant {
     }
 }
 
-/// Whether this bug is put back, here and now.
+/// Returns false, because the feature `mutants` is off.
 #[cfg(not(feature = "mutants"))]
 #[must_use]
 pub const fn active(_mutant: Mutant) -> bool {
@@ -173,14 +172,14 @@ mod switch {
     }
     static OF_PROCESS: OnceLock<Mutant> = OnceLock::new();
 
-    /// Whether this bug is put back, here and now.
+    /// Returns whether `mutant` is enabled. The thread's selection overrides the process's.
     #[must_use]
     pub fn active(mutant: Mutant) -> bool {
         let chosen = OF_THREAD.get().or_else(|| OF_PROCESS.get().copied());
         chosen == Some(mutant)
     }
 
-    /// Puts a bug back for as long as `run` takes on this thread.
+    /// Enables a mutant on this thread for the duration of `run`.
     pub fn with<T>(mutant: Option<Mutant>, run: impl FnOnce() -> T) -> T {
         let before = OF_THREAD.replace(mutant);
         let result = run();
@@ -188,9 +187,9 @@ mod switch {
         result
     }
 
-    /// Puts a bug back for the whole process, once.
+    /// Enables a mutant for the whole process. Only the first call has an effect.
     pub fn activate(mutant: Mutant) {
-        // The first choice counts: a process has one mutant.
+        // Fails if a mutant is already set.
         let _ = OF_PROCESS.set(mutant);
     }
 }

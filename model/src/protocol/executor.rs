@@ -12,7 +12,7 @@ use crate::id::{ClusterId, ExecutionAttemptId, SubtaskIndex, TaskManagerId};
 use crate::job::JobSpec;
 use crate::job_graph::Fingerprint;
 
-/// What the agent says before it starts the process.
+/// The first message to an executor. The agent writes it before starting the process.
 #[derive(Debug)]
 pub struct ExecutorLaunch {
     pub spec: JobSpec,
@@ -20,22 +20,19 @@ pub struct ExecutorLaunch {
     pub task_manager: TaskManagerId,
     pub memory_bytes: u64,
     pub memory_limit_bytes: Option<u64>,
-    /// Where copies of state are kept on this machine; none: nowhere.
+    /// Directory for local state copies; `None`: local recovery is off.
     pub local_state: Option<PathBuf>,
-    /// Of this process alone, deleted after its end.
+    /// The executor's private directory, deleted after its exit.
     pub folder: PathBuf,
 }
 
-/// What an executor is told.
+/// A command from a task manager to an executor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExecutorCommand {
-    /// Run these.
     Deploy(JobDeployment),
-    /// Stop these.
     Cancel(Vec<ExecutionAttemptId>),
-    /// Publish or drop staged output.
+    /// Publish or discard staged output.
     Finalize(Finalization),
-    /// Take part in a checkpoint.
     Checkpoint(CheckpointCommand),
 }
 
@@ -47,7 +44,7 @@ pub enum ExecutorMessage {
     /// The program cannot run the submitted job.
     Refused(Failure),
     Task(ExecutorEvent),
-    /// A finalization has ended; without a failure it has succeeded.
+    /// Result of a finalization; `failure` is `None` on success.
     Finalized {
         kind: FinalizationKind,
         failure: Option<Failure>,
@@ -58,7 +55,7 @@ pub enum ExecutorMessage {
 /// A report on one attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExecutorEvent {
-    /// The attempt's state has changed. Only its terminal state brings collected records.
+    /// The attempt's state has changed. Only a terminal state carries collected records.
     Attempt {
         report: AttemptReport,
         collected: Vec<CollectedRecords>,
@@ -66,12 +63,11 @@ pub enum ExecutorEvent {
     Checkpoint(CheckpointReport),
 }
 
-/// What a `collect()` sub-task gathered, before it is a blob.
+/// The result of one `collect()` sub-task, before it is stored as a blob.
 #[derive(Clone, PartialEq, Eq)]
 pub struct CollectedRecords {
-    /// Which of the program's `collect()` calls, from 0.
+    /// Zero-based index of the `collect()` call in the program.
     pub collect_index: u32,
-    /// Which sub-task of the sink.
     pub subtask: SubtaskIndex,
     /// The encoded records.
     pub records: Bytes,
@@ -83,11 +79,11 @@ impl fmt::Debug for CollectedRecords {
     }
 }
 
-/// Records that sources emitted and sinks took, so far.
+/// Cumulative record counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Progress {
-    /// Emitted by sources.
+    /// Records emitted by sources.
     pub records_in: u64,
-    /// Taken by sinks.
+    /// Records consumed by sinks.
     pub records_out: u64,
 }

@@ -1,4 +1,4 @@
-//! The messages between processes, one type for each. `tidemill-proto` converts them to and from the wire.
+//! Messages between processes. `tidemill-proto` converts them to and from the wire format.
 
 mod executor;
 mod task_manager;

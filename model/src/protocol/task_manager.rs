@@ -6,82 +6,72 @@ use crate::id::{AttemptNumber, ExecutionAttemptId, JobId, LeaderEpoch, TaskManag
 use crate::job::JobSpec;
 use crate::slot::SlotOffer;
 
-/// A task manager introduces itself.
+/// A task manager's first message in a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TaskManagerHello {
-    /// Who and where it is.
     pub location: TaskManagerLocation,
-    /// What it offers.
     pub slots: SlotOffer,
     /// The agent's process id.
     pub process_id: u32,
     /// The highest epoch this incarnation has seen.
     pub fence: LeaderEpoch,
-    /// Whether it answers [`TaskManagerCommand::ReportJob`], which earlier releases do not know.
+    /// Whether the task manager supports [`TaskManagerCommand::ReportJob`]. Older releases do not.
     pub reports_jobs: bool,
 }
 
-/// What a task manager has, of all jobs or of one.
+/// A task manager's state, for all jobs or for one job.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Report {
-    /// Attempts that it runs, and ended ones not yet acknowledged.
+    /// Live attempts and unacknowledged terminal attempts.
     pub attempts: Vec<AttemptReport>,
-    /// Executor processes.
     pub executors: Vec<ExecutorProcess>,
-    /// Finalizations not yet acknowledged by a release.
+    /// Commit outcomes, retained until the job is released.
     pub finalized: Vec<FinalizationReport>,
-    /// Every job of which it keeps anything, be it only a folder.
+    /// Jobs with any local state, even if only a directory.
     pub hosted: Vec<JobId>,
-    /// Acknowledged checkpoints of which no leader has said what became of them.
+    /// Acknowledgements of checkpoints that no leader has completed or aborted yet.
     pub checkpoints: Vec<CheckpointReport>,
 }
 
-/// What a task manager says after it has been welcomed.
+/// A message from a task manager to the leader, after the welcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TaskManagerMessage {
-    /// The complete truth of this incarnation; the first message of a session.
+    /// The complete state of this incarnation; the first message after the welcome.
     Report(Report),
-    /// Answers [`TaskManagerCommand::ReportJob`]: the complete truth about one job.
+    /// Answers [`TaskManagerCommand::ReportJob`] with the complete state of one job.
     JobReport(JobId, Report),
-    /// It lives.
     Heartbeat {
-        /// Echoed.
+        /// Number that the leader echoes in its answer.
         sequence: u64,
-        /// Per job: records that sources emitted and sinks took, in the executor that now runs.
+        /// Per job: records emitted by sources and records consumed by sinks, summed over the hosted generations.
         progress: Vec<(JobId, u64, u64)>,
     },
     /// An attempt changed its state.
     Attempt(AttemptReport),
-    /// A finalization has ended.
     Finalized(FinalizationReport),
-    /// What became of a checkpoint at one attempt.
+    /// A checkpoint's outcome for one attempt.
     Checkpoint(CheckpointReport),
     /// An executor process has been started.
     Executor(ExecutorProcess),
 }
 
-/// An executor process: a job has one for each attempt number that a task manager runs.
+/// An executor process. A task manager runs one per job and attempt number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ExecutorProcess {
-    /// For which job.
     pub job: JobId,
-    /// The number of the attempts that it runs.
     pub attempt: AttemptNumber,
-    /// Its process id.
     pub process_id: u32,
 }
 
-/// Which of the two finalizations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FinalizationKind {
-    /// Staged output was to be published.
+    /// Publish staged output.
     Commit,
-    /// Staged output was to be dropped.
+    /// Discard staged output.
     Abort,
 }
 
 impl FinalizationKind {
-    /// The kind that a finalization asks for.
     #[must_use]
     pub fn of(finalization: &Finalization) -> Self {
         match finalization {
@@ -91,74 +81,58 @@ impl FinalizationKind {
     }
 }
 
-/// How a finalization ended.
+/// Outcome of a finalization.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FinalizationReport {
-    /// Of which job.
     pub job: JobId,
-    /// What was to be done.
     pub kind: FinalizationKind,
-    /// None: it is done.
+    /// `None`: success.
     pub failure: Option<Failure>,
 }
 
-/// What the leader wants of a task manager. Idempotent per epoch and attempt.
+/// A command from the leader to a task manager. Idempotent per epoch and attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TaskManagerCommand {
-    /// Raise your fence to this command's epoch, then report.
+    /// Raise the fence to this command's epoch, then send a report.
     Welcome,
-    /// Answers a heartbeat.
     HeartbeatAnswer {
-        /// The heartbeat's number.
+        /// Sequence number of the answered heartbeat.
         sequence: u64,
-        /// Why a job gets slots there only when no other task manager has any; none: no job is so.
+        /// Reason why a job uses this task manager only when no other has free slots; `None`: no job avoids it.
         avoided: Option<String>,
     },
-    /// Start these attempts.
+    /// Start the attempts in `deployment.start`.
     Deploy {
-        /// The job.
         spec: Box<JobSpec>,
-        /// Its schedule and what to start.
         deployment: JobDeployment,
     },
-    /// Stop these attempts.
     Cancel {
-        /// Which.
         attempts: Vec<ExecutionAttemptId>,
     },
-    /// These attempts' terminal states are replicated: forget them.
+    /// Discard these attempts' terminal states, which are now replicated.
     Acknowledge {
-        /// Which.
         attempts: Vec<ExecutionAttemptId>,
     },
-    /// Publish or drop what the job's sinks have staged.
+    /// Publish or discard the job's staged output.
     Finalize {
-        /// The job.
         spec: Box<JobSpec>,
-        /// Which of the two.
         finalization: Finalization,
     },
-    /// Nothing of this job is wanted here any more: end its executor, remove its files.
+    /// Kill the job's executors and remove its files.
     Release {
-        /// The job.
         job: JobId,
     },
-    /// Take part in a checkpoint, or hear what became of it.
     Checkpoint(CheckpointCommand),
-    /// Say again what you have of this job: its master has begun anew.
+    /// Report this job's state again, because its job master has restarted.
     ReportJob {
-        /// The job.
         job: JobId,
     },
 }
 
-/// A command with its fencing token and the one incarnation that may obey it.
+/// A command with the leader's fencing token and the only incarnation that may execute it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddressedCommand {
-    /// Who decided it.
     pub epoch: LeaderEpoch,
-    /// Whom it is for.
     pub task_manager: TaskManagerId,
-    /// What to do.
     pub command: TaskManagerCommand,
 }

@@ -1,4 +1,4 @@
-//! Messages as short lines, for logs and for the expectations of tests.
+//! One-line formatting of messages, for logs and tests.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,7 +8,7 @@ use crate::execution::{AttemptReport, ExecutionState, Finalization, TerminalStat
 use crate::id::ExecutionAttemptId;
 
 impl fmt::Display for TaskManagerCommand {
-    /// `deploy v0[0]#0 v1[0]#0`: what the leader logs before it sends.
+    /// Formats the command for the leader's log, for example `deploy v0[0]#0 v1[0]#0`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, attempts): (_, &[ExecutionAttemptId]) = match self {
             Self::Welcome => ("welcome", &[]),
