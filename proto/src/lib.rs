@@ -1,7 +1,7 @@
-//! The wire contract between Tidemill's processes: generated messages and services, and the conversions that
-//! turn them into the model's types, refusing what does not fit.
+//! The wire contract between Tidemill's processes: generated messages and services, and validating conversions to model
+//! types.
 //!
-//! Architecture invariant: `pb` types stay at the doors (`runtime/rpc` modules and [`convert`]).
+//! Architecture invariant: `pb` types stay at the boundaries, in modules that do I/O and in [`convert`].
 
 pub mod convert;
 pub mod version;

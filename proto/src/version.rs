@@ -1,4 +1,4 @@
-//! The version of the protocol between processes, and the refusal of a newer one.
+//! The protocol version and its compatibility check.
 
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
@@ -7,36 +7,28 @@ use tonic::{Request, Status};
 use crate::convert;
 use crate::pb::ErrorKind;
 
-/// The version that this release speaks: of Raft frames, of hellos and of clients' calls.
+/// This release's protocol version for Raft frames, hellos and client calls.
 ///
-/// A message that an older release would misunderstand raises it; a new optional field does not.
+/// Increment it for changes that an older release would misinterpret. A new optional field needs no increment.
 pub const PROTOCOL_VERSION: u32 = 1;
 
-/// The metadata key under which a client's call names its version.
+/// gRPC metadata key for the client's protocol version.
 pub const PROTOCOL_METADATA: &str = "tidemill-protocol";
 
-/// A peer that cannot be talked to.
+/// An incompatible peer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Its release is newer.
+    /// The peer uses a newer protocol version.
     #[error(
         "talk to {peer}: it speaks version {theirs} of the protocol and this process versions up to \
          {PROTOCOL_VERSION}; upgrade this process, coordinators before task managers before clients"
     )]
-    Newer {
-        /// Who.
-        peer: String,
-        /// Its version.
-        theirs: u32,
-    },
-    /// It names no version.
+    Newer { peer: String, theirs: u32 },
+    /// The peer sent no version.
     #[error(
         "talk to {peer}: it names no version of the protocol; it is not of a release that can be part of this cluster"
     )]
-    Missing {
-        /// Who.
-        peer: String,
-    },
+    Missing { peer: String },
 }
 
 impl From<Error> for Status {
@@ -45,11 +37,11 @@ impl From<Error> for Status {
     }
 }
 
-/// Whether messages of this version can be understood; `peer` names its sender in the error.
+/// Checks that this release supports version `theirs`. `peer` names the sender in the error.
 ///
 /// # Errors
 ///
-/// When the version is newer than this release's, or missing.
+/// Fails if the version is newer than this release's, or is 0 (missing).
 pub fn check_version(theirs: u32, peer: impl FnOnce() -> String) -> Result<(), Error> {
     match theirs {
         0 => Err(Error::Missing { peer: peer() }),
@@ -58,7 +50,7 @@ pub fn check_version(theirs: u32, peer: impl FnOnce() -> String) -> Result<(), E
     }
 }
 
-/// Names this release's version in each call of a client.
+/// Client interceptor that adds the protocol version to each call.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NameVersion;
 
@@ -69,7 +61,7 @@ impl Interceptor for NameVersion {
     }
 }
 
-/// Refuses calls of clients whose version is newer. One that names none is taken for one of this version.
+/// Server interceptor that refuses clients with a newer version. Calls without a version are accepted.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CheckVersion;
 

@@ -1,6 +1,6 @@
-//! The checked-in generated code equals what the `.proto` files give: `make golden` rewrites it.
+//! Checks that the generated code matches the `.proto` files. `make golden` regenerates it.
 //!
-//! It is checked in so that a user's job builds without a protobuf compiler, in Rust or otherwise.
+//! The code is checked in so that a user's job builds without any protobuf compiler.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Checkpoints on the wire: states, commands and what attempts say of them.
+//! Wire conversions for checkpoint state, commands and reports.
 
 use std::collections::BTreeMap;
 

@@ -158,7 +158,7 @@ impl TryFrom<pb::ExecutionState> for ExecutionState {
             State::Canceling(pb::Empty {}) => Self::Canceling,
             State::Reconciling(pb::Empty {}) => Self::Reconciling,
             State::Finished(pb::FinishedAttempt { accumulators, collected, state }) => {
-                // Absent and empty are the same: no state.
+                // An absent state is equivalent to an empty state.
                 let state = state.unwrap_or_default().try_into()?;
                 Self::Terminal(TerminalState::Finished { accumulators, collected: list(collected)?, state })
             }
@@ -292,8 +292,7 @@ impl TryFrom<pb::JobDeployment> for JobDeployment {
     }
 }
 
-/// The wire form of a finalization: the action, the attempts (none for an abort), the checkpoint, and whether an abort
-/// leaves staged output.
+/// Encodes a finalization as `(action, attempts, checkpoint, keeps_staged)`. An abort has no attempts.
 #[must_use]
 pub fn finalization_to_pb(
     finalization: Finalization,
@@ -313,11 +312,11 @@ pub fn finalization_to_pb(
     }
 }
 
-/// Reads a finalization; an abort ignores `attempts`.
+/// Decodes a finalization. An abort ignores `attempts`.
 ///
 /// # Errors
 ///
-/// When the action is unspecified or unknown, or an attempt names no sub-task.
+/// Fails if the action is unspecified or unknown, an attempt has no sub-task, or the checkpoint is malformed.
 pub fn finalization_from_pb(
     action: i32,
     attempts: Vec<pb::StagedAttempt>,

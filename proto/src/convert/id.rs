@@ -8,19 +8,16 @@ use uuid::Uuid;
 use super::Error;
 use crate::pb;
 
-/// The wire form of a UUID.
 #[must_use]
 pub fn uuid_bytes(uuid: Uuid) -> Bytes {
     Bytes::copy_from_slice(uuid.as_bytes())
 }
 
-/// The wire form of a blob id.
 #[must_use]
 pub fn blob_bytes(id: BlobId) -> Bytes {
     Bytes::copy_from_slice(&id.0)
 }
 
-/// The wire form of a graph's fingerprint.
 #[must_use]
 pub fn fingerprint_bytes(fingerprint: Fingerprint) -> Bytes {
     Bytes::copy_from_slice(&fingerprint.0)
@@ -30,7 +27,7 @@ pub fn fingerprint_bytes(fingerprint: Fingerprint) -> Bytes {
 ///
 /// # Errors
 ///
-/// When there are not 16 bytes.
+/// Fails unless the length is 16 bytes.
 pub fn uuid(bytes: &Bytes, field: &'static str) -> Result<Uuid, Error> {
     array(bytes, field).map(Uuid::from_bytes)
 }
@@ -39,7 +36,7 @@ pub fn uuid(bytes: &Bytes, field: &'static str) -> Result<Uuid, Error> {
 ///
 /// # Errors
 ///
-/// When there are not 16 bytes.
+/// Fails unless the length is 16 bytes.
 pub fn job_id(bytes: &Bytes, field: &'static str) -> Result<JobId, Error> {
     uuid(bytes, field).map(JobId)
 }
@@ -48,7 +45,7 @@ pub fn job_id(bytes: &Bytes, field: &'static str) -> Result<JobId, Error> {
 ///
 /// # Errors
 ///
-/// When there are not 16 bytes.
+/// Fails unless the length is 16 bytes.
 pub fn task_manager_id(bytes: &Bytes, field: &'static str) -> Result<TaskManagerId, Error> {
     array(bytes, field).map(|bytes| TaskManagerId(Uuid::from_bytes(bytes)))
 }
@@ -57,7 +54,7 @@ pub fn task_manager_id(bytes: &Bytes, field: &'static str) -> Result<TaskManager
 ///
 /// # Errors
 ///
-/// When there are not 16 bytes.
+/// Fails unless the length is 16 bytes.
 pub fn cluster_id(bytes: &Bytes, field: &'static str) -> Result<ClusterId, Error> {
     array(bytes, field).map(|bytes| ClusterId(Uuid::from_bytes(bytes)))
 }
@@ -66,7 +63,7 @@ pub fn cluster_id(bytes: &Bytes, field: &'static str) -> Result<ClusterId, Error
 ///
 /// # Errors
 ///
-/// When there are not 16 bytes.
+/// Fails unless the length is 16 bytes.
 pub fn directory_id(bytes: &Bytes, field: &'static str) -> Result<DirectoryId, Error> {
     array(bytes, field).map(|bytes| DirectoryId(Uuid::from_bytes(bytes)))
 }
@@ -75,7 +72,7 @@ pub fn directory_id(bytes: &Bytes, field: &'static str) -> Result<DirectoryId, E
 ///
 /// # Errors
 ///
-/// When there are not 32 bytes.
+/// Fails unless the length is 32 bytes.
 pub fn blob_id(bytes: &Bytes, field: &'static str) -> Result<BlobId, Error> {
     array(bytes, field).map(BlobId)
 }
@@ -84,7 +81,7 @@ pub fn blob_id(bytes: &Bytes, field: &'static str) -> Result<BlobId, Error> {
 ///
 /// # Errors
 ///
-/// When there are not 32 bytes.
+/// Fails unless the length is 32 bytes.
 pub fn fingerprint(bytes: &Bytes, field: &'static str) -> Result<Fingerprint, Error> {
     array(bytes, field).map(Fingerprint)
 }

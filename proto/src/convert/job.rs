@@ -1,4 +1,4 @@
-//! Jobs on the wire: what is submitted, how it stands, how it ended.
+//! Wire conversions for job specs, statuses and results.
 
 use std::time::Duration;
 

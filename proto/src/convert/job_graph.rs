@@ -1,6 +1,6 @@
 //! The job graph on the wire.
 //!
-//! Whether a graph makes sense is checked where it is submitted ([`JobGraph::validate`]); here only its form is.
+//! Decoding only checks the message's form. [`JobGraph::validate`] checks the graph's semantics at submission.
 
 use tidemill_model::id::JobVertexId;
 use tidemill_model::job_graph::{

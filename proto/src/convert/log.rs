@@ -1,4 +1,4 @@
-//! Logs on the wire: which there are, and places in them.
+//! Wire conversions for job log listings and positions.
 
 use tidemill_model::id::AttemptNumber;
 use tidemill_model::log::{JobLog, LogPlace, LogStream};

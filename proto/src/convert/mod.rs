@@ -1,7 +1,7 @@
-//! The conversions between wire messages and the model: total outwards, validated inwards.
+//! Conversions between wire messages and model types.
 //!
-//! `From<model::X> for pb::X` never fails; `TryFrom<pb::X> for model::X` names the field that does not fit, so
-//! that no message of a peer reaches an engine half understood.
+//! `From<model::X> for pb::X` never fails. `TryFrom<pb::X> for model::X` validates the message and names the invalid
+//! field, so engines never receive malformed input.
 
 mod checkpoint;
 mod error;
@@ -24,12 +24,10 @@ pub use id::{
 pub use status::{error_detail, status};
 pub use task_manager::{command_to_pb, hello_from_pb, hello_to_pb, welcome_to_pb};
 
-/// The value of a field that every sender sets.
 fn required<T>(value: Option<T>, field: &'static str) -> Result<T, Error> {
     value.ok_or(Error::Missing { field })
 }
 
-/// Converts a list, element by element.
 fn list<From, To>(values: Vec<From>) -> Result<Vec<To>, Error>
 where
     To: TryFrom<From, Error = Error>,
@@ -37,7 +35,7 @@ where
     values.into_iter().map(To::try_from).collect()
 }
 
-/// A duration in whole milliseconds, as the wire carries it.
+/// Converts a duration to whole milliseconds, saturating at `u64::MAX`.
 fn millis(duration: std::time::Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

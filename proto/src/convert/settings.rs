@@ -135,7 +135,7 @@ impl TryFrom<pb::CheckpointSettings> for CheckpointSettings {
                 return Err(Error::UnknownEnum { field: "CheckpointSettings.externalized", value });
             }
         };
-        // Zero would mean a checkpoint without end, none at a time, or none that is kept.
+        // Zero is not a usable value for any of these settings.
         for (field, value) in [
             ("CheckpointSettings.interval_ms", settings.interval_ms),
             ("CheckpointSettings.timeout_ms", settings.timeout_ms),

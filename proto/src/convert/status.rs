@@ -1,4 +1,4 @@
-//! Refusals on the wire: an `ErrorDetail` inside a gRPC status, so that a caller knows who must react.
+//! Errors on the wire: a gRPC status with an `ErrorDetail` that tells the caller how to react.
 
 use bytes::Bytes;
 use prost::Message;
@@ -6,14 +6,14 @@ use tonic::{Code, Status};
 
 use crate::pb::{ErrorDetail, ErrorKind};
 
-/// The most bytes of a message. It travels in a header, up to three times as long, and clients take 16 KiB of headers: with
-/// more the whole answer is lost. What other servers say may be a page.
+/// Maximum length of a status message, which may quote another server's whole error page. Header encoding can triple
+/// the length. Clients accept 16 KiB of headers and lose the whole response beyond that.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
-/// How a message ends that was longer.
+/// Suffix of a truncated message.
 const CUT: &str = " ... (cut)";
 
-/// A refusal of this kind; `leader` is the `host:port` to ask instead, where it is known.
+/// Builds an error status. `leader` is the `host:port` to retry at, if known.
 #[must_use]
 pub fn status(kind: ErrorKind, message: impl Into<String>, leader: Option<String>) -> Status {
     let mut message = message.into();
@@ -26,7 +26,7 @@ pub fn status(kind: ErrorKind, message: impl Into<String>, leader: Option<String
     Status::with_details(code(kind), message, Bytes::from(detail.encode_to_vec()))
 }
 
-/// What a refusal says about who must react; none when it does not come from a coordinator's service.
+/// Decodes the detail of a status. Returns `None` if the status did not come from a coordinator's service.
 #[must_use]
 pub fn error_detail(status: &Status) -> Option<ErrorDetail> {
     if status.details().is_empty() {

@@ -1,4 +1,4 @@
-//! Round trips of attempts and schedules, and the malformed ones.
+//! Tests of round trips and malformed messages for attempts and schedules.
 
 use tidemill_model::checkpoint::{RestoreFrom, StateHandle, SubtaskState};
 use tidemill_model::id::{BlobId, CheckpointId, JobId, TaskManagerId};
