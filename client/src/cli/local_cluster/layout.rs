@@ -86,7 +86,7 @@ impl Layout {
         task_managers: u32,
         slots: u32,
     ) -> Result<(Self, Vec<PortReservation>), Error> {
-        if coordinators == 0 || coordinators + task_managers > PROCESSES_MAX {
+        if coordinators == 0 || coordinators.saturating_add(task_managers) > PROCESSES_MAX {
             return Err(Error::Size { coordinators, task_managers, limit: PROCESSES_MAX });
         }
         let count = usize::try_from(3 * coordinators + 2 * task_managers).expect("u32 fits usize");
@@ -307,5 +307,6 @@ mod tests {
     fn a_cluster_without_a_coordinator_is_refused() {
         assert!(Layout::choose(0, 1, 1).is_err());
         assert!(Layout::choose(1, 1000, 1).is_err());
+        assert!(Layout::choose(1, u32::MAX, 1).is_err());
     }
 }
