@@ -103,6 +103,8 @@ fn every_failure_kind_round_trips() {
         FailureKind::ConnectionLost,
         FailureKind::Io,
         FailureKind::Checkpoint,
+        FailureKind::Drained,
+        FailureKind::Restore,
     ];
     for kind in kinds {
         let bare = Failure { kind, vertex: None, operator: None, message: String::new() };
