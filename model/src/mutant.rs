@@ -1,8 +1,8 @@
 //! Known bugs that tests can enable, to show that simulation and chaos runs detect them.
 //!
 //! Mutants require the feature `mutants`, which normal builds omit. Without it, [`active`] is always false and the
-//! compiler removes the guarded code. A simulation selects a mutant per thread ([`with`]). A binary selects a mutant
-//! per process ([`activate`], from the environment variable [`VARIABLE`]).
+//! compiler removes the guarded code. A simulation selects a mutant per thread (`with`). A binary selects a mutant
+//! per process (`activate`, from the environment variable [`VARIABLE`]).
 
 use std::fmt;
 use std::str::FromStr;

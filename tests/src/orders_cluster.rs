@@ -1,4 +1,4 @@
-//! The job of [`orders`](crate::orders) on a cluster of real processes.
+//! The job of [`orders`] on a cluster of real processes.
 
 use std::path::{Path, PathBuf};
 

@@ -19,7 +19,7 @@ pub fn write<'a, T: Serialize + 'a>(mut to: impl Write, items: impl IntoIterator
     to.flush().context("write lines of JSON")
 }
 
-/// Reads the output of [`write`]. Ignores an unterminated last line, which a killed writer may leave.
+/// Reads the output of [`write()`]. Ignores an unterminated last line, which a killed writer may leave.
 ///
 /// # Errors
 ///
