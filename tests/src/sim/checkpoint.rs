@@ -112,7 +112,8 @@ impl World {
     fn snapshot(&mut self, task: &mut Task, checkpoint: CheckpointId, snapshot: Snapshot) -> SubtaskState {
         let attempt = task.attempt;
         // Small state is stored inline.
-        let path = self.random.chance(600).then(|| format!("{checkpoint}/{}/{}", attempt.attempt, attempt.vertex));
+        let is_file = self.plan.forces_late_writes() || self.random.chance(600);
+        let path = is_file.then(|| format!("{checkpoint}/{}/{}", attempt.attempt, attempt.vertex));
         let state = self.storage.store(attempt.job, path, snapshot, task.base.clone());
         if let Some(own) = state.0.first() {
             task.written.push((checkpoint, own.clone()));

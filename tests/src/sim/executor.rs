@@ -90,7 +90,7 @@ impl World {
     }
 
     pub(crate) fn tell_executor(&mut self, place: usize, executor: ExecutorId, command: ExecutorCommand) {
-        let delay = self.random.between(1, 30) * MILLISECOND;
+        let delay = if self.plan.forces_late_writes() { 1 } else { self.random.between(1, 30) * MILLISECOND };
         let Some(process) = self.executor(place, executor) else { return };
         process.commands.push_back(command);
         if process.commands.len() == 1 {

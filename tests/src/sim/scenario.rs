@@ -62,6 +62,12 @@ impl fmt::Display for Scenario {
 }
 
 impl Plan {
+    /// Tells whether a resumed executor must write a file before it is killed. Executors then obey at once, and no
+    /// snapshot is inline.
+    pub(crate) fn forces_late_writes(&self) -> bool {
+        self.scenario == Some(Scenario::JobEndedMeanwhile)
+    }
+
     /// Builds a fixed cluster with one or two checkpointing jobs. Only the timing remains random.
     pub(crate) fn of_scenario(scenario: Scenario) -> Self {
         let (coordinators, profile) = match scenario {
