@@ -157,3 +157,16 @@ fn event_time_goes_on_within_one_file_and_from_file_to_file_where_they_are_said_
     assert_eq!(behind(true, "")[1..6_000], vec![1_001; 5_999]);
     assert!(behind(false, "")[..6_000].iter().all(|behind| *behind == i64::MAX), "the second file waits");
 }
+
+#[test]
+fn a_fast_stream_gets_early_watermarks_unless_the_strategy_sets_an_interval() {
+    let default = WatermarkStrategy::monotonous(|time: &i64| *time);
+    let by_clock = default.clone().with_interval(Duration::from_millis(200));
+    for (strategy, expected) in [(default, vec![7_998]), (by_clock, vec![])] {
+        let mut job = tidemill::testing::TestJob::with_arguments(["-p", "1"]).unwrap();
+        let (input, times) = job.input::<i64>();
+        let output = job.output(times.assign_timestamps_and_watermarks(strategy));
+        (0..8_001).for_each(|time| job.push(&input, time, None).unwrap());
+        assert_eq!(output.watermarks(), expected);
+    }
+}

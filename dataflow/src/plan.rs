@@ -93,6 +93,10 @@ impl Plan {
         self.graph.vertex(vertex).map_or(1, |vertex| vertex.parallelism)
     }
 
+    pub(crate) fn highest_parallelism(&self) -> u32 {
+        self.graph.vertices.iter().map(|vertex| vertex.parallelism).max().unwrap_or(1)
+    }
+
     /// Returns a vertex's number of key groups.
     pub(crate) fn max_parallelism(&self, vertex: JobVertexId) -> u32 {
         self.graph.vertex(vertex).map_or(1, |vertex| vertex.max_parallelism)

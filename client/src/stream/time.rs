@@ -14,9 +14,11 @@ use super::{DataStream, types};
 /// A strategy for assigning event times and generating watermarks.
 ///
 /// Times are milliseconds since the epoch. A watermark declares that no more records at or before its time will arrive.
-/// Records that violate this are late. By default, a watermark is emitted every 200 ms while records arrive. A custom
-/// generator may emit a watermark with any record. The end of input emits the latest record's watermark, then the
-/// maximum watermark. Batch mode emits only these two, so no record is late.
+/// Records that violate this are late. By default, a watermark is emitted every 200 ms while records arrive, and
+/// [earlier](Self::with_interval) in a fast stream.
+///
+/// A custom generator may emit a watermark with any record. The end of input emits the latest record's watermark,
+/// then the maximum watermark. Batch mode emits only these two, so no record is late.
 ///
 /// If the source reads splits sequentially, as file sources do, each split has its own watermarks. This requires that
 /// no operator in between changes the parallelism or starts a new chain. Event time does not advance while splits are
@@ -132,9 +134,11 @@ impl<F, G> WatermarkStrategy<F, G> {
     /// Sets the processing-time interval between watermarks, in whole milliseconds. The default is 200 ms and the
     /// minimum is 1 ms.
     ///
-    /// Windows and joins retain all records that arrive between two watermarks. With a short interval, a job replaying
-    /// millions of records per second needs less memory and runs faster. Records beyond the strategy's out-of-orderness
-    /// bound are then more likely to be late.
+    /// Without this call, the built-in strategies also send early watermarks in fast streams: every 8,000 records at
+    /// parallelism 2, until a record exceeds the out-of-orderness bound. With this call, only the interval counts.
+    ///
+    /// Windows and joins retain all records that arrive between two watermarks, so a short interval saves memory and
+    /// time. Records beyond the bound are then more likely to be late.
     ///
     /// ```
     /// use std::time::Duration;
@@ -154,7 +158,7 @@ impl<F, G> WatermarkStrategy<F, G> {
     /// ```
     #[must_use]
     pub fn with_interval(self, interval: Duration) -> Self {
-        Self { clock: WatermarkClock { interval, ..self.clock }, ..self }
+        Self { clock: WatermarkClock { interval, allows_early: false, ..self.clock }, ..self }
     }
 
     /// Declares that the source's splits are in time order, like daily logs named by date. Event time then advances

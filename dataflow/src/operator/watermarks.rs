@@ -48,10 +48,14 @@ where
     fn fuse<N: Push<P::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let context = setup.context();
         let state = context.operator_uid(self.operator).state(LATEST_TIME);
+        let mut generator = self.generator.clone();
+        if let Some(records) = self.clock.early_after(context.plan().highest_parallelism()) {
+            generator.allow_early(records);
+        }
         let mut operator = AssignTimestampsOperator {
             assigner: self.assigner.clone(),
-            first_generator: self.generator.clone(),
-            generator: self.generator.clone(),
+            first_generator: generator.clone(),
+            generator,
             clock: self.clock,
             awaits_splits: self.awaits_splits,
             splits_wait: false,

@@ -53,7 +53,7 @@ impl Bench {
                     let run = match form {
                         Form::Cluster | Form::Single if repetition > 0 => continue,
                         Form::Cluster => self.on_a_cluster(workload).await?,
-                        Form::Loop | Form::Timely | Form::Single | Form::Embedded | Form::FrequentWatermarks => {
+                        Form::Loop | Form::Timely | Form::Single | Form::Embedded | Form::PeriodicWatermarks => {
                             self.alone(workload, form)?
                         }
                     };

@@ -12,8 +12,8 @@ pub(super) enum Form {
     Timely,
     Single,
     Embedded,
-    /// Embedded, with watermarks about as frequent as the epochs of the loop and of timely.
-    FrequentWatermarks,
+    /// Embedded, with watermarks at the default interval only.
+    PeriodicWatermarks,
     Cluster,
 }
 
@@ -23,7 +23,7 @@ impl Form {
             Self::Loop => "loop",
             Self::Timely => "timely",
             Self::Single | Self::Embedded => "embedded",
-            Self::FrequentWatermarks => "embedded with watermarks every 2 ms",
+            Self::PeriodicWatermarks => "embedded without early watermarks",
             Self::Cluster => "cluster",
         }
     }
@@ -40,7 +40,7 @@ pub(super) struct Workload<'a> {
 
 impl<'a> Workload<'a> {
     pub(super) fn named(name: &'a str, small: bool) -> Result<Self> {
-        use Form::{Cluster, Embedded, FrequentWatermarks, Loop, Single, Timely};
+        use Form::{Cluster, Embedded, Loop, PeriodicWatermarks, Single, Timely};
         let forms: &[Form] = match name {
             _ if !WORKLOADS.split(',').any(|known| known == name) => bail!("workload {name:?} is none of {WORKLOADS}"),
             "w1" => &[Single, Embedded, Cluster],
@@ -48,7 +48,7 @@ impl<'a> Workload<'a> {
             "w5" => &[Loop, Embedded, Single, Cluster],
             "w6" => &[Embedded, Cluster],
             _ if name.starts_with('q') => &[Loop, Embedded],
-            _ => &[Loop, Timely, Embedded, FrequentWatermarks, Single, Cluster],
+            _ => &[Loop, Timely, Embedded, PeriodicWatermarks, Single, Cluster],
         };
         let events = match name {
             "w2" if small => 20_000_000,
@@ -73,7 +73,7 @@ impl<'a> Workload<'a> {
             Form::Loop | Form::Timely => &[],
             Form::Single => &["-p", "1"],
             Form::Embedded | Form::Cluster => &["-p", "2"],
-            Form::FrequentWatermarks => &["-p", "2", "--watermark-ms", "2"],
+            Form::PeriodicWatermarks => &["-p", "2", "--watermark-ms", "200"],
         });
         match (self.name.starts_with('q'), form) {
             (true, Form::Loop) => ("nexmark", vec!["loop", self.name]),

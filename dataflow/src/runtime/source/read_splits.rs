@@ -170,7 +170,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         self.open.push_back(OpenSplit {
             number: self.opened,
             reader,
-            times: self.times.begin(),
+            times: self.times.begin(self.context.plan().highest_parallelism()),
             resume_at: None,
             seen: false,
             last_record: self.context.processing_time(),

@@ -12,8 +12,8 @@ pub trait Times<T>: Clone + Send + Sync + 'static {
     /// Whether timestamps are assigned. If not, the source sends no watermarks.
     const ASSIGNS: bool;
 
-    /// Creates the state for a new split.
-    fn begin(&self) -> Self::Split;
+    /// Creates the state for a new split, given the job's highest parallelism.
+    fn begin(&self, parallelism: u32) -> Self::Split;
 
     /// Returns the watermark interval and idle time-out.
     fn clock(&self) -> WatermarkClock;
@@ -37,7 +37,7 @@ impl<T> Times<T> for NoTimes {
 
     const ASSIGNS: bool = false;
 
-    fn begin(&self) -> Self {
+    fn begin(&self, _parallelism: u32) -> Self {
         Self
     }
 
@@ -81,8 +81,12 @@ where
 
     const ASSIGNS: bool = true;
 
-    fn begin(&self) -> Self {
-        self.clone()
+    fn begin(&self, parallelism: u32) -> Self {
+        let mut split = self.clone();
+        if let Some(records) = self.clock.early_after(parallelism) {
+            split.generator.allow_early(records);
+        }
+        split
     }
 
     fn clock(&self) -> WatermarkClock {
@@ -99,5 +103,23 @@ impl<T, F: FnMut(&T) -> Timestamp, G: WatermarkGenerator<T>> SplitTimes<T> for W
 
     fn on_interval(&mut self) -> Option<Timestamp> {
         self.generator.on_interval()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::function::BoundedOutOfOrderness;
+
+    #[test]
+    fn a_split_gets_fewer_early_watermarks_in_a_wider_job() {
+        let generator = BoundedOutOfOrderness::new(Duration::ZERO);
+        let times = WithTimes::new(|time: &Timestamp| *time, generator, WatermarkClock::default());
+        for (parallelism, expected) in [(1, 8), (2, 8), (4, 2), (u32::MAX, 0)] {
+            let mut split = times.begin(parallelism);
+            assert_eq!((0..64_000).filter_map(|time| split.on_record(&time, time).1).count(), expected);
+        }
     }
 }
