@@ -105,6 +105,13 @@ impl Alignment {
         !channel.ended && !waits
     }
 
+    /// Whether the gate's watermark waits for this channel, while another channel has got further.
+    #[must_use]
+    pub fn lags(&self, channel: usize) -> bool {
+        let watermark = self.channels[channel].watermark;
+        watermark.is_some() && watermark <= self.watermark && watermark < self.latest
+    }
+
     /// Whether every channel has ended.
     #[must_use]
     pub fn ended(&self) -> bool {

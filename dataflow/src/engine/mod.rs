@@ -13,6 +13,7 @@ pub(crate) mod interval_join;
 pub mod pace;
 pub mod pending;
 pub mod pieces;
+pub(crate) mod read_order;
 pub mod share;
 pub mod snapshot;
 pub mod split;

@@ -23,6 +23,17 @@ fn the_least_watermark_counts_and_only_grows() {
 }
 
 #[test]
+fn a_channel_lags_while_it_holds_the_watermark_behind_another_channel() {
+    let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
+    for (channel, time, lagging) in [(0, 5, None), (1, 3, Some(1)), (1, 5, None), (1, 9, Some(0)), (0, 9, None)] {
+        alignment.step(channel, Watermark(time));
+        assert_eq!((0..2).find(|channel| alignment.lags(*channel)), lagging);
+    }
+    alignment.step(0, Watermark(END_OF_TIME));
+    assert!(!alignment.lags(1), "a stream of rules without event time retains its turns");
+}
+
+#[test]
 fn a_channel_waits_behind_its_barrier_until_all_have_it() {
     let mut alignment = Alignment::new(3, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Barrier(1)), vec![]);

@@ -1,4 +1,4 @@
-//! A sub-task's input gate: reads its channels round robin and merges their control signals.
+//! A sub-task's input gate: reads its channels in turn and merges their control signals.
 //!
 //! During an unaligned checkpoint (`engine/alignment.rs`), the gate reads ahead on channels whose barrier is missing.
 //! It copies those elements into the snapshot and queues them for processing. Barriers therefore arrive quickly even at
@@ -20,6 +20,7 @@ pub(crate) use self::intake::{ChainIntake, Intake};
 use self::overtaking::Overtaking;
 use crate::engine::alignment::{Alignment, Arrival};
 use crate::engine::pieces::Pieces;
+use crate::engine::read_order::ReadOrder;
 use crate::push::Stopped;
 use crate::record::Control;
 use crate::runtime::any_batch::{AnyBatch, StreamElement};
@@ -43,8 +44,7 @@ pub struct InputGate {
     /// Splits batches so that a slow task can take an unaligned snapshot mid-batch. `None` without unaligned
     /// checkpoints.
     pieces: Option<Pieces>,
-    /// Channel to poll first, rotated so that no channel starves.
-    next: usize,
+    order: ReadOrder,
     context: TaskContext,
 }
 
@@ -66,30 +66,25 @@ impl InputGate {
         let mut alignment = Alignment::new(channels.len(), context.checkpointing_mode());
         alignment.reach_time(setup.restored_watermark(&context.first_uid().state(LATEST_TIME))?);
         let pieces = context.takes_unaligned_checkpoints().then(Pieces::default);
-        Ok(Self { channels, record_type, alignment, overtaking: None, pieces, next: 0, context })
+        Ok(Self { channels, record_type, alignment, overtaking: None, pieces, order: ReadOrder::default(), context })
     }
 
     /// Takes an available element without blocking.
     fn try_take(&mut self, turn: Turn) -> Option<(usize, Taken)> {
-        let count = self.channels.len();
-        for offset in 0..count {
-            let index = (self.next + offset) % count;
-            if !self.alignment.readable(index) {
-                continue;
+        let Self { channels, alignment, order, .. } = self;
+        let count = channels.len();
+        let take = |index: usize| {
+            if !alignment.readable(index) {
+                return None;
             }
-            let channel = &mut self.channels[index];
-            let taken = match channel.pop_waiting() {
+            match channels[index].pop_waiting() {
                 Some(element) => Some(Ok(element)),
                 // In-flight elements must pass through the waiting queue.
-                None if self.alignment.is_in_flight(index) => None,
-                None => channel.try_take(turn),
-            };
-            if let Some(taken) = taken {
-                self.next = (index + 1) % count;
-                return Some((index, taken));
+                None if alignment.is_in_flight(index) => None,
+                None => channels[index].try_take(turn),
             }
-        }
-        None
+        };
+        order.take(count, |index| alignment.lags(index), take)
     }
 
     /// Blocks for an element while handling mail. Call only after `try_take` found nothing. Returns `None` if an
