@@ -34,32 +34,47 @@ pub enum UnkeyedPartitioning {
 /// Partitions records by key group.
 pub(crate) struct HashPartitioner<T, S> {
     consumers: Consumers<T>,
-    /// The consumer of each key group.
-    routes: Vec<u32>,
-    max_parallelism: u32,
+    routes: KeyRoutes,
     selector: S,
     operator: Rc<str>,
 }
 
-/// Computes the consumer of each key group.
-fn routes(consumers: usize, max_parallelism: u32) -> Vec<u32> {
-    let consumers = u32::try_from(consumers).expect("at most MAX_PARALLELISM_LIMIT sub-tasks");
-    (0..max_parallelism).map(|group| KeyGroup(group).subtask(consumers, max_parallelism).0).collect()
+/// Finds the consumer that owns a hash's key group.
+struct KeyRoutes {
+    /// The number of equal ranges into which hashes are divided.
+    ranges: u32,
+    /// The consumer of each range. Empty if all consumers own equally many key groups: each then has one range.
+    owners: Vec<u32>,
+}
+
+impl KeyRoutes {
+    fn new(consumers: usize, max_parallelism: u32) -> Self {
+        let consumers = u32::try_from(consumers).expect("at most MAX_PARALLELISM_LIMIT sub-tasks");
+        if max_parallelism.is_multiple_of(consumers) {
+            return Self { ranges: consumers, owners: Vec::new() };
+        }
+        let owners = (0..max_parallelism).map(|group| KeyGroup(group).subtask(consumers, max_parallelism).0).collect();
+        Self { ranges: max_parallelism, owners }
+    }
+
+    #[inline(always)]
+    fn consumer(&self, hash: KeyHash) -> u32 {
+        let KeyGroup(range) = KeyGroup::of(hash, self.ranges);
+        self.owners.get(range as usize).copied().unwrap_or(range)
+    }
 }
 
 impl<T: Data, S: KeySelector<T>> HashPartitioner<T, S> {
     /// Creates the partitioner. A panic in the selector is attributed to `operator`.
     pub(crate) fn new(selector: S, operator: Rc<str>, setup: &TaskSetup) -> Result<Self, Failure> {
         let (consumers, max_parallelism) = Consumers::of_only_edge(setup)?;
-        Ok(Self { routes: routes(consumers.count(), max_parallelism), max_parallelism, consumers, selector, operator })
+        Ok(Self { routes: KeyRoutes::new(consumers.count(), max_parallelism), consumers, selector, operator })
     }
 
     /// Sends a record with a precomputed key hash.
     #[inline(always)]
     pub(crate) fn push_hashed(&mut self, hash: KeyHash, record: T, time: Timestamp) -> Result<(), Stopped> {
-        let group = KeyGroup::of(hash, self.max_parallelism);
-        let consumer = self.routes[group.0 as usize];
-        self.consumers.push(consumer as usize, record, time)
+        self.consumers.push(self.routes.consumer(hash) as usize, record, time)
     }
 }
 
@@ -246,5 +261,21 @@ impl<T: Data> Push<T> for PortPartitioner<T> {
 
     fn flush(&mut self) -> Result<(), Stopped> {
         self.edges.iter_mut().try_for_each(|(consumers, _)| consumers.flush())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_and_last_hash_of_each_key_group_reach_its_owner() {
+        for (consumers, groups) in (1..=12).flat_map(|consumers| [12, 128, 720].map(|groups| (consumers, groups))) {
+            let routes = KeyRoutes::new(consumers as usize, groups);
+            let firsts = (0..groups).map(|group| KeyGroup(group).first_hash(groups));
+            for hash in firsts.flat_map(|first| [first, KeyHash(first.0.wrapping_sub(1))]) {
+                assert_eq!(routes.consumer(hash), KeyGroup::of(hash, groups).subtask(consumers, groups).0);
+            }
+        }
     }
 }
