@@ -65,13 +65,14 @@ fn pool() -> MutexGuard<'static, Pool> {
 struct Pool {
     /// Slabs with a live block, by block size and address.
     slabs: BTreeMap<(usize, usize), Slab>,
-    /// The slab that was emptied last. Without it, a scratch table would map and unmap a slab each time.
-    spare: Option<Slab>,
+    /// Emptied slabs, oldest first. A new pane reuses the slabs of a fired pane, so the kernel need not clear new pages.
+    /// Invariant: there is at most one more spare than there are live slabs.
+    spares: Vec<Slab>,
 }
 
 impl Pool {
     const fn new() -> Self {
-        Self { slabs: BTreeMap::new(), spare: None }
+        Self { slabs: BTreeMap::new(), spares: Vec::new() }
     }
 
     fn take(&mut self, bytes: usize) -> Option<NonNull<u8>> {
@@ -79,21 +80,32 @@ impl Pool {
         if let Some(block) = of_size.find_map(|(_, slab)| slab.free.pop()) {
             return Some(block);
         }
-        let mut slab = self.spare.take_if(|spare| spare.block_bytes == bytes).or_else(|| Slab::map(bytes))?;
+        let spare = self.spares.iter().rposition(|spare| spare.block_bytes == bytes);
+        let mut slab = match spare {
+            Some(index) => self.spares.remove(index),
+            None => {
+                // Spares of other sizes make way, so that they do not raise the peak of memory.
+                self.spares.drain(..self.spares.len().min(bytes.div_ceil(SLAB_BYTES)));
+                Slab::map(bytes)?
+            }
+        };
         let block = slab.free.pop();
         self.slabs.insert((bytes, slab.start.addr()), slab);
         block
     }
 
-    /// Returns a slab that is no longer needed.
-    fn release(&mut self, block: NonNull<u8>, bytes: usize) -> Option<Slab> {
-        let (&key, slab) = self.slabs.range_mut((bytes, 0)..=(bytes, block.addr().get())).next_back()?;
+    /// Returns the slabs that are no longer needed.
+    fn release(&mut self, block: NonNull<u8>, bytes: usize) -> Vec<Slab> {
+        let mut before = self.slabs.range_mut((bytes, 0)..=(bytes, block.addr().get()));
+        let Some((&key, slab)) = before.next_back() else { return Vec::new() };
         slab.free.push(block);
         if slab.free.len() < block_count(bytes) {
-            return None;
+            return Vec::new();
         }
-        let empty = self.slabs.remove(&key)?;
-        if bytes < SLAB_BYTES { self.spare.replace(empty) } else { Some(empty) }
+        let mut empty = self.slabs.remove(&key);
+        self.spares.extend(empty.take_if(|_| bytes < SLAB_BYTES));
+        let excess = self.spares.len().saturating_sub(self.slabs.len() + 1);
+        self.spares.drain(..excess).chain(empty).collect()
     }
 }
 
@@ -166,8 +178,20 @@ mod tests {
         let mut pool = Pool::new();
         let blocks: Vec<_> = (0..24).map(|_| pool.take(bytes).unwrap()).collect();
         assert_eq!(pool.slabs.keys().map(|(_, start)| start % HUGE_PAGE_BYTES).collect::<Vec<_>>(), [0; 3]);
-        assert_eq!(blocks.iter().filter_map(|block| pool.release(*block, bytes)).count(), 2);
+        assert_eq!(blocks.iter().flat_map(|block| pool.release(*block, bytes)).count(), 2);
         assert!(pool.slabs.is_empty());
         assert_eq!(pool.take(bytes), blocks.last().copied());
+    }
+
+    #[test]
+    fn emptied_slabs_are_reused_or_make_way_for_other_sizes() {
+        let bytes = SLAB_BYTES / 2;
+        let mut pool = Pool::new();
+        let blocks: Vec<_> = (0..12).map(|_| pool.take(bytes).unwrap()).collect();
+        assert_eq!(blocks[..6].iter().flat_map(|block| pool.release(*block, bytes)).count(), 0);
+        assert!((0..4).all(|_| blocks[..6].contains(&pool.take(bytes).unwrap())));
+        assert_eq!(pool.spares.len(), 1);
+        pool.take(bytes / 2).unwrap();
+        assert!(pool.spares.is_empty());
     }
 }
