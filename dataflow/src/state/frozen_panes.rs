@@ -67,6 +67,14 @@ impl<K: Key, A: Data> FrozenState for FrozenPanes<K, A> {
     }
 
     fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error> {
+        if let [(start, pane)] = &self.panes[..]
+            && !self.has_few(pane)
+        {
+            // A tumbling window mostly has a single pane, whose keys need no regrouping.
+            let windows = |held: &A| KeyWindows::of_panes(&self.layout, vec![(*start, held.clone())], self.passed);
+            let entries = pane.group(index).1.iter().map(|(_, key, held)| (key, windows(held)));
+            return encode_converted(entries, form, section);
+        }
         let group = self.first + u32::try_from(index).unwrap_or(u32::MAX);
         let slots = self.panes.iter().filter(|(_, table)| !self.has_few(table));
         let slots = slots.map(|(_, table)| table.group(index).1.slot_count()).max().unwrap_or(1);

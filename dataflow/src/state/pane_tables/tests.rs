@@ -109,6 +109,17 @@ fn windows_have_what_all_their_panes_hold_with_few_keys_and_many_and_while_a_sna
 }
 
 #[test]
+fn a_single_large_pane_is_stored_in_the_general_form() {
+    let keys = 0..2 * PaneTables::<u64, u64>::SMALL_KEYS as u64;
+    let mut tables = tables(10, 10, 0);
+    keys.clone().for_each(|key| add(&mut tables, 13, key, key + 1));
+    tables.split_large();
+    let frozen = tables.freeze(5);
+    add(&mut tables, 13, 0, 100);
+    assert!(stored(&*frozen, &tables.layout, 5).into_iter().eq(keys.map(|key| (key, vec![(10, key + 1)]))));
+}
+
+#[test]
 fn a_key_group_has_another_version_whenever_it_has_changed() {
     for keys in [1, 2 * PaneTables::<u64, u64>::SMALL_KEYS as u64] {
         let mut tables = tables(10, 2, 0);
