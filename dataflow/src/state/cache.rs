@@ -174,7 +174,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         self.make_room(groups);
         self.missing.extend(hashes.map(kept));
         self.missing.iter().for_each(|&hash| self.resident.prefetch_index(hash));
-        self.missing.iter().for_each(|&hash| self.resident.prefetch_slot(self.resident.guess(hash)));
+        self.missing.iter().for_each(|&hash| self.resident.prefetch_guess(self.resident.guess(hash)));
         self.missing.retain(|&hash| match self.resident.find(hash, |()| true) {
             Some(slot) => {
                 self.resident.entry(slot).1.set_used();

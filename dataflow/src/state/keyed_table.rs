@@ -107,7 +107,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
     #[inline(always)]
     pub(crate) fn prefetch(&self, hash: KeyHash) {
         let table = self.groups.table(hash);
-        table.prefetch_slot(table.guess(hash));
+        table.prefetch_guess(table.guess(hash));
     }
 
     /// Loads these keys from disk if necessary, and prefetches their slots.

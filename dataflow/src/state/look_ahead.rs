@@ -1,22 +1,20 @@
-//! Prefetching for a batch of lookups, which overlaps cache misses with the processing of earlier keys.
+//! Prefetching for a batch of lookups, one block of keys at a time.
 //!
-//! A key's bucket is prefetched two prefetch distances before its use. One distance before, the bucket is read and its
-//! slot is prefetched. That slot is retained as a guess, which saves the lookup a second search.
+//! A first loop prefetches the block's buckets. A second loop reads them and prefetches the slots. Short loops keep many
+//! cache misses in flight. Each slot is retained as a guess, which saves the lookup a second search.
 
 use tidemill_model::key::KeyHash;
 
-use super::prefetch::PREFETCH_DISTANCE;
-use super::table::Table;
+use super::prefetch::PREFETCH_BLOCK;
+use super::table::{NO_GUESS, Table};
 
-const GUESSES: usize = 2 * PREFETCH_DISTANCE;
-
-/// A ring with the guessed slots of the keys that come next.
+/// The guessed slots of the current block.
 #[derive(Debug)]
-pub(super) struct LookAhead(Box<[u32; GUESSES]>);
+pub(super) struct LookAhead(Box<[u32; PREFETCH_BLOCK]>);
 
 impl LookAhead {
     pub(super) fn new() -> Self {
-        Self(Box::new([0; GUESSES]))
+        Self(Box::new([NO_GUESS; PREFETCH_BLOCK]))
     }
 
     /// Returns a guess for the slot of `hashes[index]`. Indexes must count up from 0. `table` finds the table of an index
@@ -28,45 +26,53 @@ impl LookAhead {
         index: usize,
         table: impl Fn(usize, KeyHash) -> Option<&'a Table<K, V>>,
     ) -> u32 {
-        if index == 0 {
-            self.start(hashes, &table);
+        if index.is_multiple_of(PREFETCH_BLOCK) {
+            self.start_block(&hashes[index..], index, table);
         }
-        if let Some(&hash) = hashes.get(index + GUESSES)
-            && let Some(table) = table(index + GUESSES, hash)
-        {
-            table.prefetch_index(hash);
-        }
-        let later = index + PREFETCH_DISTANCE;
-        if let Some(&hash) = hashes.get(later)
-            && let Some(table) = table(later, hash)
-        {
-            self.note(later, table, hash);
-        }
-        self.peek(index)
+        self.0[index % PREFETCH_BLOCK]
     }
 
-    /// Returns the guess for an index at most one distance ahead.
-    #[inline(always)]
-    pub(super) fn peek(&self, index: usize) -> u32 {
-        self.0[index % GUESSES]
+    pub(super) fn guesses(&self) -> &[u32; PREFETCH_BLOCK] {
+        &self.0
     }
 
     #[inline(never)]
-    fn start<'a, K: 'a, V: 'a>(
+    fn start_block<'a, K: 'a, V: 'a>(
         &mut self,
         hashes: &[KeyHash],
-        table: &impl Fn(usize, KeyHash) -> Option<&'a Table<K, V>>,
+        first: usize,
+        table: impl Fn(usize, KeyHash) -> Option<&'a Table<K, V>>,
     ) {
-        let first =
-            |count: usize| (0..count).zip(hashes).filter_map(|(index, &hash)| Some((index, table(index, hash)?, hash)));
-        first(GUESSES).for_each(|(_, table, hash)| table.prefetch_index(hash));
-        first(PREFETCH_DISTANCE).for_each(|(index, table, hash)| self.note(index, table, hash));
+        let mut tables = [None; PREFETCH_BLOCK];
+        for (offset, (&hash, found)) in hashes.iter().zip(&mut tables).enumerate() {
+            *found = table(first + offset, hash).inspect(|table| table.prefetch_index(hash));
+        }
+        for ((&hash, table), guess) in hashes.iter().zip(&tables).zip(self.0.iter_mut()) {
+            if let Some(table) = table {
+                *guess = table.guess(hash);
+                table.prefetch_guess(*guess);
+            }
+        }
     }
+}
 
-    #[inline(always)]
-    fn note<K, V>(&mut self, index: usize, table: &Table<K, V>, hash: KeyHash) {
-        let slot = table.guess(hash);
-        table.prefetch_slot(slot);
-        self.0[index % GUESSES] = slot;
+#[cfg(test)]
+mod tests {
+    use tidemill_model::key::Key;
+
+    use super::*;
+
+    #[test]
+    fn each_key_of_a_batch_gets_the_guess_of_its_own_table() {
+        let hashes: Vec<_> = (0..200u32).map(|key| key.key_hash()).collect();
+        let mut tables = [Table::new(), Table::new()];
+        hashes.iter().enumerate().for_each(|(index, hash)| tables[index % 3 % 2].put(*hash, index, ()));
+        let mut ahead = LookAhead::new();
+        for count in [1, PREFETCH_BLOCK, PREFETCH_BLOCK + 1, 200] {
+            for index in 0..count {
+                let guess = ahead.guess(&hashes[..count], index, |index, _| tables.get(index % 3));
+                assert!(tables.get(index % 3).is_none_or(|table| table.guess(hashes[index]) == guess));
+            }
+        }
     }
 }

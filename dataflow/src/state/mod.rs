@@ -36,7 +36,7 @@ pub(crate) use backend::StateBackend;
 pub(crate) use cache::{Cache, CacheMemory};
 pub(crate) use keyed_table::KeyedTable;
 pub(crate) use pane_tables::{PaneHost, PaneTables};
-pub(crate) use prefetch::{PREFETCH_DISTANCE, prefetch};
+pub(crate) use prefetch::{PREFETCH_BLOCK, PREFETCH_DISTANCE, prefetch};
 #[cfg(feature = "rocksdb")]
 pub(crate) use rocks::{RocksStore, StoreFolder};
 pub(crate) use session_tables::SessionTables;

@@ -16,8 +16,8 @@ use super::table::Table;
 use crate::engine::window::Panes;
 use crate::record::Data;
 
-/// At this ratio, about one lookup in ten finds another key's hint.
-const HINTS_PER_SLOT: usize = 4;
+/// At this ratio, about one lookup in twenty finds another key's hint.
+const HINTS_PER_SLOT: usize = 8;
 
 /// With at most this many panes, a snapshot splits panes of lists by key group.
 const SPLIT_FOR_SNAPSHOTS: usize = 32;
@@ -94,6 +94,15 @@ impl<K: Key, A: Data> PaneTables<K, A> {
             #[inline(always)]
             |index, hash| Some(self.panes.get(place(index))?.groups.table(hash)),
         )
+    }
+
+    /// Prefetches for a block of records of one pane. Returns the pane, and guesses for the records' slots.
+    #[inline(always)]
+    pub(crate) fn start_block(&mut self, place: usize, hashes: &[KeyHash]) -> (&mut Pane<K, A>, &[u32]) {
+        let pane = &mut self.panes[place];
+        let groups = &pane.groups;
+        self.ahead.guess(hashes, 0, move |_, hash| Some(groups.table(hash)));
+        (pane, self.ahead.guesses())
     }
 
     fn is_small(&self, pane: &Pane<K, A>) -> bool {
@@ -274,24 +283,32 @@ fn merged<K: Key, A: Data, H: PaneHost<K, A>>(
     let Some((first, panes)) = panes.split_first_mut() else { return Table::new() };
     let mut merged =
         if is_last(first.start) { first.groups.take(group).into_table() } else { first.groups.look(group).clone() };
-    let mut take = |hash: KeyHash, key: K, held: A| match merged.find(hash, |other| *other == key) {
+    for pane in panes {
+        if is_last(pane.start) {
+            for entry in pane.groups.take(group).into_table().into_entries() {
+                merge_entry(&mut merged, entry, host);
+            }
+        } else {
+            for (hash, key, held) in pane.groups.look(group).iter() {
+                merge_entry(&mut merged, (hash, key.clone(), held.clone()), host);
+            }
+        }
+    }
+    merged
+}
+
+#[inline(always)]
+fn merge_entry<K: Key, A>(
+    merged: &mut Table<K, A>,
+    (hash, key, held): (KeyHash, K, A),
+    host: &mut impl PaneHost<K, A>,
+) {
+    match merged.find(hash, |other| *other == key) {
         Some(slot) => host.merge(merged.entry(slot).1, held),
         None => {
             merged.add(hash, key, held);
         }
-    };
-    for pane in panes {
-        if is_last(pane.start) {
-            let taken: Result<(), Infallible> = pane.groups.take(group).try_each(|hash, key, held| {
-                take(hash, key, held);
-                Ok(())
-            });
-            let Ok(()) = taken;
-        } else {
-            pane.groups.look(group).iter().for_each(|(hash, key, held)| take(hash, key.clone(), held.clone()));
-        }
     }
-    merged
 }
 
 impl<K: Key, A: Data> Pane<K, A> {

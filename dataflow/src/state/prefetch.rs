@@ -3,6 +3,9 @@
 /// Number of keys between a prefetch and the use of its memory.
 pub(crate) const PREFETCH_DISTANCE: usize = 16;
 
+/// Number of keys of a batch that are prefetched together. Their memory fits in the L1 cache.
+pub(crate) const PREFETCH_BLOCK: usize = 64;
+
 /// Size of entries that fit in the L2 cache. Below this size, prefetching costs more than it saves.
 pub(super) const CACHED_BYTES: usize = 512 * 1024;
 

@@ -9,14 +9,11 @@ use super::frozen::{FrozenState, FrozenTable, encode_converted};
 use super::groups::Groups;
 use super::keyed_table::KeyedTable;
 use super::look_ahead::LookAhead;
-use super::prefetch::prefetch;
+use super::prefetch::{PREFETCH_BLOCK, prefetch};
 use super::table::Table;
 use crate::engine::snapshot::Form;
 use crate::engine::window::{KeyWindows, OpenSessions};
 use crate::record::{self, Data};
-
-/// Prefetch distance for the sessions of keys that have several.
-const SPILLED_DISTANCE: usize = 6;
 
 pub(crate) struct SessionTables<K, A> {
     groups: Groups<K, OpenSessions<A>>,
@@ -51,14 +48,21 @@ impl<K: Key, A: Data> SessionTables<K, A> {
             #[inline(always)]
             |_, hash| Some(self.groups.table(hash)),
         );
-        let slot = self.ahead.peek(index + SPILLED_DISTANCE);
-        if let Some(&hash) = hashes.get(index + SPILLED_DISTANCE)
-            && let Some([first, last]) = self.groups.table(hash).peek(slot).and_then(OpenSessions::spilled)
-        {
-            prefetch(first);
-            prefetch(last);
+        if index.is_multiple_of(PREFETCH_BLOCK) {
+            self.prefetch_spilled(&hashes[index..]);
         }
         (self.groups.table_mut(hashes[index]), guess)
+    }
+
+    /// Prefetches the sessions of the block's keys that have several.
+    #[inline(never)]
+    fn prefetch_spilled(&self, hashes: &[KeyHash]) {
+        for (&hash, &slot) in hashes.iter().zip(self.ahead.guesses()) {
+            if let Some([first, last]) = self.groups.table(hash).peek(slot).and_then(OpenSessions::spilled) {
+                prefetch(first);
+                prefetch(last);
+            }
+        }
     }
 
     /// Shares the sessions with a snapshot.

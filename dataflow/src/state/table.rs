@@ -84,10 +84,16 @@ impl<K, V> Table<K, V> {
         self.index.prefetch(hash.0);
     }
 
-    /// Returns the most likely slot for this hash, or one past the last slot. Reads only the index.
+    /// Returns the most likely slot for this hash, or [`NO_GUESS`]. Reads only the index.
     #[inline(always)]
     pub(crate) fn guess(&self, hash: KeyHash) -> u32 {
-        self.index.guess(hash.0, narrow(self.slots.len()))
+        self.index.guess(hash.0, NO_GUESS)
+    }
+
+    /// Prefetches a guessed slot, or the end of the table, where a new key goes.
+    #[inline(always)]
+    pub(crate) fn prefetch_guess(&self, guess: u32) {
+        prefetch(self.slots.as_ptr().wrapping_add(self.slots.len().min(guess as usize)));
     }
 
     #[inline(always)]
@@ -101,13 +107,25 @@ impl<K, V> Table<K, V> {
         self.slots.get(slot as usize)?.as_ref().map(|entry| &entry.value)
     }
 
+    /// Returns the key and value in a guessed slot; `None` unless the slot has this hash.
+    #[inline(always)]
+    pub(crate) fn guessed(&mut self, hash: KeyHash, guess: u32) -> Option<(&K, &mut V)> {
+        let entry = self.slots.get_mut(guess as usize)?.as_mut()?;
+        (entry.hash.get() == hash.0).then_some((&entry.key, &mut entry.value))
+    }
+
     /// Like [`find`](Self::find), but tries a guess first, which may be wrong or outdated.
     #[inline(always)]
     pub(crate) fn find_guessed(&self, hash: KeyHash, guess: u32, is_key: impl Fn(&K) -> bool) -> Option<usize> {
-        match self.slots.get(guess as usize) {
-            Some(Some(entry)) if entry.hash.get() == hash.0 && is_key(&entry.key) => Some(guess as usize),
-            _ => self.find(hash, is_key),
+        // The first test needs no load from the table, so a mispredicted new key costs less.
+        if guess != NO_GUESS
+            && let Some(Some(entry)) = self.slots.get(guess as usize)
+            && entry.hash.get() == hash.0
+            && is_key(&entry.key)
+        {
+            return Some(guess as usize);
         }
+        self.find(hash, is_key)
     }
 
     /// Returns the slot of the key with this hash for which `is_key` holds.

@@ -15,7 +15,7 @@ use crate::key_selector::KeySelector;
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Data, NO_TIME, Timestamp};
 use crate::runtime::task::TaskContext;
-use crate::state::{FrozenState, KeyedTable, PREFETCH_DISTANCE, PaneHost, PaneTables, Table, prefetch};
+use crate::state::{FrozenState, KeyedTable, NO_GUESS, PREFETCH_BLOCK, PaneHost, PaneTables, Table, prefetch};
 
 /// Maximum number of panes on this path. Short windows that wait for the end of input can exceed it. Most panes then
 /// hold one or two keys, so a table per pane costs more than a list per key.
@@ -183,22 +183,23 @@ where
     F: WindowFunction<S::Key, T>,
     N: Push<F::Out>,
 {
-    /// Adds a batch of records, given their key hashes.
+    /// Adds a batch of records; `hashes` is scratch space.
     pub(super) fn push_by_pane(
         &mut self,
         panes: &mut ByPane<S::Key, F::Contents>,
         batch: &mut Batch<T>,
-        hashes: &[KeyHash],
+        hashes: &mut Vec<KeyHash>,
     ) -> Result<(), Stopped> {
         if batch.times.len() < batch.records.len() {
             return Err(self.refuse_untimed());
         }
         if let Some(place) = panes.only_pane(&batch.times) {
             // The common case for an ordered stream.
-            self.fill_pane(&mut panes.tables, place, batch, hashes);
+            self.fill_pane(&mut panes.tables, place, batch);
             panes.tables.split_large();
             return Ok(());
         }
+        self.hash_all(batch, hashes);
         panes.find_places(&batch.times);
         for (index, record) in batch.records.drain(..).enumerate() {
             let guess = panes.tables.look_ahead(hashes, index, |index| panes.places[index]);
@@ -220,20 +221,17 @@ where
 
     /// Adds a batch whose records are all in one pane.
     #[inline(never)]
-    fn fill_pane(
-        &mut self,
-        tables: &mut PaneTables<S::Key, F::Contents>,
-        place: usize,
-        batch: &mut Batch<T>,
-        hashes: &[KeyHash],
-    ) {
+    fn fill_pane(&mut self, tables: &mut PaneTables<S::Key, F::Contents>, place: usize, batch: &mut Batch<T>) {
         if let Some((table, hints)) = tables.get_mut(place).and_then(|pane| pane.only_table()) {
-            return self.fill_small_pane(table, hints, batch, hashes);
+            return self.fill_small_pane(table, hints, batch);
         }
-        for (index, record) in batch.records.drain(..).enumerate() {
-            let guess = tables.look_ahead(hashes, index, |_| place);
-            if let Some(pane) = tables.get_mut(place) {
-                self.add_to_table(pane.table_mut(hashes[index]), hashes[index], guess, record, batch.times[index]);
+        let mut records = batch.records.drain(..);
+        let mut hashes = [KeyHash(0); PREFETCH_BLOCK];
+        for times in batch.times.chunks(PREFETCH_BLOCK) {
+            hashes.iter_mut().zip(records.as_slice()).for_each(|(hash, record)| *hash = self.hash(record));
+            let (pane, guesses) = tables.start_block(place, &hashes[..times.len()]);
+            for (((&hash, &time), &guess), record) in hashes.iter().zip(times).zip(guesses).zip(&mut records) {
+                self.add_to_table(pane.table_mut(hash), hash, guess, record, time);
             }
         }
     }
@@ -241,27 +239,41 @@ where
     /// Fills a table that fits in the CPU cache. Index lookups dominate the cost there, and hints avoid most of them.
     #[inline(never)]
     #[expect(clippy::cast_possible_truncation, reason = "only low bits matter, and a hint may be wrong")]
-    fn fill_small_pane(
-        &mut self,
-        table: &mut Table<S::Key, F::Contents>,
-        hints: &mut [u16],
-        batch: &mut Batch<T>,
-        hashes: &[KeyHash],
-    ) {
+    fn fill_small_pane(&mut self, table: &mut Table<S::Key, F::Contents>, hints: &mut [u16], batch: &mut Batch<T>) {
         let Some(mask) = hints.len().checked_sub(1) else { unreachable!("a pane has a hint") };
-        let times = &batch.times[..hashes.len()];
-        for (index, record) in batch.records.drain(..).enumerate() {
-            if let Some([later, .., latest]) = hashes.get(index + PREFETCH_DISTANCE..index + 2 * PREFETCH_DISTANCE) {
-                prefetch(&hints[latest.0 as usize & mask]);
-                table.prefetch_slot(hints[later.0 as usize & mask].into());
+        let mut records = batch.records.drain(..);
+        let mut hashes = [KeyHash(0); PREFETCH_BLOCK];
+        for times in batch.times.chunks(PREFETCH_BLOCK) {
+            for (hash, record) in hashes.iter_mut().zip(records.as_slice()) {
+                *hash = self.hash(record);
+                prefetch(&hints[hash.0 as usize & mask]);
             }
-            let hash = hashes[index];
-            let hint = &mut hints[hash.0 as usize & mask];
-            let slot = self.add_to_table(table, hash, (*hint).into(), record, times[index]);
-            if slot != usize::from(*hint) {
-                *hint = slot as u16;
+            hashes[..times.len()].iter().for_each(|hash| table.prefetch_slot(hints[hash.0 as usize & mask].into()));
+            for ((&hash, &time), record) in hashes.iter().zip(times).zip(&mut records) {
+                let hint = &mut hints[hash.0 as usize & mask];
+                let Self { selector, operator, works: Works { function, .. }, .. } = self;
+                if let Some((key, held)) = table.guessed(hash, (*hint).into())
+                    && blame(operator, || key == Borrow::<S::Key>::borrow(&selector.select(&record)))
+                {
+                    blame(operator, || function.add(held, record, time));
+                } else {
+                    *hint = self.add_without_hint(table, hash, record, time) as u16;
+                }
             }
         }
+    }
+
+    /// Stays out of line, so that the caller's loop fits into registers.
+    #[cold]
+    #[inline(never)]
+    fn add_without_hint(
+        &mut self,
+        table: &mut Table<S::Key, F::Contents>,
+        hash: KeyHash,
+        record: T,
+        time: Timestamp,
+    ) -> usize {
+        self.add_to_table(table, hash, NO_GUESS, record, time)
     }
 
     /// Returns a hint for the next record of the key.

@@ -55,8 +55,9 @@ where
         &mut self,
         sessions: &mut BySession<S::Key, F::Contents>,
         batch: &mut Batch<T>,
-        hashes: &[KeyHash],
+        hashes: &mut Vec<KeyHash>,
     ) -> Result<(), Stopped> {
+        self.hash_all(batch, hashes);
         for (index, record) in batch.records.drain(..).enumerate() {
             let time = batch.times.get(index).copied().unwrap_or(NO_TIME);
             let added = self.add_to_session(sessions, hashes, index, record, time);

@@ -67,12 +67,18 @@ where
     }
 
     #[inline(always)]
-    fn hash(&mut self, record: &T) -> KeyHash {
+    pub(super) fn hash(&mut self, record: &T) -> KeyHash {
         let selector = &mut self.selector;
         blame(&self.operator, || Borrow::<S::Key>::borrow(&selector.select(record)).key_hash())
     }
 
-    fn push_general(&mut self, batch: &mut Batch<T>, hashes: &[KeyHash]) -> Result<(), Stopped> {
+    pub(super) fn hash_all(&mut self, batch: &Batch<T>, hashes: &mut Vec<KeyHash>) {
+        hashes.clear();
+        hashes.extend(batch.records.iter().map(|record| self.hash(record)));
+    }
+
+    fn push_general(&mut self, batch: &mut Batch<T>, hashes: &mut Vec<KeyHash>) -> Result<(), Stopped> {
+        self.hash_all(batch, hashes);
         // Batches are short, so one clock reading suffices.
         let clock = self.works.runtime.task.processing_time();
         self.table.prepare(hashes);
@@ -241,13 +247,11 @@ where
 
     fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), Stopped> {
         let mut hashes = std::mem::take(&mut self.hashes);
-        hashes.clear();
-        hashes.extend(batch.records.iter().map(|record| self.hash(record)));
         let mut path = std::mem::replace(&mut self.path, Path::General);
         match &mut path {
-            Path::Panes(panes) => self.push_by_pane(panes, batch, &hashes)?,
-            Path::Sessions(sessions) => self.push_by_session(sessions, batch, &hashes)?,
-            Path::General => self.push_general(batch, &hashes)?,
+            Path::Panes(panes) => self.push_by_pane(panes, batch, &mut hashes)?,
+            Path::Sessions(sessions) => self.push_by_session(sessions, batch, &mut hashes)?,
+            Path::General => self.push_general(batch, &mut hashes)?,
         }
         batch.clear();
         self.hashes = hashes;
