@@ -134,18 +134,68 @@ fn a_join_releases_records_when_they_expire() {
     #[derive(Clone, Serialize, Deserialize)]
     struct Counted(u8, #[serde(skip)] Option<Arc<()>>);
 
-    let alive = Arc::new(());
-    let mut job = TestJob::new().unwrap();
-    let (lefts, left) = job.input::<Counted>();
-    let (rights, right) = job.input::<u8>();
-    let join = left.key_by(|left| left.0).interval_join(right.key_by(|right| *right), 0, 10);
-    let _pairs = job.output(join.process(|left, _| left.1.is_some()));
-    for (key, time) in [(1, 50), (1, 20), (2, 20), (1, 90)] {
-        job.push(&lefts, Counted(key, Some(Arc::clone(&alive))), time).unwrap();
+    // A narrow join releases slices of 64 ms.
+    let narrow = [(72, 4), (73, 1), (136, 1), (137, 0)];
+    for (upper, expected) in [(1_010, [(1_029, 4), (1_030, 2), (1_099, 1), (1_100, 0)]), (10, narrow)] {
+        let alive = Arc::new(());
+        let mut job = TestJob::new().unwrap();
+        let (lefts, left) = job.input::<Counted>();
+        let (rights, right) = job.input::<u8>();
+        let join = left.key_by(|left| left.0).interval_join(right.key_by(|right| *right), 0, upper);
+        let _pairs = job.output(join.process(|left, _| left.1.is_some()));
+        for (key, time) in [(1, 50), (1, 20), (2, 20), (1, 90)] {
+            job.push(&lefts, Counted(key, Some(Arc::clone(&alive))), time).unwrap();
+        }
+        for (watermark, retained) in expected {
+            job.watermark(&lefts, watermark).unwrap();
+            job.watermark(&rights, watermark).unwrap();
+            assert_eq!(Arc::strong_count(&alive) - 1, retained);
+        }
     }
-    for (watermark, retained) in [(29, 4), (30, 2), (99, 1), (100, 0)] {
-        job.watermark(&lefts, watermark).unwrap();
-        job.watermark(&rights, watermark).unwrap();
-        assert_eq!(Arc::strong_count(&alive) - 1, retained);
+}
+
+/// Returns a join's pairs in their order, for unordered records. Times and bounds are multiplied by `scale`. The job
+/// takes three savepoints, and restarts from the second.
+fn pairs_in_order((lower, upper): (i64, i64), scale: i64, has_watermarks: bool) -> Vec<(u32, u32)> {
+    let places = Places::new(("heap", "heap"), (1, 1));
+    let start = |restored: Option<String>| {
+        let folder = format!("-Dexecution.checkpointing.dir={}", places.path("checkpoints"));
+        let settings = ["-p".to_owned(), "1".to_owned(), folder, "-Dexecution.checkpointing.interval=1 h".to_owned()];
+        let restored = restored.map(|path| format!("-Dexecution.state-recovery.path={path}"));
+        let mut job = TestJob::with_arguments(settings.into_iter().chain(restored)).unwrap();
+        let [(lefts, left), (rights, right)] = [(); 2].map(|()| job.input::<u32>());
+        let [left, right] = [left, right].map(|numbers| numbers.key_by(|number| number % 3));
+        let join = left.interval_join(right, lower * scale, upper * scale);
+        let output = job.output(join.process(|left, right| (*left, *right)).uid("pairs"));
+        (job, [lefts, rights], output)
+    };
+    let (mut job, mut inputs, mut output) = start(None);
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut pairs = Vec::new();
+    for number in 0..if has_watermarks { 1_000 } else { 3_500 } {
+        let now = i64::from(number) - 300;
+        // Without watermarks, stray records exceed the limit of slices.
+        let time = if !has_watermarks && number > 750 && random.bool() { 100 * now } else { now + random.i64(-9..90) };
+        job.push(&inputs[random.usize(..2)], number, time * scale).unwrap();
+        if has_watermarks && number % 7 == 0 {
+            inputs.iter().for_each(|input| job.watermark(input, now * scale).unwrap());
+        }
+        if [250, 500, 750].contains(&number) {
+            job.save(&places.path(&number.to_string())).unwrap();
+        }
+        if number == 500 {
+            pairs = output.records();
+            (job, inputs, output) = start(Some(places.path("500")));
+        }
+    }
+    [pairs, output.records()].concat()
+}
+
+#[test]
+fn a_narrow_join_emits_the_pairs_of_a_wide_join_in_the_same_order() {
+    for (bounds, has_watermarks) in [((-16, 16), true), ((5, 30), true), ((-9, -2), true), ((0, 10), false)] {
+        let wide = pairs_in_order(bounds, 1_000, has_watermarks);
+        assert!(wide.len() > 300, "{bounds:?}");
+        assert!(pairs_in_order(bounds, 1, has_watermarks) == wide, "{bounds:?}");
     }
 }

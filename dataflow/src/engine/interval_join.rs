@@ -15,7 +15,7 @@ pub(crate) struct Bounds {
 /// The times of a record's partners, both included. The record expires when the watermark reaches `last`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reach {
-    first: Timestamp,
+    pub(crate) first: Timestamp,
     pub(crate) last: Timestamp,
 }
 
@@ -39,7 +39,25 @@ pub(crate) struct Buffer<T>(Few<(Timestamp, T)>);
 impl<T> Buffer<T> {
     #[inline(always)]
     pub(crate) fn insert(&mut self, time: Timestamp, record: T) {
+        match self.0 {
+            Few::Empty => self.0 = Few::One((time, record)),
+            Few::One(_) | Few::Many(_) => self.insert_among(time, record),
+        }
+    }
+
+    #[inline(never)]
+    fn insert_among(&mut self, time: Timestamp, record: T) {
         self.0.insert(self.0.partition_point(|(other, _)| *other <= time), (time, record));
+    }
+
+    fn append(&mut self, mut later: Self) {
+        while let Some(record) = later.0.remove(0) {
+            self.0.insert(self.0.len(), record);
+        }
+    }
+
+    fn latest(&self) -> Option<Timestamp> {
+        self.0.get(self.0.len().checked_sub(1)?).map(|(time, _)| *time)
     }
 
     #[inline(always)]
@@ -73,6 +91,17 @@ impl<L, R> Buffers<L, R> {
     #[inline(always)]
     pub(crate) fn new() -> Self {
         Self { left: Buffer(Few::Empty), right: Buffer(Few::Empty), timer: UnusedTimer }
+    }
+
+    /// Adds records that are later than all present records.
+    pub(crate) fn append(&mut self, later: Self) {
+        self.left.append(later.left);
+        self.right.append(later.right);
+    }
+
+    /// Returns the time of the latest record; `None` if there is no record.
+    pub(crate) fn latest(&self) -> Option<Timestamp> {
+        self.left.latest().max(self.right.latest())
     }
 
     /// Returns when the first record expires; `None` if there is no record.

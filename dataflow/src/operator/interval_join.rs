@@ -6,10 +6,11 @@ use std::convert::Infallible;
 use std::rc::Rc;
 
 use tidemill_model::execution::Failure;
+use tidemill_model::job::RuntimeMode;
 use tidemill_model::key::{Key, KeyHash};
 
 use super::process::user_failure;
-use crate::engine::interval_join::{Bounds, Buffers};
+use crate::engine::interval_join::{Bounds, Buffers, Reach};
 use crate::engine::snapshot::StateType;
 use crate::engine::state_shape::{StateKind, StateShape};
 use crate::engine::timer_wheel::TimerWheel;
@@ -18,9 +19,9 @@ use crate::id::OperatorIndex;
 use crate::key_selector::KeySelector;
 use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame_on};
-use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
+use crate::record::{Batch, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::task::{Task, TaskSetup};
-use crate::state::KeyedTable;
+use crate::state::{JoinSlices, KeyedTable, Table};
 use crate::user_error::UserError;
 
 /// The name of the state in snapshots.
@@ -84,10 +85,11 @@ where
     }
 }
 
-/// The retained records of one sub-task. Invariant: each key has a timer at its next expiry.
+/// The retained records of one sub-task. Invariant: each key of the table has a timer at its next expiry.
 struct JoinState<K, L, R> {
     table: KeyedTable<K, Buffers<L, R>>,
     timers: TimerWheel,
+    slices: JoinSlices<K, L, R>,
     runtime: KeyedRuntime<K>,
     operator: Rc<str>,
 }
@@ -98,12 +100,16 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
         let operator = setup.context().operator_name(operator);
         let mut table = Self::typed(|of| setup.open_table::<K, Buffers<L, R>>(&runtime.state(BUFFERS), of))?;
         let mut timers = TimerWheel::default();
+        // Slices would evade the memory limit of a table on disk, and never expire in batch mode.
+        let uses_slices = !table.is_on_disk() && setup.context().mode() == RuntimeMode::Streaming;
+        let mut boundary = if uses_slices { NO_TIME } else { END_OF_TIME };
         let Ok(()) = table.revise(|hash, _, buffers| {
+            boundary = boundary.max(buffers.latest().unwrap_or(NO_TIME));
             buffers.next_expiry(bounds).into_iter().for_each(|time| timers.set(time, hash));
             Ok::<_, Infallible>(false)
         });
         table.settle().map_err(|error| user_failure(setup.context(), &operator, &error))?;
-        Ok(Self { table, timers, runtime, operator })
+        Ok(Self { table, timers, slices: JoinSlices::new(bounds, boundary), runtime, operator })
     }
 
     /// Passes the description that snapshots store with the state.
@@ -113,7 +119,23 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
         with(StateType { types: &[&shape.first_type(), type_name::<K>(), &buffers], shape: Some(&shape) })
     }
 
-    fn snapshot(&mut self) {
+    /// Moves the live records of a slice into the table.
+    fn absorb(&mut self, bounds: Bounds, slice: Table<K, Buffers<L, R>>) {
+        for (hash, key, mut later) in slice.into_entries() {
+            later.expire(bounds, self.runtime.watermark);
+            let Some(expiry) = later.next_expiry(bounds) else { continue };
+            let buffers = self.table.get_or_insert_with(hash, &key, Buffers::new);
+            if buffers.next_expiry(bounds).is_none_or(|next| expiry < next) {
+                self.timers.set(expiry, hash);
+            }
+            buffers.append(later);
+        }
+    }
+
+    fn snapshot(&mut self, bounds: Bounds) {
+        while let Some(slice) = self.slices.pop_oldest() {
+            self.absorb(bounds, slice);
+        }
         let frozen = self.table.freeze();
         Self::typed(|of| self.runtime.task.keep_keyed(self.runtime.state(BUFFERS), of, frozen));
         self.runtime.keep_watermark();
@@ -122,6 +144,7 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
     /// Discards expired records; `due` is scratch space.
     fn advance(&mut self, bounds: Bounds, watermark: Timestamp, due: &mut Vec<KeyHash>) -> Result<(), Stopped> {
         let watermark = self.runtime.advance(watermark);
+        self.slices.expire(watermark);
         while let Some(time) = self.timers.pop_due(watermark, due) {
             for hashes in due.chunks(EXPIRED_TOGETHER) {
                 self.runtime.task.poll()?;
@@ -153,6 +176,30 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
     }
 }
 
+/// Emits the pairs of a record with its partners in `buffers`.
+#[inline(always)]
+fn emit_pairs<L: Data, R: Data, O>(
+    (record, time, reach): (&Either<L, R>, Timestamp, Reach),
+    buffers: &Buffers<L, R>,
+    function: &mut impl FnMut(&L, &R) -> O,
+    operator: &Rc<str>,
+    next: &mut impl Push<O>,
+) -> Result<(), Stopped> {
+    match record {
+        Either::Left(left) => {
+            for (other, right) in buffers.right.within(reach) {
+                next.push(blame_on(operator, record, || function(left, right)), time.max(*other))?;
+            }
+        }
+        Either::Right(right) => {
+            for (other, left) in buffers.left.within(reach) {
+                next.push(blame_on(operator, record, || function(left, right)), time.max(*other))?;
+            }
+        }
+    }
+    Ok(())
+}
+
 struct JoinOperator<L, R, S: KeySelector<Either<L, R>>, F, N> {
     join: IntervalJoin<L, R, S, F>,
     state: JoinState<S::Key, L, R>,
@@ -170,39 +217,47 @@ where
     #[inline(always)]
     fn join(&mut self, hash: KeyHash, guess: u32, record: Either<L, R>, time: Timestamp) -> Result<(), Stopped> {
         let IntervalJoin { selector, bounds, function, .. } = &mut self.join;
-        let JoinState { table, timers, runtime, operator } = &mut self.state;
+        let JoinState { table, timers, slices, runtime, operator } = &mut self.state;
         let reach = match record {
             Either::Left(_) => bounds.of_left(time),
             Either::Right(_) => bounds.of_right(time),
         };
         let is_retained = reach.last > runtime.watermark;
         let key = blame_on(operator, &record, || S::into_key(selector.select(&record)));
-        let group = table.group(hash);
-        let buffers = match group.find_guessed(hash, guess, |other| *other == key) {
-            Some(slot) => group.entry(slot).1,
-            None if is_retained => group.add(hash, key, Buffers::new()).1,
+        let probe = (&record, time, reach);
+        // The table has the earlier records, so its pairs come first.
+        let mut in_table = None;
+        if !slices.covers(time.min(reach.first)) {
+            let group = table.group(hash);
+            let slot = group.find_guessed(hash, guess, |other| *other == key);
+            if let Some(slot) = slot {
+                emit_pairs(probe, group.entry(slot).1, function, operator, &mut self.next)?;
+            }
+            in_table = (is_retained && !slices.covers(time)).then_some((group, slot));
+        }
+        let place = slices.visit(
+            (hash, &key),
+            (time, reach),
+            #[inline(always)]
+            |buffers| emit_pairs(probe, buffers, function, operator, &mut self.next),
+        )?;
+        let buffers = match in_table {
+            Some((group, slot)) => {
+                let (_, buffers) = match slot {
+                    Some(slot) => group.entry(slot),
+                    None => group.add(hash, key, Buffers::new()),
+                };
+                if buffers.next_expiry(*bounds).is_none_or(|next| reach.last < next) {
+                    timers.set(reach.last, hash);
+                }
+                buffers
+            }
+            None if is_retained => slices.admit((hash, key), time, place),
             None => return Ok(()),
         };
-        match &record {
-            Either::Left(left) => {
-                for (other, right) in buffers.right.within(reach) {
-                    self.next.push(blame_on(operator, &record, || function(left, right)), time.max(*other))?;
-                }
-            }
-            Either::Right(right) => {
-                for (other, left) in buffers.left.within(reach) {
-                    self.next.push(blame_on(operator, &record, || function(left, right)), time.max(*other))?;
-                }
-            }
-        }
-        if is_retained {
-            if buffers.next_expiry(*bounds).is_none_or(|next| reach.last < next) {
-                timers.set(reach.last, hash);
-            }
-            match record {
-                Either::Left(left) => buffers.left.insert(time, left),
-                Either::Right(right) => buffers.right.insert(time, right),
-            }
+        match record {
+            Either::Left(left) => buffers.left.insert(time, left),
+            Either::Right(right) => buffers.right.insert(time, right),
         }
         Ok(())
     }
@@ -251,6 +306,9 @@ where
         }
         batch.clear();
         self.hashes = hashes;
+        while let Some(slice) = self.state.slices.pop_excess() {
+            self.state.absorb(self.join.bounds, slice);
+        }
         self.state.settle()
     }
 
@@ -258,7 +316,7 @@ where
         if let Control::Watermark(time) = control {
             self.state.advance(self.join.bounds, time, &mut self.hashes)?;
         } else if matches!(control, Control::Barrier(_)) && self.state.runtime.task.takes_checkpoints() {
-            self.state.snapshot();
+            self.state.snapshot(self.join.bounds);
         }
         self.state.settle()?;
         self.state.runtime.control(control)?;

@@ -12,6 +12,7 @@ mod groups;
 #[cfg(feature = "rocksdb")]
 mod handed_over;
 mod huge_pages;
+mod join_slices;
 mod kept;
 mod keyed_table;
 mod list;
@@ -34,6 +35,7 @@ mod value;
 pub(crate) use backend::StateBackend;
 #[cfg(feature = "rocksdb")]
 pub(crate) use cache::{Cache, CacheMemory};
+pub(crate) use join_slices::JoinSlices;
 pub(crate) use keyed_table::KeyedTable;
 pub(crate) use pane_tables::{PaneHost, PaneTables};
 pub(crate) use prefetch::{PREFETCH_BLOCK, PREFETCH_DISTANCE, prefetch};
