@@ -61,7 +61,7 @@ pub use stream::{
 pub use tidemill_dataflow::engine::window::{
     CustomState, Evictor as CustomEvictor, Stamped, TimeWindow, Trigger as CustomTrigger, TriggerContext, TriggerResult,
 };
-pub use tidemill_dataflow::format::BadRecord;
+pub use tidemill_dataflow::format::{BadRecord, Decode, DecodeError, Encode, Json, Raw, Text};
 pub use tidemill_dataflow::function::{
     Aggregate, AsyncOptions, BroadcastProcessFunction, CoProcessFunction, Collector, KeyedBroadcastProcessFunction,
     KeyedCoProcessFunction, KeyedContext, KeyedProcessFunction, OutputTag, ProcessContext, ProcessFunction,
@@ -70,7 +70,10 @@ pub use tidemill_dataflow::function::{
 pub use tidemill_dataflow::pipe::Pipe;
 pub use tidemill_dataflow::record::Data;
 pub use tidemill_dataflow::runtime::counter::Counter;
-pub use tidemill_dataflow::runtime::sink::{SinkAttempt, SinkFunction, Subtask, TransactionalSink, UserError};
+pub use tidemill_dataflow::runtime::sink::{
+    Answer, BatchOptions, BatchSink, Gathering, MarkedSink, SinkAttempt, SinkFunction, Subtask, TransactionalSink,
+    UserError, permanent,
+};
 pub use tidemill_dataflow::runtime::source::{
     Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader,
 };

@@ -20,6 +20,8 @@ pub(crate) struct Plan {
     pub(crate) edges: Vec<EdgePlan>,
     /// `Batch` or `Streaming`.
     pub(crate) mode: RuntimeMode,
+    /// Whether any source is unbounded.
+    pub(crate) is_endless: bool,
     pub(crate) operator_names: Vec<String>,
     pub(crate) operator_uids: Vec<String>,
     /// File outputs, each with the vertex of its sink.

@@ -1,7 +1,27 @@
 //! The two ways in which user code fails a job: an error, and a panic.
 
+use tidemill_model::execution::FailureKind;
+
 /// Error of user code, which fails the job.
 pub type UserError = Box<dyn std::error::Error + Send + Sync>;
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Permanent(#[source] UserError);
+
+/// Declares that an error of a source or sink would recur after a restart. The job then fails without restarting.
+pub fn permanent(error: impl Into<UserError>) -> UserError {
+    Box::new(Permanent(error.into()))
+}
+
+/// Classifies an error of user code. It is retried unless it, or one of its causes, is [`permanent`].
+pub(crate) fn failure_kind(error: &(dyn std::error::Error + 'static)) -> FailureKind {
+    if error.is::<Permanent>() {
+        FailureKind::InvalidInput
+    } else {
+        error.source().map_or(FailureKind::Io, failure_kind)
+    }
+}
 
 /// Reads the message out of a panic's payload.
 pub(crate) fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {

@@ -1,7 +1,7 @@
 //! `from_source`: user-defined sources.
 
 use tidemill_dataflow::function::WatermarkGenerator;
-use tidemill_dataflow::runtime::source::{FromSplits, NoTimes, Source, WithTimes};
+use tidemill_dataflow::runtime::source::{AssignTime, FromSplits, NoTimes, Source, WithTimes};
 
 use super::{DataStream, WatermarkStrategy};
 use crate::environment::Environment;
@@ -180,7 +180,7 @@ impl Environment {
     ) -> DataStream<FromSplits<S, WithTimes<F, G>>>
     where
         S: Source,
-        F: FnMut(&S::Out) -> i64 + Clone + Send + Sync + 'static,
+        F: AssignTime<S::Out> + Clone + Send + Sync + 'static,
         G: WatermarkGenerator<S::Out>,
     {
         let (times, alignment) = strategy.per_split();

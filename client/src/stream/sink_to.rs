@@ -1,7 +1,10 @@
 //! `sink_to` and `for_each`: user-defined sinks.
 
 use tidemill_dataflow::pipe::Pipe;
-use tidemill_dataflow::runtime::sink::{FunctionSink, SinkFunction, TransactionSink, TransactionalSink, UserError};
+use tidemill_dataflow::runtime::sink::{
+    BatchOptions, BatchSink, BatchingSink, FunctionSink, MarkSink, MarkedSink, SinkFunction, TransactionSink,
+    TransactionalSink, UserError,
+};
 
 use super::{DataSink, DataStream};
 
@@ -36,7 +39,12 @@ impl<P: Pipe> DataStream<P> {
     /// ```
     pub fn sink_to<F: SinkFunction<P::Out>>(self, function: F) -> DataSink {
         let parameters = vec![format!("sink {}", std::any::type_name::<F>())];
-        self.end("Sink: function", parameters, |operator| FunctionSink::new(function, operator))
+        let needs_time = function.needs_time();
+        let sink = self.end("Sink: function", parameters, |operator| FunctionSink::new(function, operator));
+        if needs_time {
+            sink.environment.build(|builder| builder.mark_needs_time(sink.operator));
+        }
+        sink
     }
 
     /// Writes each record to a transactional sink. With exactly-once checkpoints, each record becomes visible exactly
@@ -104,6 +112,31 @@ impl<P: Pipe> DataStream<P> {
         let committed = function.clone();
         let sink = self.end("Sink: transactions", parameters, |operator| TransactionSink::new(function, operator));
         sink.environment.build(|builder| builder.add_transactions(sink.operator, committed));
+        sink
+    }
+
+    /// Writes each record exactly once to a destination with transactions, after the record's checkpoint is complete.
+    ///
+    /// An unbounded job needs checkpoints. A bounded job without checkpoints writes at the end of its input, and repeats
+    /// records if it restarts after that. See [`MarkedSink`].
+    pub fn sink_with_marks<F: MarkedSink<P::Out>>(self, function: F) -> DataSink {
+        let parameters = vec![format!("sink {}", std::any::type_name::<F>())];
+        let committed = function.clone();
+        let sink = self.end("Sink: marks", parameters, |operator| MarkSink::new(function, operator));
+        sink.environment.build(|builder| {
+            builder.add_marks(sink.operator, committed);
+            builder.mark_needs_time(sink.operator);
+        });
+        sink
+    }
+
+    /// Sends each record at least once to a destination that takes requests, with batches, time-outs and retries.
+    ///
+    /// A checkpoint waits until the destination has answered for all earlier records. See [`BatchSink`].
+    pub fn sink_in_batches<F: BatchSink<P::Out>>(self, function: F, options: BatchOptions) -> DataSink {
+        let parameters = vec![format!("sink {}", std::any::type_name::<F>())];
+        let sink = self.end("Sink: batches", parameters, |operator| BatchingSink::new(function, options, operator));
+        sink.environment.build(|builder| builder.mark_needs_time(sink.operator));
         sink
     }
 

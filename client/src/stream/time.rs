@@ -7,7 +7,7 @@ use tidemill_dataflow::flow::{self, WatermarkAlignment};
 use tidemill_dataflow::function::{BoundedOutOfOrderness, WatermarkGenerator};
 use tidemill_dataflow::operator::AssignTimestamps;
 use tidemill_dataflow::pipe::Pipe;
-use tidemill_dataflow::runtime::source::WithTimes;
+use tidemill_dataflow::runtime::source::{SourceTime, WithTimes};
 
 use super::{DataStream, types};
 
@@ -74,6 +74,27 @@ impl<F> WatermarkStrategy<F, BoundedOutOfOrderness> {
     {
         Self {
             assigner,
+            generator: BoundedOutOfOrderness::new(bound),
+            clock: WatermarkClock::default(),
+            splits_in_order: false,
+            alignment: None,
+        }
+    }
+}
+
+impl WatermarkStrategy<SourceTime, BoundedOutOfOrderness> {
+    /// Creates a strategy over the times that the source gives its records, such as Kafka's timestamps.
+    ///
+    /// The times of a split are out of order by at most `bound`. A record without a time fails the job. Only
+    /// [`from_source_with_watermarks`](crate::Environment::from_source_with_watermarks) takes this strategy.
+    ///
+    /// ```
+    /// let strategy = tidemill::WatermarkStrategy::source_times(std::time::Duration::from_secs(1));
+    /// # let _ = strategy;
+    /// ```
+    pub fn source_times(bound: Duration) -> Self {
+        Self {
+            assigner: SourceTime,
             generator: BoundedOutOfOrderness::new(bound),
             clock: WatermarkClock::default(),
             splits_in_order: false,

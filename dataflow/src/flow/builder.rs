@@ -13,7 +13,9 @@ use crate::id::{OperatorIndex, OutputIndex, OutputPort};
 use crate::pipe::Pipe;
 use crate::runtime::counter::Counters;
 use crate::runtime::sink::staged::StagedOutput;
-use crate::runtime::sink::{Committer, FileOutput, RollingOutput, Sink, TransactionSink, TransactionalSink};
+use crate::runtime::sink::{
+    Committer, FileOutput, MarkSink, MarkedSink, RollingOutput, Sink, TransactionSink, TransactionalSink,
+};
 use crate::runtime::task::SideOutput;
 
 /// Number of builders created in this process.
@@ -303,6 +305,11 @@ impl FlowBuilder {
     /// finished.
     pub fn add_transactions<T, F: TransactionalSink<T>>(&mut self, operator: OperatorIndex, function: F) {
         self.committers.push((TransactionSink::committer(function), operator));
+    }
+
+    /// Registers a sink with marks. `function` writes the records that are still staged when the job ends.
+    pub fn add_marks<T, F: MarkedSink<T>>(&mut self, operator: OperatorIndex, function: F) {
+        self.committers.push((MarkSink::committer(function), operator));
     }
 
     /// Allows an output to replace existing files. For a symbolic link, the target is replaced.

@@ -43,8 +43,6 @@ pub struct WatermarkAlignment {
 /// The executable job of one `execute` call.
 pub struct Flow {
     plan: Arc<Plan>,
-    /// Whether any source is unbounded.
-    is_endless: bool,
     /// Indexed by vertex id.
     factories: Vec<TaskFactory>,
     /// Operators without an explicit uid. Operators of hidden vertices derive theirs from the operator they serve.
@@ -107,7 +105,7 @@ impl Flow {
     /// Returns the sink name and path of each staged output that stays unpublished because the job is unbounded.
     pub fn unseen_outputs(&self) -> impl Iterator<Item = (&str, &Path)> {
         let sink = |vertex| Some(self.plan.graph.vertex(vertex)?.operators.last()?.name.as_str());
-        let staged = self.plan.outputs.iter().filter(|(output, _)| self.is_endless && !output.is_rolling());
+        let staged = self.plan.outputs.iter().filter(|(output, _)| self.plan.is_endless && !output.is_rolling());
         staged.filter_map(move |(output, vertex)| Some((sink(*vertex)?, output.path())))
     }
 

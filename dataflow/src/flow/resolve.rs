@@ -208,6 +208,7 @@ impl FlowBuilder {
         let operator_names = self.operators.into_iter().map(|operator| operator.name).collect();
         let counters = self.counters;
         let plan = Plan {
+            is_endless,
             graph,
             edges,
             mode,
@@ -219,7 +220,6 @@ impl FlowBuilder {
         };
         Ok(Flow {
             plan: Arc::new(plan),
-            is_endless,
             factories,
             without_uid,
             inputs: self.inputs,

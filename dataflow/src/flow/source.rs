@@ -49,7 +49,7 @@ struct Enumerating<S> {
 impl<S: Source> MakeTask for Enumerating<S> {
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let make = |readers, restored| self.source.enumerator(readers, restored);
-        Ok(Box::new(EnumeratorTask::open(&make, self.operator, setup)?))
+        Ok(Box::new(EnumeratorTask::open(&make, self.source.deals_splits_evenly(), self.operator, setup)?))
     }
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {

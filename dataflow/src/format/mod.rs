@@ -1,14 +1,16 @@
-//! Line-based text formats for records.
+//! Formats of records: lines of text files, and single messages.
 
 mod bad_record;
 mod csv;
 mod json_lines;
+mod message;
 mod output;
 mod shape;
 
 pub use bad_record::{BadLine, BadRecord};
 pub use csv::{CsvDecoder, CsvLines, Extent, Quoting, Values};
 pub use json_lines::JsonLines;
+pub use message::{Decode, DecodeError, Encode, Json, Raw, Text};
 pub use output::{Format, TextFormat};
 
 /// A format that decodes lines into records.

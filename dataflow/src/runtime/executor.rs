@@ -253,6 +253,7 @@ impl Executor {
             wiring: Arc::clone(wiring),
             side_outputs: self.flow.side_outputs(),
             state: self.state_place(attempt, &deployment.schedule),
+            local_folder: self.state_folder.clone(),
             restore,
         };
         let environment = TaskEnvironment {

@@ -39,6 +39,7 @@ pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<(
             wiring: Arc::new(Wiring::new(TaskManagerId(Uuid::nil()), Schedule::default(), Arc::new(NoNetwork))),
             side_outputs: flow.side_outputs(),
             state: StatePlace::Heap,
+            local_folder: std::env::temp_dir(),
             restore: Some(RestoreSource { earlier, storage: source.storage.clone(), origin: Origin::Sample }),
         };
         let setup = TaskSetup::open(&context(flow, vertex), resources)?;

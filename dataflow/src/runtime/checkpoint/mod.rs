@@ -10,6 +10,7 @@
 mod file;
 mod local;
 mod notices;
+mod piece;
 mod restore;
 mod savepoint;
 mod store;
@@ -33,6 +34,7 @@ use crate::engine::state_shape::StateShape;
 use crate::state::{FrozenState, FrozenValue};
 
 pub(crate) use notices::Notices;
+pub(crate) use piece::{Piece, PieceBytes};
 pub(crate) use restore::{EarlierFile, EarlierState, Origin, Restored};
 pub(crate) use savepoint::SavepointSource;
 pub(crate) use text::KeptText;
@@ -96,6 +98,8 @@ pub(crate) enum Error {
     Store(String),
     #[error("keep the first {length} bytes of {path}: {source}")]
     Text { path: PathBuf, length: u64, source: std::io::Error },
+    #[error("read staged records from the local disk: {0}")]
+    Piece(std::io::Error),
     #[error("copy staged file: cancelled")]
     GivenUp,
     #[error(
@@ -111,7 +115,12 @@ impl Error {
     pub(crate) fn kind(&self) -> FailureKind {
         match self {
             Self::Storage(error) if error.is_transient() => FailureKind::Io,
-            Self::Start(_) | Self::StoreFile(_) | Self::Store(_) | Self::Text { .. } | Self::GivenUp => FailureKind::Io,
+            Self::Start(_)
+            | Self::StoreFile(_)
+            | Self::Store(_)
+            | Self::Text { .. }
+            | Self::Piece(_)
+            | Self::GivenUp => FailureKind::Io,
             Self::Storage(error) if error.is_damage() => FailureKind::Restore,
             Self::Index(_) => FailureKind::Restore,
             Self::Panicked(_) => FailureKind::Panic,
@@ -175,6 +184,8 @@ pub(crate) enum Content {
     /// A non-keyed value that names a file of the job, and that file's prefix. The file is removed with the job. A
     /// snapshot that may outlive the job first copies the text.
     File(Box<dyn FrozenValue>, FileText, Option<KeptText>),
+    /// A non-keyed value and staged bytes. Each piece is stored once, and later checkpoints refer to it.
+    Pieces(Box<dyn FrozenValue>, Vec<Piece>),
     /// The sub-task's in-flight input, in wire form.
     InFlight(Bytes),
 }

@@ -9,7 +9,7 @@ use tidemill_model::checkpoint::{CheckpointKind, StateHandle, SubtaskState};
 use tidemill_model::id::ExecutionVertexId;
 
 use super::file::{CheckpointFile, INLINE_BYTES_MAX, Range};
-use super::{Content, Error, KeptText, StateName, StatePart, store};
+use super::{Content, Error, KeptText, Piece, StateName, StatePart, store};
 use crate::engine::snapshot::{
     ContentIndex, FileIndex, Form, GroupIndex, Location, SnapshotIndex, StateId, StateIndex,
 };
@@ -42,6 +42,8 @@ pub(super) struct Place {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Base {
     groups: BTreeMap<(StateId, u32), WrittenGroup>,
+    /// Staged pieces, by mark.
+    pieces: BTreeMap<(StateId, u64), Place>,
     /// The store's immutable files, by name.
     files: BTreeMap<String, Place>,
 }
@@ -79,7 +81,7 @@ struct Writing<'a> {
     base: Option<&'a Base>,
     range: Range,
     states: Vec<StateIndex>,
-    /// Reused key groups: index in `states`, index in that state's groups, and location.
+    /// Reused key groups and pieces: index in `states`, index within that state, and location.
     older: Vec<(usize, usize, Place)>,
     /// Copied file texts, each with its index in `states`.
     texts: Vec<(usize, &'a KeptText)>,
@@ -133,25 +135,33 @@ async fn write_parts(
     for part in parts {
         writing.part(part).await?;
     }
-    writing.end().await
+    writing.end(parts).await
 }
 
 impl Base {
     /// Counts the ranges of older files that a snapshot of this state would reuse.
     fn reusable(&self, part: &StatePart) -> usize {
-        let Content::Keyed(frozen) = &part.content else { return 0 };
-        if frozen.stored().is_some() {
-            return 0;
-        }
-        let places =
-            frozen.groups().into_iter().filter_map(|(group, version)| self.unchanged(&part.id, group.0, version));
+        let places: Vec<&Place> = match &part.content {
+            Content::Keyed(frozen) if frozen.stored().is_none() => {
+                let groups = frozen.groups().into_iter();
+                groups
+                    .filter_map(|(group, version)| self.unchanged(&part.id, group.0, version)?.place.as_ref())
+                    .collect()
+            }
+            Content::Pieces(_, pieces) => pieces.iter().filter_map(|piece| self.piece(&part.id, piece)).collect(),
+            Content::Keyed(_) | Content::Value(_) | Content::File(..) | Content::InFlight(_) => return 0,
+        };
         let (mut ranges, mut end): (usize, Option<(String, u64)>) = (0, None);
-        for place in places.filter_map(|written| written.place.as_ref()) {
+        for place in places {
             let joins = end.as_ref().is_some_and(|(path, offset)| *path == place.path && *offset == place.offset);
             ranges += usize::from(!joins);
             end = Some((place.path.clone(), place.offset + place.length));
         }
         ranges
+    }
+
+    fn piece(&self, state: &StateId, piece: &Piece) -> Option<&Place> {
+        self.pieces.get(&(state.clone(), piece.mark))
     }
 
     fn unchanged(&self, state: &StateId, group: u32, version: u64) -> Option<&WrittenGroup> {
@@ -172,6 +182,10 @@ impl<'a> Writing<'a> {
             Content::Value(value) | Content::File(value, _, None) => {
                 let (form, value) = self.value(&part.id, value.as_ref()).await?;
                 (form, ContentIndex::Value(value))
+            }
+            Content::Pieces(value, pieces) => {
+                let (form, value) = self.value(&part.id, value.as_ref()).await?;
+                (form, ContentIndex::File(FileIndex { value, pieces: self.pieces(&part.id, pieces).await? }))
             }
             Content::InFlight(bytes) => (Form::Wire, ContentIndex::Value(self.bytes(bytes).await?)),
             Content::Keyed(frozen) if let Some(stored) = frozen.stored().filter(|_| self.occasion.keeps_files()) => {
@@ -208,6 +222,20 @@ impl<'a> Writing<'a> {
         Ok(new_location(offset, bytes))
     }
 
+    async fn pieces(&mut self, id: &StateId, pieces: &[Piece]) -> Result<Vec<Location>, Error> {
+        let mut locations = Vec::new();
+        for piece in pieces {
+            if let Some(place) = self.base.and_then(|base| base.piece(id, piece)) {
+                self.older.push((self.states.len(), locations.len(), place.clone()));
+                // `end` fills in the handle and offset once all ranges are known.
+                locations.push(Location { handle: 0, offset: 0, length: place.length, checksum: place.checksum });
+            } else {
+                locations.push(self.bytes(&piece.read().map_err(Error::Piece)?).await?);
+            }
+        }
+        Ok(locations)
+    }
+
     async fn keyed(&mut self, id: &StateId, frozen: &dyn FrozenState) -> Result<Vec<GroupIndex>, Error> {
         let mut groups = Vec::new();
         for (index, (group, version)) in frozen.groups().into_iter().enumerate() {
@@ -234,17 +262,19 @@ impl<'a> Writing<'a> {
         Ok(groups)
     }
 
-    async fn end(mut self) -> Result<(SubtaskState, Base), Error> {
+    async fn end(mut self, parts: &[StatePart]) -> Result<(SubtaskState, Base), Error> {
         let new = self.range.end(self.file).await?;
         // Without new bytes, the handles of older ranges directly follow the index.
         let mut handles: Vec<StateHandle> = new.iter().cloned().collect();
         for (state, entry, place) in std::mem::take(&mut self.older) {
             let offset = join(&mut handles, place, new.is_some());
             let handle = u32::try_from(handles.len()).unwrap_or(u32::MAX);
-            if let ContentIndex::Keyed(groups) = &mut self.states[state].content {
-                groups[entry].location.handle = handle;
-                groups[entry].location.offset = offset;
-            }
+            let location = match &mut self.states[state].content {
+                ContentIndex::Keyed(groups) => &mut groups[entry].location,
+                ContentIndex::File(file) => &mut file.pieces[entry],
+                ContentIndex::Value(_) | ContentIndex::Stored(_) | ContentIndex::Store(_) => continue,
+            };
+            (location.handle, location.offset) = (handle, offset);
         }
         for (state, text) in std::mem::take(&mut self.texts) {
             if let ContentIndex::File(file) = &mut self.states[state].content {
@@ -252,7 +282,10 @@ impl<'a> Writing<'a> {
             }
         }
         let mut base = match self.occasion.form() {
-            Form::Wire => base_of(&self.states, &self.versions, &handles),
+            Form::Wire => Base {
+                pieces: places_of_pieces(parts, &self.states, &handles),
+                ..base_of(&self.states, &self.versions, &handles)
+            },
             Form::Described => Base::default(),
         };
         if let Some(store) = self.store.take() {
@@ -285,20 +318,40 @@ fn base_of(states: &[StateIndex], versions: &BTreeMap<(StateId, u32), u64>, hand
         for GroupIndex { group, keys, location } in groups {
             let key = (state.id.clone(), *group);
             let Some(&version) = versions.get(&key) else { continue };
-            let handle = usize::try_from(location.handle).ok().and_then(|handle| handles.get(handle.checked_sub(1)?));
-            let place = match handle {
-                Some(StateHandle::File { path, offset, .. }) => Some(Place {
-                    path: path.clone(),
-                    offset: offset + location.offset,
-                    length: location.length,
-                    checksum: location.checksum,
-                }),
-                Some(StateHandle::Inline(_)) | None => None,
-            };
-            base.insert(key, WrittenGroup { version, keys: *keys, place });
+            base.insert(key, WrittenGroup { version, keys: *keys, place: place_of(location, handles) });
         }
     }
-    Base { groups: base, files: BTreeMap::new() }
+    Base { groups: base, ..Base::default() }
+}
+
+fn places_of_pieces(
+    parts: &[StatePart],
+    states: &[StateIndex],
+    handles: &[StateHandle],
+) -> BTreeMap<(StateId, u64), Place> {
+    let mut places = BTreeMap::new();
+    for part in parts {
+        if let Content::Pieces(_, pieces) = &part.content
+            && let Some(StateIndex { content: ContentIndex::File(file), .. }) =
+                states.iter().find(|state| state.id == part.id)
+        {
+            for (piece, location) in pieces.iter().zip(&file.pieces) {
+                places.extend(place_of(location, handles).map(|place| ((part.id.clone(), piece.mark), place)));
+            }
+        }
+    }
+    places
+}
+
+/// Returns a location's range in a file, or `None` if its bytes are inline. `handles` lacks the index's handle.
+fn place_of(location: &Location, handles: &[StateHandle]) -> Option<Place> {
+    let Location { handle, offset: within, length, checksum } = *location;
+    match handles.get(usize::try_from(handle).ok()?.checked_sub(1)?)? {
+        StateHandle::File { path, offset, .. } => {
+            Some(Place { path: path.clone(), offset: offset + within, length, checksum })
+        }
+        StateHandle::Inline(_) => None,
+    }
 }
 
 fn new_location(offset: u64, bytes: &[u8]) -> Location {

@@ -11,7 +11,7 @@ use tidemill_model::id::{AttemptNumber, ExecutionVertexId};
 use super::{Executor, checkpoint_failure};
 use crate::engine::snapshot::StateId;
 use crate::runtime::checkpoint::Restored;
-use crate::runtime::sink::{FILES, FileOutput, TRANSACTIONS, staged};
+use crate::runtime::sink::{FILES, FileOutput, commit_failure_kind, staged};
 use crate::user_error::{UserError, panic_message};
 
 impl Executor {
@@ -68,13 +68,10 @@ impl Executor {
     fn commit_transactions(&self, last: &RestoreFrom) -> Result<(), Failure> {
         let Some(checkpointing) = self.checkpointing.as_ref().map_err(Failure::clone)? else { return Ok(()) };
         for (uid, commit) in self.flow.committers() {
-            let id = StateId { operator: uid.to_owned(), name: TRANSACTIONS.to_owned() };
             for state in last.states.values() {
                 let restored = Restored::of_one(state.clone(), &checkpointing.storage)
                     .map_err(|error| checkpoint_failure(&error))?;
-                for prepared in restored.values_of_any_type(&id).map_err(|error| checkpoint_failure(&error))? {
-                    commit_prepared(uid, || commit(&prepared))?;
-                }
+                commit_prepared(uid, || commit(uid, &restored))?;
             }
         }
         Ok(())
@@ -112,7 +109,7 @@ fn commit_prepared(uid: &str, commit: impl FnOnce() -> Result<(), UserError>) ->
         message: format!("commit: {reason}"),
     };
     match catch_unwind(AssertUnwindSafe(commit)) {
-        Ok(committed) => committed.map_err(|error| failure(FailureKind::Io, &error)),
+        Ok(committed) => committed.map_err(|error| failure(commit_failure_kind(&error), &error)),
         Err(panic) => Err(failure(FailureKind::Panic, &panic_message(panic.as_ref()))),
     }
 }

@@ -2,14 +2,14 @@
 
 use std::rc::Rc;
 
-use tidemill_model::execution::{Failure, FailureKind};
+use tidemill_model::execution::Failure;
 
 use super::Sink;
 use crate::id::{OperatorIndex, Subtask};
 use crate::push::{Push, Stopped, blame, showing};
 use crate::record::{Control, Data, Timestamp};
 use crate::runtime::task::{TaskContext, TaskSetup};
-use crate::user_error::UserError;
+use crate::user_error::{UserError, failure_kind};
 
 /// Writes records to an external destination. Each sub-task has its own clone.
 ///
@@ -29,7 +29,7 @@ pub trait SinkFunction<T>: Clone + Send + Sync + 'static {
     /// The record cannot be written.
     fn write(&mut self, record: T, time: Timestamp) -> Result<(), UserError>;
 
-    /// Writes out buffered records. Called when no input is available, and at each checkpoint.
+    /// Writes out buffered records. Called at each checkpoint, and by the default [`idle`](Self::idle).
     ///
     /// Records that precede a completed checkpoint are not replayed after a failure.
     ///
@@ -37,6 +37,19 @@ pub trait SinkFunction<T>: Clone + Send + Sync + 'static {
     /// Buffered records cannot be written.
     fn flush(&mut self) -> Result<(), UserError> {
         Ok(())
+    }
+
+    /// Called when no input is available. A sink that sends in the background need not wait here.
+    ///
+    /// # Errors
+    /// Buffered records cannot be written.
+    fn idle(&mut self) -> Result<(), UserError> {
+        self.flush()
+    }
+
+    /// Returns whether event times must reach the sink across exchanges, which otherwise may leave them out.
+    fn needs_time(&self) -> bool {
+        false
     }
 
     /// Called once, after the last record.
@@ -85,7 +98,7 @@ impl<T: Data, F: SinkFunction<T>> Sink<T> for FunctionSink<F> {
 
 #[cold]
 fn failure(context: &TaskContext, operator: &str, error: &UserError) -> Failure {
-    context.failure(FailureKind::Io, Some(operator), error.to_string())
+    context.failure(failure_kind(error.as_ref()), Some(operator), error.to_string())
 }
 
 impl<F> FunctionWriter<F> {
@@ -119,7 +132,11 @@ impl<T: Data, F: SinkFunction<T>> Push<T> for FunctionWriter<F> {
                 let function = &mut self.function;
                 blame(&self.operator, || function.finish()).map_err(|error| self.fail(&error))
             }
-            Control::Barrier(_) => self.flush(),
+            Control::Barrier(_) => {
+                self.count();
+                let function = &mut self.function;
+                blame(&self.operator, || function.flush()).map_err(|error| self.fail(&error))
+            }
             Control::Watermark(_)
             | Control::Idle
             | Control::Active
@@ -137,6 +154,6 @@ impl<T: Data, F: SinkFunction<T>> Push<T> for FunctionWriter<F> {
     fn flush(&mut self) -> Result<(), Stopped> {
         self.count();
         let function = &mut self.function;
-        blame(&self.operator, || function.flush()).map_err(|error| self.fail(&error))
+        blame(&self.operator, || function.idle()).map_err(|error| self.fail(&error))
     }
 }

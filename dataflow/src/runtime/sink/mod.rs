@@ -1,11 +1,13 @@
 //! The sink trait and the built-in sinks.
 
+mod batched;
 mod collect;
 mod csv;
 mod discard;
 mod durable;
 mod file;
 mod function;
+mod marked;
 mod output;
 mod owner;
 mod pending;
@@ -21,17 +23,19 @@ use crate::runtime::task::TaskSetup;
 
 pub use crate::id::Subtask;
 pub use crate::plan::{FileOutput, RollingOutput};
-pub use crate::user_error::UserError;
+pub use crate::user_error::{UserError, permanent};
+pub use batched::{Answer, BatchOptions, BatchSink, BatchingSink};
 pub use collect::{CollectSink, Error as CollectError, read_collected};
 pub use csv::{CsvFormat, CsvRows, CsvStyle};
 pub use discard::DiscardSink;
 pub(crate) use file::FILES;
 pub use file::FileSink;
 pub use function::{FunctionSink, SinkFunction};
+pub use marked::{Gathering, MarkSink, MarkedSink};
 pub use owner::Claim;
 pub use pending::{PendingTransaction, pending_transactions};
 pub use print::{OUTPUT_CLOSED, PrintSink};
-pub(crate) use transactional::{Committer, TRANSACTIONS};
+pub(crate) use transactional::{Committer, commit_failure_kind};
 pub use transactional::{SinkAttempt, TransactionSink, TransactionWriter, TransactionalSink};
 
 /// Consumes records at the end of a chain.

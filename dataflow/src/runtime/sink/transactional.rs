@@ -14,9 +14,9 @@ use crate::engine::transactions::Transactions;
 use crate::id::OperatorIndex;
 use crate::push::{Push, Stopped, blame, showing};
 use crate::record::{Control, Data, Timestamp};
+use crate::runtime::checkpoint::{self, Restored};
 use crate::runtime::task::{TaskContext, TaskSetup};
-use crate::state::KeptValue;
-use crate::user_error::UserError;
+use crate::user_error::{UserError, failure_kind};
 
 /// Identifies the writing attempt. Tag transactions with it to distinguish them from other attempts' leftovers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,8 +97,13 @@ pub trait TransactionalSink<T>: Clone + Send + Sync + 'static {
     }
 }
 
-/// Commits the prepared transactions in a sub-task's final snapshot.
-pub(crate) type Committer = Arc<dyn Fn(&KeptValue) -> Result<(), UserError> + Send + Sync>;
+/// Commits what the sink with this uid has left in a sub-task's final snapshot.
+pub(crate) type Committer = Arc<dyn Fn(&str, &Restored) -> Result<(), UserError> + Send + Sync>;
+
+/// Classifies an error that comes from a user's sink, or from reading the sink's snapshot.
+pub(crate) fn commit_failure_kind(error: &UserError) -> FailureKind {
+    error.downcast_ref().map_or_else(|| failure_kind(error.as_ref()), checkpoint::Error::kind)
+}
 
 /// The sink that drives a user's `TransactionalSink`.
 #[derive(Clone)]
@@ -118,16 +123,19 @@ impl<F> TransactionSink<F> {
     where
         F: TransactionalSink<T>,
     {
-        Arc::new(move |state: &KeptValue| {
-            let mut function = function.clone();
-            let transactions: Transactions<F::Transaction> = state.decode()?;
-            transactions.iter().try_for_each(|transaction| function.commit(transaction))
+        Arc::new(move |uid, restored| {
+            let id = StateId { operator: uid.to_owned(), name: TRANSACTIONS.to_owned() };
+            restored.values_of_any_type(&id)?.iter().try_for_each(|state| {
+                let mut function = function.clone();
+                let transactions: Transactions<F::Transaction> = state.decode()?;
+                transactions.iter().try_for_each(|transaction| function.commit(transaction))
+            })
         })
     }
 }
 
 /// Name of the state that holds prepared transactions.
-pub(crate) const TRANSACTIONS: &str = "transactions";
+const TRANSACTIONS: &str = "transactions";
 
 /// Name of the state that describes prepared transactions for tools that lack their type.
 pub(super) const OPEN: &str = "open transactions";
@@ -185,7 +193,7 @@ impl<T: Data, F: TransactionalSink<T>> Sink<T> for TransactionSink<F> {
 
 #[cold]
 fn failure(context: &TaskContext, operator: &str, error: &UserError) -> Failure {
-    context.failure(FailureKind::Io, Some(operator), error.to_string())
+    context.failure(failure_kind(error.as_ref()), Some(operator), error.to_string())
 }
 
 impl<T: Data, F: TransactionalSink<T>> TransactionWriter<T, F> {

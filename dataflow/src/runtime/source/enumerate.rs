@@ -41,6 +41,8 @@ pub(crate) struct EnumeratorTask<E: SplitEnumerator> {
     consumers: Consumers<E::Split>,
     /// The next reader in round-robin order.
     next: usize,
+    /// Whether a split waits for the next reader, even if another reader has capacity.
+    evenly: bool,
     /// Name of the readers' operator, to which failures are attributed.
     operator: Rc<str>,
     context: TaskContext,
@@ -68,6 +70,7 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
 
     pub(crate) fn open(
         make: MakeEnumerator<'_, E>,
+        evenly: bool,
         operator: OperatorIndex,
         setup: &TaskSetup,
     ) -> Result<Self, Failure> {
@@ -87,6 +90,7 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
             settled: false,
             consumers: Consumers::of_only_edge(setup)?.0,
             next: 0,
+            evenly,
             operator,
             context: context.clone(),
         })
@@ -95,7 +99,8 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
     /// Returns the reader with the fewest queued splits, if it has capacity. Breaks ties round robin.
     fn with_room(&self) -> Option<usize> {
         let count = self.consumers.count();
-        let in_turn = (0..count).map(|offset| (self.next + offset) % count);
+        let candidates = if self.evenly { count.min(1) } else { count };
+        let in_turn = (0..candidates).map(|offset| (self.next + offset) % count);
         let waiting = in_turn.map(|consumer| (consumer, self.consumers.waiting(consumer)));
         let (consumer, waiting) = waiting.min_by_key(|(_, waiting)| *waiting)?;
         (waiting < WAITING_SPLITS_MAX).then_some(consumer)

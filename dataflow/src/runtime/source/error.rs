@@ -6,7 +6,7 @@ use rustix::io::Errno;
 use tidemill_model::execution::FailureKind;
 
 use crate::format::BadRecord;
-use crate::user_error::UserError;
+use crate::user_error::{UserError, failure_kind};
 
 /// An error in discovering, opening or reading a source's splits.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +46,7 @@ impl Error {
     #[must_use]
     pub fn kind(&self) -> FailureKind {
         let (Self::Discover { reason, .. } | Self::Open { reason, .. } | Self::Read { reason, .. }) = self;
-        if is_hopeless(reason.as_ref()) { FailureKind::InvalidInput } else { FailureKind::Io }
+        if is_hopeless(reason.as_ref()) { FailureKind::InvalidInput } else { failure_kind(reason.as_ref()) }
     }
 }
 

@@ -33,7 +33,7 @@ pub use sequence::SequenceSource;
 pub use socket::{Reconnect, SocketTextSource};
 pub use split::{Boundedness, Discovery, Source, SourceOutput, SplitEnumerator, SplitReader};
 pub use text::{LINES_NOT_UTF_8, TextSource};
-pub use times::{NoTimes, SplitTimes, Times, WithTimes};
+pub use times::{AssignTime, NoTimes, SourceTime, SplitTimes, Times, WithTimes};
 
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ mod open_split;
 mod waiting;
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use tidemill_model::execution::{Failure, FailureKind};
@@ -42,8 +42,7 @@ impl<S, W> FromSplits<S, W> {
 impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
     pub(crate) fn open<N: Push<S::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let context = setup.context();
-        let splits = setup.restored_values::<Vec<S::Split>>(&context.first_uid().state(SPLITS))?;
-        let waiting = Rc::new(RefCell::new(Waiting::new(splits.into_iter().flatten().collect())));
+        let waiting = Rc::new(RefCell::new(Waiting::new(self.restored_splits(setup)?)));
         let gate = InputGate::open(std::any::type_name::<S::Split>(), setup)?;
         let input = InputTask::new(gate, Box::new(ChainIntake::new(Rc::clone(&waiting))));
         Ok(Box::new(SplitTask {
@@ -54,6 +53,7 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
             waiting,
             open: VecDeque::new(),
             opened: 0,
+            at_barriers: BTreeMap::new(),
             // Batch mode sends no intermediate watermarks, so no record is late.
             timed: W::ASSIGNS && context.mode() == RuntimeMode::Streaming,
             in_order: self.source.splits_are_in_order(),
@@ -69,6 +69,17 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
         }))
     }
 
+    fn restored_splits(&self, setup: &TaskSetup) -> Result<VecDeque<S::Split>, Failure> {
+        let context = setup.context();
+        let state = context.first_uid().state(SPLITS);
+        if self.source.deals_splits_evenly() && setup.other_parallelism(&state).is_some() {
+            // Every sub-task sees all splits in the same order.
+            let all = setup.union_values::<Vec<S::Split>>(&state)?.into_iter().flatten();
+            return Ok(all.skip(context.subtask().0 as usize).step_by(context.parallelism() as usize).collect());
+        }
+        Ok(setup.restored_values::<Vec<S::Split>>(&state)?.into_iter().flatten().collect())
+    }
+
     pub(crate) fn check_position(&self, setup: &TaskSetup) -> Result<(), Failure> {
         setup.restored_values::<Vec<S::Split>>(&setup.context().first_uid().state(SPLITS)).map(|_| ())
     }
@@ -76,6 +87,9 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
 
 /// Name of the state that holds a sub-task's splits and their read positions.
 const SPLITS: &str = "splits";
+
+/// Most barriers whose positions are retained while no checkpoint completes.
+const BARRIERS_MAX: usize = 16;
 
 /// A chain that begins with split readers.
 struct SplitTask<S: Source, W: Times<S::Out>, N> {
@@ -88,6 +102,8 @@ struct SplitTask<S: Source, W: Times<S::Out>, N> {
     open: VecDeque<OpenSplit<S::Reader, W::Split>>,
     /// Number of splits opened so far.
     opened: u64,
+    /// Positions of the open splits by their number, for each checkpoint that may still complete.
+    at_barriers: BTreeMap<u64, BTreeMap<u64, S::Split>>,
     /// Whether to send watermarks before the end of input.
     timed: bool,
     /// Whether splits arrive in event-time order.
@@ -144,12 +160,31 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         if self.context.takes_checkpoints() {
             let open = self.open.iter().map(|split| &split.reader);
             let mut splits: Vec<S::Split> = blame(&self.operator, || open.map(SplitReader::split).collect());
+            let numbers = self.open.iter().map(|split| split.number);
+            self.at_barriers.insert(checkpoint, numbers.zip(splits.iter().cloned()).collect());
+            if self.at_barriers.len() > BARRIERS_MAX {
+                self.at_barriers.pop_first();
+            }
             splits.extend(self.waiting.borrow().splits.iter().cloned());
             self.context.keep_value(self.context.first_uid().state(SPLITS), splits);
             self.keep_time();
         }
         self.target.say(vec![Control::Barrier(checkpoint)])?;
         self.context.barrier_passed(checkpoint);
+        Ok(())
+    }
+
+    /// Tells the readers their positions in a completed checkpoint.
+    fn tell_completed(&mut self, checkpoint: u64) -> Result<(), Stopped> {
+        let mut positions = self.at_barriers.remove(&checkpoint).unwrap_or_default();
+        self.at_barriers.retain(|id, _| *id > checkpoint);
+        for index in 0..self.open.len() {
+            let split = &mut self.open[index];
+            if let Some(position) = positions.remove(&split.number) {
+                blame(&self.operator, || split.reader.completed(position))
+                    .map_err(|reason| self.read_error(&self.open[index], reason))?;
+            }
+        }
         Ok(())
     }
 
@@ -276,6 +311,9 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> TakeTurns for SplitTask<S, W,
     }
 
     fn send(&mut self, control: Control) -> Result<(), Stopped> {
+        if let Control::Completed(checkpoint) = control {
+            self.tell_completed(checkpoint)?;
+        }
         self.target.say(vec![control])
     }
 

@@ -56,6 +56,13 @@ pub trait Source: Clone + Send + Sync + 'static {
         false
     }
 
+    /// Returns whether splits are dealt to the readers in turn, and dealt anew when the parallelism changes.
+    ///
+    /// This suits splits that never end, such as a topic's partitions. By default, faster readers get more splits.
+    fn deals_splits_evenly(&self) -> bool {
+        false
+    }
+
     /// Creates the enumerator for `readers` sub-tasks. A restored enumerator must skip the splits already found in
     /// `restored`.
     ///
@@ -120,6 +127,16 @@ pub trait SplitReader {
 
     /// Returns the split with its current read position. A reader created from it emits exactly the remaining records.
     fn split(&self) -> Self::Split;
+
+    /// Learns that a checkpoint is complete. `split` is the position at its barrier; no restart reads anything earlier.
+    ///
+    /// Calls may be left out, but never come out of order. A reader that has ended gets no call.
+    ///
+    /// # Errors
+    /// Reading cannot continue; the job fails.
+    fn completed(&mut self, _split: Self::Split) -> Result<(), UserError> {
+        Ok(())
+    }
 }
 
 /// Receives a reader's records. Discards them once the task is stopping.

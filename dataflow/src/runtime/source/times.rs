@@ -57,6 +57,30 @@ impl<T> SplitTimes<T> for NoTimes {
     }
 }
 
+/// Chooses a record's event time at its source: a closure over the record, or [`SourceTime`].
+pub trait AssignTime<T> {
+    /// Returns the event time of a record that the source emitted with the time `emitted`.
+    fn time(&mut self, record: &T, emitted: Timestamp) -> Timestamp;
+}
+
+impl<T, F: FnMut(&T) -> Timestamp> AssignTime<T> for F {
+    #[inline(always)]
+    fn time(&mut self, record: &T, _emitted: Timestamp) -> Timestamp {
+        self(record)
+    }
+}
+
+/// Retains the time that the source gave to a record.
+#[derive(Debug, Clone, Copy)]
+pub struct SourceTime;
+
+impl<T> AssignTime<T> for SourceTime {
+    #[inline(always)]
+    fn time(&mut self, _record: &T, emitted: Timestamp) -> Timestamp {
+        emitted
+    }
+}
+
 /// A timestamp assigner and a watermark generator, cloned for each split.
 #[derive(Debug, Clone)]
 pub struct WithTimes<F, G> {
@@ -74,7 +98,7 @@ impl<F, G> WithTimes<F, G> {
 
 impl<T, F, G> Times<T> for WithTimes<F, G>
 where
-    F: FnMut(&T) -> Timestamp + Clone + Send + Sync + 'static,
+    F: AssignTime<T> + Clone + Send + Sync + 'static,
     G: WatermarkGenerator<T>,
 {
     type Split = Self;
@@ -94,10 +118,10 @@ where
     }
 }
 
-impl<T, F: FnMut(&T) -> Timestamp, G: WatermarkGenerator<T>> SplitTimes<T> for WithTimes<F, G> {
+impl<T, F: AssignTime<T>, G: WatermarkGenerator<T>> SplitTimes<T> for WithTimes<F, G> {
     #[inline(always)]
-    fn on_record(&mut self, record: &T, _time: Timestamp) -> (Timestamp, Option<Timestamp>) {
-        let time = (self.assigner)(record);
+    fn on_record(&mut self, record: &T, time: Timestamp) -> (Timestamp, Option<Timestamp>) {
+        let time = self.assigner.time(record, time);
         (time, self.generator.on_record(record, time))
     }
 

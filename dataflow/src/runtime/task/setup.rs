@@ -5,6 +5,7 @@ mod restored;
 mod store;
 
 use std::any::Any;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tidemill_failpoint::FailPoint;
@@ -30,6 +31,7 @@ pub struct TaskSetup {
     wiring: Arc<Wiring>,
     side_outputs: Arc<[SideOutput]>,
     backend: StateBackend,
+    local_folder: PathBuf,
     /// `None`: the sub-task starts without state.
     restored: Option<Restored>,
 }
@@ -39,6 +41,7 @@ pub(crate) struct TaskResources {
     pub(crate) wiring: Arc<Wiring>,
     pub(crate) side_outputs: Arc<[SideOutput]>,
     pub(crate) state: StatePlace,
+    pub(crate) local_folder: PathBuf,
     /// `None`: the sub-task starts without state.
     pub(crate) restore: Option<RestoreSource>,
 }
@@ -80,9 +83,9 @@ pub(crate) trait SidePort {
 impl TaskSetup {
     /// Opens the snapshot to restore and the store of keyed state.
     pub(crate) fn open(context: &TaskContext, resources: TaskResources) -> Result<Self, Failure> {
-        let TaskResources { wiring, side_outputs, state, restore } = resources;
+        let TaskResources { wiring, side_outputs, state, local_folder, restore } = resources;
         let backend = StateBackend::heap(context.key_groups(), context.max_parallelism());
-        let mut setup = Self { context: context.clone(), wiring, side_outputs, backend, restored: None };
+        let mut setup = Self { context: context.clone(), wiring, side_outputs, backend, local_folder, restored: None };
         if let Some(source) = restore {
             setup.open_snapshot(source)?;
         }
@@ -105,6 +108,11 @@ impl TaskSetup {
             }
         }
         Ok(())
+    }
+
+    /// Returns a folder on the local disk for data that need not survive this process.
+    pub(crate) fn local_folder(&self) -> &Path {
+        &self.local_folder
     }
 
     /// Returns the context that the chain keeps while it runs.

@@ -156,7 +156,7 @@ impl SplitReader for PartReader {
             return Ok(Reading::Wait(POLL));
         }
         let Some(event) = self.events.get(self.part.next) else { return Ok(Reading::Ended) };
-        out.emit(*event);
+        out.emit_at(*event, event.time);
         self.part.next += 1;
         Ok(Reading::More)
     }

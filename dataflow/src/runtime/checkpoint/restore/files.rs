@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 
-use super::{ContentIndex, Error, FileIndex, KeptValue, Location, Origin, Restored, Snapshot, StateId, StateType};
+use super::{
+    ContentIndex, Error, FileIndex, KeptValue, Location, Origin, Restored, Snapshot, StateId, StateType, beyond,
+};
 
 /// A file that an earlier sub-task was writing.
 pub(crate) struct EarlierFile<'a> {
@@ -18,6 +20,11 @@ impl EarlierFile<'_> {
     /// Returns whether the restoring job wrote the file, and so still has it.
     pub(crate) fn is_of_this_job(&self) -> bool {
         self.restored.origin() == Origin::Checkpoint
+    }
+
+    /// Reads one piece.
+    pub(crate) fn piece(&self, index: usize) -> Result<Bytes, Error> {
+        self.restored.read(self.snapshot, self.id, *self.pieces.get(index).ok_or_else(|| beyond(self.id))?)
     }
 
     /// Reads the file's text one piece at a time. Yields nothing if the snapshot relies on the job's own file.

@@ -104,7 +104,7 @@ impl Writer {
         let mut parts = self.at_end.remove(&attempt).unwrap_or_default();
         let kept = parts.iter_mut().filter_map(|part| match &mut part.content {
             Content::File(_, _, kept) => Some(kept),
-            Content::Keyed(_) | Content::Value(_) | Content::InFlight(_) => None,
+            Content::Keyed(_) | Content::Value(_) | Content::Pieces(..) | Content::InFlight(_) => None,
         });
         kept.zip(texts).for_each(|(kept, text)| *kept = Some(text));
         let name = last_name(&self.process, attempt);
@@ -120,7 +120,7 @@ impl StatePart {
     fn file(&self) -> Option<&FileText> {
         match &self.content {
             Content::File(_, file, _) => Some(file),
-            Content::Keyed(_) | Content::Value(_) | Content::InFlight(_) => None,
+            Content::Keyed(_) | Content::Value(_) | Content::Pieces(..) | Content::InFlight(_) => None,
         }
     }
 }

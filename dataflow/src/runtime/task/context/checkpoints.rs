@@ -11,7 +11,7 @@ use crate::engine::snapshot::{StateId, StateType};
 use crate::id::OperatorIndex;
 use crate::push::Stopped;
 use crate::record::{Data, Timestamp};
-use crate::runtime::checkpoint::{Content, Error, FileText, Message, Notices, StatePart, TaskCheckpoints};
+use crate::runtime::checkpoint::{Content, Error, FileText, Message, Notices, Piece, StatePart, TaskCheckpoints};
 use crate::state::{Frozen, FrozenState, StateBackend};
 
 /// Name of the state that holds a sub-task's counters, in its chain's first operator. A job started from a savepoint
@@ -153,6 +153,12 @@ impl TaskContext {
     /// Adds a value that names a file of the job, and that file's prefix, to the current snapshot.
     pub(crate) fn keep_file<T: Data>(&self, id: StateId, value: T, text: FileText) {
         let content = Content::File(Box::new(Frozen(value)), text, None);
+        self.keep(StatePart { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
+    }
+
+    /// Adds a value and staged pieces to the current snapshot.
+    pub(crate) fn keep_pieces<T: Data>(&self, id: StateId, value: T, pieces: Vec<Piece>) {
+        let content = Content::Pieces(Box::new(Frozen(value)), pieces);
         self.keep(StatePart { id, types: owned(&[std::any::type_name::<T>()]), shape: None, content });
     }
 

@@ -5,7 +5,10 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use tidemill::{CsvWriteOptions, SinkAttempt, SinkFunction, TransactionalSink, UserError};
+use tidemill::{
+    Answer, BatchOptions, BatchSink, CsvWriteOptions, MarkedSink, SinkAttempt, SinkFunction, TransactionalSink,
+    UserError,
+};
 
 use crate::events::{Event, events};
 use crate::job::{LAST, OUTPUT};
@@ -99,6 +102,30 @@ pub(super) const ROWS: &[Row] = &[
         ..ROW
     },
     Row {
+        name: "sink_with_marks",
+        tries: &["DataStream::sink_with_marks"],
+        run: |job| {
+            fs::create_dir_all(job.output())?;
+            job.events("events").sink_with_marks(Marks { folder: job.output(), writer: String::new() }).uid("output");
+            job.run().map(drop)
+        },
+        expected: |_| events().iter().map(csv).collect(),
+        ..ROW
+    },
+    Row {
+        name: "sink_in_batches",
+        tries: &["DataStream::sink_in_batches"],
+        run: |job| {
+            fs::create_dir_all(job.output())?;
+            let options = BatchOptions::default().max_items(37);
+            job.events("events").sink_in_batches(Append(job.output()), options).uid("output");
+            job.run().map(drop)
+        },
+        expected: |_| events().iter().map(csv).collect(),
+        guarantee: REPEATS,
+        ..ROW
+    },
+    Row {
         name: "sink_to",
         tries: &["DataStream::sink_to", "DataSink::set_parallelism", "DataSink::name", "DataSink::uid"],
         run: |job| {
@@ -184,6 +211,58 @@ struct Append(PathBuf);
 impl SinkFunction<Event> for Append {
     fn write(&mut self, event: Event, _time: i64) -> Result<(), UserError> {
         append(&self.0, &event)
+    }
+}
+
+impl BatchSink<Event> for Append {
+    type Item = Event;
+
+    fn item(&mut self, event: Event, _time: i64) -> Result<Event, UserError> {
+        Ok(event)
+    }
+
+    fn key(_event: &Event) -> Option<&[u8]> {
+        None
+    }
+
+    fn size(event: &Event) -> usize {
+        size_of_val(event)
+    }
+
+    async fn send(&mut self, batch: &[Event]) -> Result<Vec<Answer>, UserError> {
+        batch.iter().map(|event| append(&self.0, event).map(|()| Answer::Done)).collect()
+    }
+}
+
+/// A file for each mark. A late writer can only replace a file with the same text, so it need not be shut out.
+#[derive(Clone)]
+struct Marks {
+    folder: PathBuf,
+    writer: String,
+}
+
+impl MarkedSink<Event> for Marks {
+    fn stage(&mut self, event: Event, _time: i64, staged: &mut Vec<u8>) -> Result<(), UserError> {
+        Ok(writeln!(staged, "{}", csv(&event))?)
+    }
+
+    fn mark(&mut self, writer: &str) -> Result<Option<u64>, UserError> {
+        // A job that starts from a savepoint has its own folder, beside the first job's folder.
+        let folders = fs::read_dir(self.folder.join(".."))?.flatten();
+        let files = folders.flat_map(|folder| fs::read_dir(folder.path())).flatten().flatten();
+        let prefix = format!("{writer}-");
+        Ok(files.filter_map(|file| file.file_name().to_str()?.strip_prefix(&prefix)?.parse().ok()).max())
+    }
+
+    fn take_over(&mut self, writer: &str) -> Result<(), UserError> {
+        writer.clone_into(&mut self.writer);
+        Ok(())
+    }
+
+    fn write(&mut self, staged: &[u8], mark: u64) -> Result<(), UserError> {
+        let hidden = self.folder.join(format!(".{}-{:?}", std::process::id(), std::thread::current().id()));
+        fs::write(&hidden, staged)?;
+        Ok(fs::rename(hidden, self.folder.join(format!("{}-{mark}", self.writer)))?)
     }
 }
 

@@ -106,6 +106,18 @@ pub(super) const ROWS: &[Row] = &[
         ..ROW
     },
     Row {
+        name: "event time from the source",
+        tries: &["WatermarkStrategy::source_times"],
+        run: |job| {
+            let times = WatermarkStrategy::source_times(ms(DISORDER_MS.unsigned_abs()));
+            let source = Events { halt: job.halt("events", job.env.parallelism()) };
+            let events = job.env.from_source_with_watermarks(source, times).uid("events");
+            job.write(events.key_by(|event| event.key).window(Windows::tumbling(ms(500))).count().uid("count"))
+        },
+        expected: |_| lines(regular(500, 500, 0).iter().map(|window| (window.key, window.events.len()))),
+        ..ROW
+    },
+    Row {
         name: "event time behind the source",
         tries: &[
             "DataStream::assign_timestamps_and_watermarks",

@@ -1,0 +1,122 @@
+//! Formats of single messages: a connector supplies the bytes of one record, or asks for them.
+
+use std::fmt::{self, Display};
+use std::io::Write;
+use std::marker::PhantomData;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::user_error::{UserError, permanent};
+
+/// Turns the bytes of one message into a record. Each split has its own clone.
+pub trait Decode<T>: Clone + Send + Sync + 'static {
+    /// Decodes a message. Returns `None` to leave the message out.
+    ///
+    /// # Errors
+    /// The message is malformed, or the format cannot work.
+    fn decode(&mut self, bytes: &[u8]) -> Result<Option<T>, DecodeError>;
+}
+
+/// Turns a record into the bytes of one message. Each sub-task has its own clone.
+pub trait Encode<T>: Clone + Send + Sync + 'static {
+    /// Appends the message to `bytes`, and leaves the earlier contents alone.
+    ///
+    /// # Errors
+    /// The format cannot represent the record.
+    fn encode(&mut self, record: &T, bytes: &mut Vec<u8>) -> Result<(), UserError>;
+}
+
+/// The reason why a message was not decoded.
+#[derive(Debug, thiserror::Error)]
+pub enum DecodeError {
+    /// The message is at fault. The source applies its policy for bad records.
+    #[error("{0}")]
+    Malformed(String),
+    /// The message may be sound, for example while a schema registry is down. The task fails and skips nothing.
+    #[error("{0}")]
+    Failed(#[source] UserError),
+}
+
+/// One JSON value per message.
+pub struct Json<T>(PhantomData<fn(T) -> T>);
+
+impl<T> Json<T> {
+    /// Creates the format for records of type `T`.
+    #[must_use]
+    pub fn new() -> Self {
+        Self(PhantomData)
+    }
+}
+
+impl<T> Default for Json<T> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<T> Clone for Json<T> {
+    fn clone(&self) -> Self {
+        Self::new()
+    }
+}
+
+impl<T> fmt::Debug for Json<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Json")
+    }
+}
+
+impl<T: DeserializeOwned + 'static> Decode<T> for Json<T> {
+    #[inline]
+    fn decode(&mut self, bytes: &[u8]) -> Result<Option<T>, DecodeError> {
+        serde_json::from_slice(bytes).map(Some).map_err(|error| DecodeError::Malformed(format!("read JSON: {error}")))
+    }
+}
+
+impl<T: Serialize + 'static> Encode<T> for Json<T> {
+    #[inline]
+    fn encode(&mut self, record: &T, bytes: &mut Vec<u8>) -> Result<(), UserError> {
+        serde_json::to_writer(bytes, record).map_err(|error| permanent(format!("write JSON: {error}")))
+    }
+}
+
+/// UTF-8 text. Reads a `String`, and writes a record's `Display` form.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Text;
+
+impl Decode<String> for Text {
+    #[inline]
+    fn decode(&mut self, bytes: &[u8]) -> Result<Option<String>, DecodeError> {
+        match std::str::from_utf8(bytes) {
+            Ok(text) => Ok(Some(text.to_owned())),
+            Err(error) => Err(DecodeError::Malformed(format!("byte {} is no UTF-8", error.valid_up_to()))),
+        }
+    }
+}
+
+impl<T: Display> Encode<T> for Text {
+    #[inline]
+    fn encode(&mut self, record: &T, bytes: &mut Vec<u8>) -> Result<(), UserError> {
+        Ok(write!(bytes, "{record}")?)
+    }
+}
+
+/// The unchanged bytes of a message.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Raw;
+
+impl Decode<Vec<u8>> for Raw {
+    #[inline]
+    fn decode(&mut self, bytes: &[u8]) -> Result<Option<Vec<u8>>, DecodeError> {
+        Ok(Some(bytes.to_vec()))
+    }
+}
+
+impl<T: AsRef<[u8]>> Encode<T> for Raw {
+    #[inline]
+    fn encode(&mut self, record: &T, bytes: &mut Vec<u8>) -> Result<(), UserError> {
+        bytes.extend_from_slice(record.as_ref());
+        Ok(())
+    }
+}

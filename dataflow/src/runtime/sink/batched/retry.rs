@@ -1,0 +1,85 @@
+//! Repeats one batch until the destination has taken or refused every item.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::contract::{Answer, BatchSink};
+use crate::runtime::clock::Stopwatch;
+use crate::user_error::{UserError, failure_kind, permanent};
+
+/// The first and the longest pause between two requests.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Retry {
+    pub(super) timeout: Duration,
+    pub(super) retry_for: Duration,
+    pub(super) skips_refused: bool,
+}
+
+impl Retry {
+    /// Delivers a batch, and returns the number of skipped items. A clone of `unused` replaces a sink that failed.
+    pub(super) async fn deliver<T, F: BatchSink<T>>(
+        self,
+        sink: &mut F,
+        unused: &F,
+        mut batch: Vec<F::Item>,
+    ) -> Result<i64, UserError> {
+        let (watch, mut pause, mut skipped) = (Stopwatch::start(), PAUSE.0, 0);
+        loop {
+            let answers = tokio::time::timeout(self.timeout, sink.send(&batch)).await;
+            let reason = match answers.unwrap_or_else(|_| Err(format!("no answer in {:?}", self.timeout).into())) {
+                Ok(answers) => match self.sort_out::<T, F>(&mut batch, answers, &mut skipped)? {
+                    Some(reason) => reason,
+                    None => return Ok(skipped),
+                },
+                Err(error) if !failure_kind(error.as_ref()).recoverable() => return Err(error),
+                Err(error) => {
+                    *sink = unused.clone();
+                    error.to_string()
+                }
+            };
+            let left = self.retry_for.saturating_sub(watch.elapsed());
+            if left.is_zero() {
+                let (items, time) = (batch.len(), self.retry_for);
+                let advice = "check the destination, or raise BatchOptions::retry_for";
+                return Err(format!("send {items} items, repeated for {time:?}: {reason}; {advice}").into());
+            }
+            tokio::time::sleep(pause.min(left)).await;
+            pause = (pause * 2).min(PAUSE.1);
+        }
+    }
+
+    /// Retains the items to repeat. Returns a reason for repeating, or `None` if no item is left.
+    fn sort_out<T, F: BatchSink<T>>(
+        self,
+        batch: &mut Vec<F::Item>,
+        answers: Vec<Answer>,
+        skipped: &mut i64,
+    ) -> Result<Option<String>, UserError> {
+        if answers.len() != batch.len() {
+            let (items, answers) = (batch.len(), answers.len());
+            return Err(permanent(format!(
+                "send {items} items: the sink gave {answers} answers; answer for each item"
+            )));
+        }
+        let (mut repeated_keys, mut first_reason) = (BTreeSet::new(), None);
+        for (item, answer) in std::mem::take(batch).into_iter().zip(answers) {
+            match answer {
+                Answer::Again(reason) => {
+                    first_reason.get_or_insert(reason);
+                    repeated_keys.extend(F::key(&item).map(<[u8]>::to_vec));
+                    batch.push(item);
+                }
+                // Otherwise the repeated, older item would overwrite this item.
+                Answer::Done if F::key(&item).is_some_and(|key| repeated_keys.contains(key)) => batch.push(item),
+                Answer::Done => {}
+                Answer::Refused(_) if self.skips_refused => *skipped += 1,
+                Answer::Refused(reason) => {
+                    return Err(permanent(format!("{reason}; BatchOptions::skip_refused skips such records")));
+                }
+            }
+        }
+        Ok(first_reason)
+    }
+}

@@ -1,0 +1,61 @@
+//! What a destination must offer for exactly-once output by marks.
+
+use std::time::Duration;
+
+use crate::record::Timestamp;
+use crate::user_error::UserError;
+
+/// Writes records together with a number, the mark, in one transaction. With exactly-once checkpoints, each record
+/// becomes visible exactly once, despite failures.
+///
+/// Records are staged as bytes, which checkpoints store. Once a checkpoint is complete, a thread beside the task writes
+/// its bytes. After a failure, the destination's mark tells which bytes are missing. No transaction stays open while
+/// the job is down, so an outage of any length loses nothing.
+///
+/// Each attempt of a sub-task writes under a new name, with ascending marks. One clone stages, and other clones write.
+///
+/// # To ensure correctness
+///
+/// - `write` stores the records and the mark, or neither.
+/// - After `take_over`, `write` fails for every clone that took the name before, in any process.
+/// - Marks are retained, because a job may start from an old savepoint.
+/// - A later version of the program must understand the staged bytes, because savepoints contain them.
+pub trait MarkedSink<T>: Clone + Send + Sync + 'static {
+    /// Appends a record to `staged`. `time` is its event time, or `i64::MIN` if it has none.
+    ///
+    /// # Errors
+    /// The destination would refuse the record. Check here: a staged record is offered until it is written.
+    fn stage(&mut self, record: T, time: Timestamp, staged: &mut Vec<u8>) -> Result<(), UserError>;
+
+    /// Returns the newest mark under this name, or `None` if nothing was written. Must not disturb a running writer.
+    ///
+    /// # Errors
+    /// The destination cannot be read.
+    fn mark(&mut self, writer: &str) -> Result<Option<u64>, UserError>;
+
+    /// Makes this clone the only writer under this name, and settles the name's open transaction.
+    ///
+    /// # Errors
+    /// The destination cannot be used.
+    fn take_over(&mut self, writer: &str) -> Result<(), UserError>;
+
+    /// Writes whole staged records and the mark, under the name that this clone has taken over.
+    ///
+    /// # Errors
+    /// The transaction failed, or its outcome is unknown. The next attempt reads the mark.
+    fn write(&mut self, staged: &[u8], mark: u64) -> Result<(), UserError>;
+
+    /// Returns how much to gather for one `write`. By default, each checkpoint's records are written without delay.
+    fn gathering(&self) -> Gathering {
+        Gathering::default()
+    }
+}
+
+/// Delays a [`MarkedSink`]'s writes until one of two limits is reached, for destinations that prefer large writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Gathering {
+    /// The staged bytes that are enough for a write. They are held in memory during the write.
+    pub bytes: usize,
+    /// The longest wait for further bytes. It is checked whenever a checkpoint completes.
+    pub age: Duration,
+}
