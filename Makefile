@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 .PHONY: help chaos chaos-mutants demo install uninstall test test-failpoints matrix verify verify-unsafe fix sim sim-soak mutants bench bench-checkpoints bench-control bench-disk \
-  soak-elections microbench golden setup build-release
+  soak-elections microbench golden setup build-release connectors bench-kafka
 
 # Build output folder. Set it to share one folder between checkouts.
 override CARGO_TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
@@ -34,7 +34,7 @@ endef
 help: ## List the targets.
 	@echo "Tidemill: a distributed stream processor. What make can do here:"
 	@echo
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z%-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 	@echo
 	@echo "Start with 'make demo'. Before handing in a change: 'make verify'; green is done."
 	@echo "The first build makes RocksDB: 4 to 10 minutes on two idle cores, once, kept in ~/.cache/tidemill."
@@ -85,6 +85,32 @@ verify: setup ## Run all checks required before submitting a change; modifies no
 	$(RUN_TESTS)
 	$(RUN_FAILPOINT_TESTS)
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --lib --no-deps
+
+# The connectors' workspace has its own features, and so its own build folder. -g0 shortens librdkafka's build.
+IN_CONNECTORS := cd connectors; export CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)/connectors" CFLAGS=-g0
+
+connectors: ## Check the connectors and test them against real servers; FILTER=kafka selects tests.
+	scripts/connector_servers.sh
+	if [ -z "$${TIDEMILL_BIN_DIR:-}" ]; then
+	  scripts/setup.sh
+	  $(ENVIRONMENT)
+	  cargo build $(PROGRAMS)
+	  export TIDEMILL_BIN_DIR="$(CARGO_TARGET_DIR)/debug"
+	fi
+	$(IN_CONNECTORS)
+	cargo fmt --check
+	cargo clippy --workspace --all-targets -- -D warnings
+	cargo test --workspace --no-fail-fast -- --test-threads 3 $(if $(FILTER),--nocapture $(FILTER))
+
+example-%: ## Run a connector's example with its own server, such as example-kafka; see docs/connectors.
+	scripts/connector_servers.sh $*
+	$(IN_CONNECTORS)
+	cargo run -p tidemill-$* --example $*
+
+bench-kafka: ## Compare the Kafka connector's throughput and delay with plain rdkafka.
+	scripts/connector_servers.sh kafka
+	$(IN_CONNECTORS)
+	cargo run --release -p tidemill-kafka --example kafka_bench
 
 verify-unsafe: setup ## Run the tests of unsafe code under valgrind.
 	$(ENVIRONMENT)

@@ -278,13 +278,15 @@ fn sources() -> Vec<(String, String)> {
     for member in members.split(',').map(|member| member.trim().trim_matches('"')).filter(|member| !member.is_empty()) {
         collect(&root().join(member), &mut files);
     }
+    collect(&root().join("connectors"), &mut files);
     read_all(files)
 }
 
-/// Returns the Markdown pages of the root and its direct subfolders, with their paths from the root.
+/// Returns the Markdown pages of the root, its direct subfolders and the connectors, with their paths from the root.
 fn pages() -> Vec<(String, String)> {
     let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     let paths = entries(root()).flat_map(|path| entries(&path)).chain(entries(root()));
+    let paths = paths.chain(entries(&root().join("docs/connectors")));
     let files: Vec<PathBuf> =
         paths.filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect();
     assert!(files.len() > 10, "only {} pages found under {}", files.len(), root().display());

@@ -1,0 +1,112 @@
+//! The address of a Kafka cluster, and the user's options for its clients.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use rdkafka::ClientConfig;
+use rdkafka::config::FromClientConfigAndContext;
+use rdkafka::error::KafkaError;
+use tidemill::{UserError, permanent};
+
+use crate::client::Observer;
+
+/// Options on which the guarantees depend, each with the advice for a user who sets it.
+const RESERVED: [(&str, &str); 6] = [
+    ("auto.offset.reset", "use KafkaSource::starting_offsets and KafkaSource::skip_deleted_records"),
+    ("enable.auto.commit", "KafkaSource::group_id commits offsets at checkpoints"),
+    ("enable.idempotence", "leave it out"),
+    ("enable.partition.eof", "use KafkaSource::bounded"),
+    ("group.id", "use KafkaSource::group_id"),
+    ("transactional.id", "use KafkaSink::transactional_id_prefix"),
+];
+
+type Value = Arc<dyn Fn() -> Result<String, UserError> + Send + Sync>;
+
+/// How to reach a Kafka cluster. A string of addresses converts into it.
+#[derive(Clone)]
+#[must_use]
+pub struct Brokers {
+    servers: String,
+    options: BTreeMap<String, Value>,
+}
+
+impl Brokers {
+    /// Names the bootstrap servers, as `host:port,host:port`.
+    pub fn new(servers: impl Into<String>) -> Self {
+        Self { servers: servers.into(), options: BTreeMap::new() }
+    }
+
+    /// Sets an option of librdkafka, such as `security.protocol` or `compression.type`.
+    pub fn option(self, key: &str, value: impl Into<String>) -> Self {
+        let value = value.into();
+        self.option_with(key, move || Ok(value.clone()))
+    }
+
+    /// Sets an option to the text of a file on each task manager, without its final line break.
+    pub fn option_from_file(self, key: &str, path: impl Into<PathBuf>) -> Self {
+        let path = path.into();
+        self.option_with(key, move || match std::fs::read_to_string(&path) {
+            Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
+            Err(error) => Err(format!("read {}: {error}; put the file on every task manager", path.display()).into()),
+        })
+    }
+
+    /// Sets an option to a value that each task asks for when it connects.
+    pub fn option_with(
+        mut self,
+        key: &str,
+        value: impl Fn() -> Result<String, UserError> + Send + Sync + 'static,
+    ) -> Self {
+        self.options.insert(key.to_owned(), Arc::new(value));
+        self
+    }
+
+    /// Returns the user's value of an option, or `None` if it is not set.
+    pub(crate) fn get(&self, key: &str) -> Result<Option<String>, UserError> {
+        let value = self.options.get(key).map(|value| value()).transpose();
+        value.map_err(|error| format!("set Kafka option {key}: {error}").into())
+    }
+
+    /// Creates a client. The user's options override `defaults`, and `fixed` overrides both.
+    pub(crate) fn connect<C: FromClientConfigAndContext<Observer>>(
+        &self,
+        defaults: &[(&str, &str)],
+        fixed: &[(&str, &str)],
+    ) -> Result<C, UserError> {
+        if let Some((key, advice)) = RESERVED.iter().find(|(key, _)| self.options.contains_key(*key)) {
+            return Err(permanent(format!("set Kafka option {key}: the connector sets it; {advice}")));
+        }
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", &self.servers).set("client.id", "tidemill");
+        config.set("allow.auto.create.topics", "false").set("socket.keepalive.enable", "true");
+        config.set("reconnect.backoff.max.ms", "1000");
+        for (key, value) in defaults {
+            config.set(*key, *value);
+        }
+        for key in self.options.keys() {
+            config.set(key, self.get(key)?.unwrap_or_default());
+        }
+        for (key, value) in fixed {
+            config.set(*key, *value);
+        }
+        config.create_with_context(Observer::new(&self.servers)).map_err(|error| {
+            // This error's own text repeats the value, which may be a password.
+            let reason = if let KafkaError::ClientConfig(_, reason, ..) = error { reason } else { error.to_string() };
+            permanent(format!("configure Kafka client: {reason}; librdkafka's CONFIGURATION.md lists the options"))
+        })
+    }
+}
+
+impl fmt::Debug for Brokers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Brokers").field("servers", &self.servers).field("options", &self.options.keys()).finish()
+    }
+}
+
+impl<S: AsRef<str>> From<S> for Brokers {
+    fn from(servers: S) -> Self {
+        Self::new(servers.as_ref())
+    }
+}

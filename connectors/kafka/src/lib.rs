@@ -1,0 +1,21 @@
+//! Kafka for Tidemill: [`KafkaSource`] reads topics, and [`KafkaSink`] writes exactly once or at least once.
+//!
+//! The manual is `docs/connectors/kafka.md`.
+
+#![deny(missing_docs)]
+
+mod brokers;
+mod client;
+mod message;
+mod sink;
+mod source;
+
+pub use brokers::Brokers;
+pub use message::{BadMessage, Header, Message};
+pub use sink::{AtLeastOnce, KafkaSink};
+pub use source::{KafkaRecords, KafkaSource, Messages, StartingOffsets, Values};
+
+/// Doc tests for the manual.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/connectors/kafka.md")]
+struct Manual;

@@ -1,0 +1,20 @@
+<!-- The Kafka broker of the tests and examples. scripts/connector_servers.sh copies its libraries into a folder. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>tidemill</groupId>
+  <artifactId>kafka-broker</artifactId>
+  <version>0</version>
+  <packaging>pom</packaging>
+  <dependencies>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka_2.13</artifactId>
+      <version>4.4.0</version>
+    </dependency>
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-simple</artifactId>
+      <version>1.7.36</version>
+    </dependency>
+  </dependencies>
+</project>

@@ -1,0 +1,9 @@
+//! Real servers on loopback. They end with this process, however it ends. Any failure panics.
+
+#![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
+
+mod kafka;
+mod process;
+
+pub use kafka::Broker;
+pub use process::{Folder, Process, free_port, output, until};

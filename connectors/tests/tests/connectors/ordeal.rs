@@ -1,0 +1,77 @@
+//! What every sink must survive, and the rules that every sink with marks must follow.
+
+use std::collections::BTreeSet;
+
+use tidemill::MarkedSink;
+use tidemill_test_servers::until;
+
+use crate::cluster::Cluster;
+use crate::sorted;
+
+/// Runs a job that writes ascending numbers through a fault of the server, a lost task manager and two rescalings.
+///
+/// `read` returns the visible numbers in the destination's order. The result is its answer after the last stop.
+pub(crate) fn survive(job: &[&str], fault: impl FnOnce(), mut read: impl FnMut() -> Vec<u64>) -> Vec<u64> {
+    let mut cluster = Cluster::start(1);
+    let mut await_progress = |cluster: &Cluster| {
+        cluster.await_checkpoint();
+        let before = read().into_iter().max();
+        until("further numbers are visible", || read().into_iter().max() > before);
+    };
+    cluster.run(3, None, job);
+    await_progress(&cluster);
+    fault();
+    await_progress(&cluster);
+    cluster.kill_task_manager(0);
+    await_progress(&cluster);
+    for parallelism in [4, 1] {
+        cluster.run(parallelism, Some(&cluster.stop()), job);
+        await_progress(&cluster);
+    }
+    cluster.stop();
+    read()
+}
+
+#[track_caller]
+pub(crate) fn assert_each_once(numbers: &[u64]) {
+    let wrong = (0..).zip(sorted(numbers)).find(|(expected, found)| expected != *found);
+    assert_eq!(wrong, None, "the expected and the found number, among {}", numbers.len());
+}
+
+#[track_caller]
+pub(crate) fn assert_each_once_in_order_by_digit(numbers: &[u64]) {
+    assert_each_once(numbers);
+    assert!((0..10).all(|digit| numbers.iter().filter(|number| *number % 10 == digit).is_sorted()));
+}
+
+/// Checks each digit's numbers for gaps and order. A stopped job may have sent further numbers of some digits.
+#[track_caller]
+pub(crate) fn assert_each_at_least_once(numbers: &[u64]) {
+    let mut seen = BTreeSet::new();
+    for &number in numbers {
+        assert!(number < 10 || seen.contains(&(number - 10)), "{number} lacks its predecessor");
+        seen.insert(number);
+    }
+    assert!((0..10).all(|digit| seen.contains(&digit)));
+}
+
+pub(crate) fn staged<T>(sink: &impl MarkedSink<T>, record: T) -> Vec<u8> {
+    let mut staged = Vec::new();
+    sink.clone().stage(record, i64::MIN, &mut staged).unwrap();
+    staged
+}
+
+/// Lets a writer go on after its successor took over. The destination must end up with the numbers 1, 2 and 4.
+pub(crate) fn shut_out<T>(sink: &impl MarkedSink<T>, record: impl Fn(u64) -> T) {
+    let (mut old, mut new) = (sink.clone(), sink.clone());
+    old.take_over("twice").unwrap();
+    assert_eq!(new.mark("twice").unwrap(), None);
+    old.write(&staged(sink, record(1)), 1).unwrap();
+    assert_eq!(new.mark("twice").unwrap(), Some(1));
+    old.write(&staged(sink, record(2)), 2).expect("reading the mark disturbs no writer");
+    new.take_over("twice").unwrap();
+    old.write(&staged(sink, record(3)), 3).unwrap_err();
+    assert_eq!(new.mark("twice").unwrap(), Some(2));
+    new.write(&staged(sink, record(4)), 3).unwrap();
+    assert_eq!(sink.clone().mark("twice").unwrap(), Some(3));
+}
