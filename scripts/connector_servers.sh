@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs what the connectors need to build, and the servers that their tests and examples start.
-# Arguments choose servers; the default is all. Downloads are kept in ~/.cache/tidemill/servers.
+# Arguments choose connectors; the default is all. Downloads are kept in ~/.cache/tidemill/servers.
 set -euo pipefail
 cd "$(dirname "$0")/../connectors/servers"
 
@@ -46,11 +46,59 @@ install_kafka() {
   keep kafka
 }
 
+install_postgres() {
+  local pattern='/usr/lib/postgresql/*/bin/postgres'
+  [ -x "$servers/postgres/postgres" ] && return
+  compgen -G "$pattern" >/dev/null || install_packages postgresql
+  ln -sfn "$(dirname "$(compgen -G "$pattern" | sort -V | tail -n 1)")" "$servers/postgres"
+}
+
+install_files() {
+  [ -x "$servers/moto_server" ] && return
+  if has moto_server; then
+    ln -sfn "$(command -v moto_server)" "$servers/moto_server"
+    return
+  fi
+  python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
+  python3 -m venv "$servers/moto"
+  "$servers/moto/bin/pip" install -q --no-compile 'moto[s3]>=5.1,<6' flask flask-cors
+  ln -sfn moto/bin/moto_server "$servers/moto_server"
+}
+
+install_formats() {
+  install_kafka
+  [ -e "$servers/registry" ] && return
+  mvn -q -B dependency:copy -Dartifact=io.apicurio:apicurio-registry-app:2.6.13.Final:tar.gz:all -DoutputDirectory="$scratch"
+  mkdir "$scratch/registry"
+  tar -xzf "$scratch"/apicurio-*.tar.gz -C "$scratch/registry"
+  mv "$scratch"/registry/*-runner.jar "$scratch/registry/registry.jar"
+  keep registry
+}
+
+# Unpacks a Debian package. Installing it would start a service.
+unpack() {
+  [ -e "$servers/$1" ] && return
+  (cd "$scratch" && { apt-get -qq download "$1" 2>/dev/null || { apt_as_root update && apt-get -qq download "$1"; }; }) ||
+    die "cannot download the Debian package $1: run 'sudo apt-get update', then try again"
+  dpkg -x "$scratch/$1"_*.deb "$scratch/$1"
+  keep "$1"
+}
+
+install_http() { unpack nginx; }
+
+install_nats() { unpack nats-server; }
+
+install_redis() {
+  # This tool is the server under another name, and its package starts no service.
+  has redis-check-rdb || install_packages redis-tools
+  ln -sfn "$(command -v redis-check-rdb)" "$servers/redis-server"
+}
+
 { has c++ && has make && has openssl && has pkg-config && pkg-config --exists openssl zlib; } ||
   install_packages build-essential openssl pkg-config libssl-dev zlib1g-dev
 
-all=(kafka)
+all=(kafka postgres files formats http redis nats)
 for server in "${@:-${all[@]}}"; do
-  [[ " ${all[*]} " == *" $server "* ]] || die "there is no server '$server'; choose among: ${all[*]}"
+  [[ " ${all[*]} " == *" $server "* ]] || die "there is no connector '$server'; choose among: ${all[*]}"
   "install_$server"
 done

@@ -3,7 +3,11 @@
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
 mod kafka;
+mod postgres;
 mod process;
+mod service;
 
 pub use kafka::Broker;
+pub use postgres::Postgres;
 pub use process::{Folder, Process, free_port, output, until};
+pub use service::{Service, s3_options};

@@ -2,8 +2,26 @@
 
 use std::time::Duration;
 
-use tidemill::{DataStream, Environment, Json, Pipe, Text, UserError, WatermarkStrategy, Windows};
+use serde::{Deserialize, Serialize};
+use tidemill::{BatchOptions, DataStream, Environment, Json, Pipe, Text, UserError, WatermarkStrategy, Windows};
+use tidemill_files::{FolderSink, FolderSource, Lines, Location, Parquet};
+use tidemill_http::HttpSink;
 use tidemill_kafka::{Brokers, KafkaSink, KafkaSource};
+use tidemill_nats::{ConnectOptions, NatsSink};
+use tidemill_postgres::{Database, PostgresSink, PostgresSource};
+use tidemill_redis::RedisSink;
+use tidemill_test_servers::s3_options;
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Number {
+    number: u64,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Account {
+    id: String,
+    value: i32,
+}
 
 /// Returns ascending numbers without end, distributed by their last digit.
 fn numbers(env: &Environment) -> DataStream<impl Pipe<Out = u64> + use<>> {
@@ -23,6 +41,7 @@ fn by_digit(brokers: impl Into<Brokers>, topic: &str) -> KafkaSink<u64, Text> {
 
 fn main() -> Result<(), UserError> {
     let env = Environment::from_args()?;
+    let rows = || numbers(&env).map(|number| Number { number }).uid("rows");
     let sink = match env.args().iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["kafka", brokers, to] => numbers(&env).sink_with_marks(by_digit(brokers, to)),
         ["kafka-at-least-once", brokers, to] => numbers(&env).sink_to(by_digit(brokers, to).at_least_once()),
@@ -40,6 +59,49 @@ fn main() -> Result<(), UserError> {
             let side = |name| topics(&env, brokers, name, name).key_by(|number| *number);
             let joined = side("left").interval_join(side("right"), 0, 0).process(|left, _| *left).uid("join");
             joined.sink_with_marks(by_digit(brokers, "joined"))
+        }
+        ["postgres", address, certificate] => {
+            rows().sink_with_marks(PostgresSink::new(Database::new(address).root_certificate(certificate), "numbers"))
+        }
+        ["postgres-capture", address, certificate] => {
+            let database = Database::new(address).root_certificate(certificate);
+            let source =
+                PostgresSource::<Account>::new(database.clone(), "accounts", "accounts").snapshot_chunk_rows(20);
+            let changes = env.from_source(source).uid("source").map(|change| serde_json::json!({ "change": change }));
+            changes.uid("rows").sink_with_marks(PostgresSink::new(database, "changes"))
+        }
+        ["files", s3] => {
+            let location = s3_options(s3)
+                .into_iter()
+                .fold(Location::new("s3://lake/once"), |at, (name, value)| at.option(name, value));
+            rows()
+                .sink_with_marks(FolderSink::new(location, Parquet::new()).rolling(usize::MAX, Duration::from_secs(4)))
+        }
+        ["files-copy", from, to, pace] => {
+            let pause = Duration::from_millis(if pace == "slowly" { 10 } else { 0 });
+            let rows = env.from_source(FolderSource::new(from, Parquet::new())).uid("source");
+            let numbers = rows.map(move |Number { number }| {
+                std::thread::park_timeout(pause);
+                number
+            });
+            numbers.uid("numbers").sink_with_marks(FolderSink::new(to, Lines::new(Text)))
+        }
+        ["http", url] => {
+            let sink = HttpSink::new(url, Text)
+                .header("Authorization", "mill")
+                .ordered_by(|number: &u64| (number % 10).to_string());
+            numbers(&env).sink_in_batches(sink, BatchOptions::default())
+        }
+        ["redis", url] => {
+            let sink = RedisSink::new(url, |_| "numbers".to_owned(), Text).field(u64::to_string);
+            numbers(&env).sink_in_batches(sink, BatchOptions::default())
+        }
+        ["nats", address, certificate] => {
+            let certificate = std::path::PathBuf::from(certificate);
+            let login =
+                move || Ok(ConnectOptions::with_token("mill".into()).add_root_certificates(certificate.clone()));
+            let sink = NatsSink::new(address, |number: &u64| format!("numbers.{}", number % 10), Text);
+            numbers(&env).sink_in_batches(sink.message_id(u64::to_string).connect_with(login), BatchOptions::default())
         }
         _ => return Err(format!("unknown job {:?}", env.args()).into()),
     };

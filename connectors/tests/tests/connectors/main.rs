@@ -2,9 +2,14 @@
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
+mod by_hand;
 mod cluster;
+mod files;
+mod formats;
 mod kafka;
 mod ordeal;
+mod postgres;
+mod requests;
 
 use tidemill::Environment;
 
@@ -26,4 +31,14 @@ fn sorted<T: Ord>(items: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut items = Vec::from_iter(items);
     items.sort();
     items
+}
+
+#[test]
+fn connectors_use_only_the_public_api() {
+    for manifest in
+        std::fs::read_dir("..").unwrap().flat_map(|entry| std::fs::read_to_string(entry?.path().join("Cargo.toml")))
+    {
+        let mut own = manifest.lines().take_while(|line| !["[dev-dependencies]", "publish = false"].contains(line));
+        assert_eq!(own.find(|line| line.starts_with("tidemill-")), None);
+    }
 }

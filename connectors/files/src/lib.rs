@@ -1,0 +1,25 @@
+//! Parquet, Avro and text files for Tidemill, on disk and in S3: [`FolderSource`] and [`FolderSink`].
+//!
+//! The manual is `docs/connectors/files.md`.
+
+#![deny(missing_docs)]
+
+mod format;
+mod journal;
+mod location;
+mod sink;
+mod source;
+
+#[cfg(feature = "avro")]
+pub use format::avro::AvroFiles;
+pub use format::lines::Lines;
+#[cfg(feature = "parquet")]
+pub use format::parquet::Parquet;
+pub use location::Location;
+pub use sink::FolderSink;
+pub use source::FolderSource;
+
+/// Doc tests for the manual.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/connectors/files.md")]
+struct Manual;

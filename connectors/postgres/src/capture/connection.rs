@@ -1,0 +1,197 @@
+//! The replication connection, which the `postgres` crate does not offer. `postgres_protocol` has its messages.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use postgres::config::{ChannelBinding as Binding, Host, SslMode};
+use postgres::fallible_iterator::FallibleIterator;
+use postgres_protocol::authentication::md5_hash;
+use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use postgres_protocol::message::backend::{Header, Message};
+use postgres_protocol::message::frontend;
+use rustls::{ClientConnection, StreamOwned};
+use tidemill::{UserError, permanent};
+
+use super::worker::{TEXT_SETTINGS, TICK};
+use crate::database::{CONNECT_TIME, Database};
+
+/// The interval of status messages. They keep the server from ending the connection during back pressure.
+const STATUS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The silence after which the server counts as lost, although each status asks for an answer.
+const SILENCE_MAX: Duration = Duration::from_secs(120);
+
+/// The tag of `CopyBothResponse`, which begins the stream and which `postgres_protocol` cannot parse.
+const STREAM_BEGINS: u8 = b'W';
+
+trait Socket: Read + Write {}
+
+impl<S: Read + Write> Socket for S {}
+
+pub(super) struct Connection {
+    socket: Box<dyn Socket>,
+    received: BytesMut,
+    is_streaming: bool,
+    silence: Duration,
+    /// The position and the time of the last status message.
+    confirmed: (u64, Instant),
+}
+
+/// Refuses connection strings that only ordinary connections can follow, and returns the host.
+pub(super) fn host(config: &postgres::Config) -> Result<&String, UserError> {
+    match (config.get_hosts(), config.get_hostaddrs()) {
+        ([Host::Tcp(host)], []) if config.get_channel_binding() != Binding::Require => Ok(host),
+        _ => Err(permanent("change capture needs one TCP host; name it, without hostaddr or channel_binding=require")),
+    }
+}
+
+fn dial(database: &Database, config: &postgres::Config) -> Result<Box<dyn Socket>, UserError> {
+    let host = host(config)?;
+    let mut connected = Err(io::Error::other("the host has no address"));
+    for address in (host.as_str(), config.get_ports().first().copied().unwrap_or(5432)).to_socket_addrs()? {
+        connected = connected.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIME));
+    }
+    let (mut tcp, mut answer) = (connected?, [0]);
+    tcp.set_nodelay(true)?;
+    tcp.set_read_timeout(Some(CONNECT_TIME))?;
+    tcp.set_write_timeout(Some(SILENCE_MAX))?;
+    if config.get_ssl_mode() != SslMode::Disable {
+        let mut request = BytesMut::new();
+        frontend::ssl_request(&mut request);
+        tcp.write_all(&request)?;
+        tcp.read_exact(&mut answer)?;
+    }
+    if answer == *b"S" {
+        let mut tls = ClientConnection::new(Arc::new(database.tls()?), host.clone().try_into()?)?;
+        tls.complete_io(&mut tcp)?;
+        tcp.set_read_timeout(Some(TICK))?;
+        return Ok(Box::new(StreamOwned::new(tls, tcp)));
+    }
+    if !matches!(config.get_ssl_mode(), SslMode::Disable | SslMode::Prefer) {
+        return Err("the server offers no TLS".into());
+    }
+    tcp.set_read_timeout(Some(TICK))?;
+    Ok(Box::new(tcp))
+}
+
+impl Connection {
+    /// Connects under an application name, and begins the stream with the command `start`.
+    pub(super) fn open(database: &Database, user: &str, name: &str, start: &str) -> Result<Self, UserError> {
+        let config = database.config()?;
+        let mut connection = Self {
+            socket: dial(database, &config)?,
+            received: BytesMut::new(),
+            is_streaming: false,
+            silence: Duration::ZERO,
+            confirmed: (0, Instant::now()),
+        };
+        let parameters = [
+            ("user", user),
+            ("database", config.get_dbname().unwrap_or(user)),
+            ("options", config.get_options().unwrap_or_default()),
+            ("replication", "database"),
+            ("application_name", name),
+            ("client_encoding", "UTF8"),
+        ];
+        connection.send(|out| frontend::startup_message(parameters.into_iter().chain(TEXT_SETTINGS), out))?;
+        let password = config.get_password().unwrap_or_default();
+        let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
+        while !connection.is_streaming {
+            match connection.next()? {
+                Some(Message::AuthenticationCleartextPassword) => {
+                    connection.send(|out| frontend::password_message(password, out))?
+                }
+                Some(Message::AuthenticationMd5Password(body)) => {
+                    let hash = md5_hash(user.as_bytes(), password, body.salt());
+                    connection.send(|out| frontend::password_message(hash.as_bytes(), out))?;
+                }
+                Some(Message::AuthenticationSasl(_)) => {
+                    connection.send(|out| frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), out))?;
+                }
+                Some(Message::AuthenticationSaslContinue(body)) => {
+                    scram.update(body.data())?;
+                    connection.send(|out| frontend::sasl_response(scram.message(), out))?;
+                }
+                Some(Message::AuthenticationSaslFinal(body)) => scram.finish(body.data())?,
+                Some(Message::ReadyForQuery(_)) => connection.send(|out| frontend::query(start, out))?,
+                Some(_) | None => {}
+            }
+        }
+        Ok(connection)
+    }
+
+    fn send(&mut self, write: impl FnOnce(&mut BytesMut) -> io::Result<()>) -> io::Result<()> {
+        let mut message = BytesMut::new();
+        write(&mut message)?;
+        self.socket.write_all(&message)?;
+        self.socket.flush()
+    }
+
+    /// Returns a buffered message. Otherwise reads for one tick at most, and returns `None`.
+    fn next(&mut self) -> io::Result<Option<Message>> {
+        if let Some(header) = Header::parse(&self.received)?
+            && let length = header.len().cast_unsigned() as usize + 1
+            && header.tag() == STREAM_BEGINS
+            && self.received.len() >= length
+        {
+            self.received.advance(length);
+            self.is_streaming = true;
+            return Ok(None);
+        }
+        match Message::parse(&mut self.received)? {
+            Some(Message::ErrorResponse(body)) => {
+                let text = body.fields().find(|field| Ok(field.type_() == b'M'))?;
+                Err(io::Error::other(String::from_utf8_lossy(text.as_ref().map_or(&[], |text| text.value_bytes()))))
+            }
+            Some(message) => Ok(Some(message)),
+            None => self.fill().map(|()| None),
+        }
+    }
+
+    fn fill(&mut self) -> io::Result<()> {
+        let mut buffer = [0; 16 * 1024];
+        match self.socket.read(&mut buffer) {
+            Ok(0) => return Err(io::Error::other("the server closed the connection")),
+            Ok(length) => {
+                self.received.extend_from_slice(&buffer[..length]);
+                self.silence = Duration::ZERO;
+            }
+            Err(error) if [ErrorKind::WouldBlock, ErrorKind::Interrupted].contains(&error.kind()) => {
+                self.silence += TICK
+            }
+            Err(error) => return Err(error),
+        }
+        if self.silence > SILENCE_MAX { Err(io::Error::other("the server stopped answering")) } else { Ok(()) }
+    }
+
+    /// Returns the stream's next message, or `None` if none is complete yet.
+    pub(super) fn receive(&mut self) -> Result<Option<Bytes>, UserError> {
+        match self.next().map_err(broken)? {
+            Some(Message::CopyData(body)) => Ok(Some(body.into_bytes())),
+            Some(Message::CopyDone | Message::CommandComplete(_)) => {
+                Err(broken(io::Error::other("the server ended it")))
+            }
+            Some(_) | None => Ok(None),
+        }
+    }
+
+    /// Lets the server delete its log before `lsn`. An unchanged position is repeated only if it is due or urgent.
+    pub(super) fn confirm(&mut self, lsn: u64, is_urgent: bool) -> Result<(), UserError> {
+        if !is_urgent && lsn == self.confirmed.0 && self.confirmed.1.elapsed() < STATUS_INTERVAL {
+            return Ok(());
+        }
+        self.confirmed = (lsn, Instant::now());
+        let mut status = vec![b'r'];
+        // The written, flushed and applied positions, and the optional clock.
+        [lsn, lsn, lsn, 0].into_iter().for_each(|number| status.put_u64(number));
+        status.push(u8::from(!is_urgent));
+        self.send(|out| frontend::CopyData::new(&status[..]).map(|data| data.write(out))).map_err(broken)
+    }
+}
+
+fn broken(error: io::Error) -> UserError {
+    format!("follow the replication stream: {error}; a restart goes on from the last checkpoint").into()
+}

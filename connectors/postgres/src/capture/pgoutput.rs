@@ -1,0 +1,125 @@
+//! Parses the replication stream: version 1 of `pgoutput`, with values as text.
+
+use crate::table::Column;
+
+/// The start of PostgreSQL's clock, the year 2000, in milliseconds since 1970.
+const EPOCH_MS: i64 = 946_684_800_000;
+
+pub(super) type Values<'a> = Vec<Option<&'a str>>;
+
+#[derive(Clone, Copy)]
+pub(super) struct Begin {
+    pub(super) commit_lsn: u64,
+    /// The commit's time, in milliseconds since 1970.
+    pub(super) time: i64,
+    pub(super) id: u32,
+}
+
+pub(super) enum Message<'a> {
+    KeepAlive {
+        lsn: u64,
+        wants_reply: bool,
+    },
+    Begin(Begin),
+    Commit {
+        end_lsn: u64,
+    },
+    Columns(Vec<Column>),
+    /// An insert has no old row, and a delete has no new row.
+    Row {
+        old: Option<Values<'a>>,
+        new: Option<Values<'a>>,
+    },
+    /// An update or a delete that was logged without the whole old row.
+    IncompleteRow,
+    Truncate,
+    /// A message about another table, a type or an origin.
+    Other,
+}
+
+/// Parses one message, with regard to one table. Returns `None` if the bytes are malformed.
+pub(super) fn parse(bytes: &[u8], table: u32) -> Option<Message<'_>> {
+    let mut input = Input(bytes);
+    if input.array()? == *b"k" {
+        let (lsn, _clock, reply) = (input.u64()?, input.u64()?, input.array()?);
+        return Some(Message::KeepAlive { lsn, wants_reply: reply == [1] });
+    }
+    let (_positions_and_clock, [kind]) = (input.array::<24>()?, input.array()?);
+    if b"RIUD".contains(&kind) && input.u32()? != table {
+        return Some(Message::Other);
+    }
+    Some(match kind {
+        b'B' => Message::Begin(Begin {
+            commit_lsn: input.u64()?,
+            time: input.u64()?.cast_signed() / 1000 + EPOCH_MS,
+            id: input.u32()?,
+        }),
+        b'C' => {
+            let _flags_and_start = input.array::<9>()?;
+            Message::Commit { end_lsn: input.u64()? }
+        }
+        b'R' => {
+            let (_schema, _name, [_identity]) = (input.name()?, input.name()?, input.array()?);
+            Message::Columns((0..input.count()?).map(|_| input.column()).collect::<Option<_>>()?)
+        }
+        b'I' => Message::Row { old: None, new: Some(input.values(&[])?) },
+        b'U' | b'D' if !input.0.starts_with(b"O") => Message::IncompleteRow,
+        b'U' => {
+            let old = input.values(&[])?;
+            Message::Row { new: Some(input.values(&old)?), old: Some(old) }
+        }
+        b'D' => Message::Row { old: Some(input.values(&[])?), new: None },
+        b'T' => {
+            let (count, [_options]) = (input.u32()?, input.array()?);
+            let tables: Vec<u32> = (0..count).map(|_| input.u32()).collect::<Option<_>>()?;
+            if tables.contains(&table) { Message::Truncate } else { Message::Other }
+        }
+        b'O' | b'Y' => Message::Other,
+        _ => return None,
+    })
+}
+
+struct Input<'a>(&'a [u8]);
+
+impl<'a> Input<'a> {
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.0.split_off(..N)?.try_into().ok()
+    }
+
+    fn count(&mut self) -> Option<usize> {
+        self.array().map(|bytes| u16::from_be_bytes(bytes).into())
+    }
+
+    fn u32(&mut self) -> Option<u32> {
+        self.array().map(u32::from_be_bytes)
+    }
+
+    fn u64(&mut self) -> Option<u64> {
+        self.array().map(u64::from_be_bytes)
+    }
+
+    fn text(&mut self, length: usize) -> Option<&'a str> {
+        str::from_utf8(self.0.split_off(..length)?).ok()
+    }
+
+    fn name(&mut self) -> Option<&'a str> {
+        self.text(self.0.iter().position(|byte| *byte == 0)? + 1)?.strip_suffix('\0')
+    }
+
+    fn column(&mut self) -> Option<Column> {
+        let ([_flags], name, type_oid, _modifier) = (self.array()?, self.name()?, self.u32()?, self.u32()?);
+        Some(Column { name: name.to_owned(), type_oid })
+    }
+
+    /// Reads a row. The server leaves out large values that equal the values in `old`.
+    fn values(&mut self, old: &[Option<&'a str>]) -> Option<Values<'a>> {
+        let ([_kind], count) = (self.array()?, self.count()?);
+        let value = |index| match &self.array()? {
+            b"n" => Some(None),
+            b"u" => old.get(index).copied(),
+            b"t" => self.u32().and_then(|length| self.text(length as usize)).map(Some),
+            _ => None,
+        };
+        (0..count).map(value).collect()
+    }
+}

@@ -1,0 +1,21 @@
+//! PostgreSQL for Tidemill: [`PostgresSource`] captures a table's changes, and [`PostgresSink`] writes exactly once.
+//!
+//! The manual is `docs/connectors/postgres.md`.
+
+#![deny(missing_docs)]
+
+mod capture;
+mod change;
+mod database;
+mod sink;
+mod table;
+
+pub use capture::PostgresSource;
+pub use change::Change;
+pub use database::Database;
+pub use sink::PostgresSink;
+
+/// Doc tests for the manual.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/connectors/postgres.md")]
+struct Manual;

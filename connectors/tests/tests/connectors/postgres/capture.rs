@@ -1,0 +1,215 @@
+//! The copy and the stream of a table, with restarts at any position.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tidemill::{Data, Source, SplitReader};
+use tidemill_postgres::{Change, PostgresSink, PostgresSource};
+use tidemill_test_servers::{Postgres, until};
+
+use super::{SERVER, database, write};
+use crate::assert_fails;
+use crate::by_hand::{first_splits, take};
+use crate::cluster::Cluster;
+
+fn new_table<T: Data>(server: &Postgres, name: &str, columns: &str) -> PostgresSource<T> {
+    server.sql(&format!("CREATE TABLE {name} ({columns}); ALTER TABLE {name} REPLICA IDENTITY FULL"));
+    PostgresSource::new(database(server), name, name)
+}
+
+fn open<S: Source>(source: &S) -> S::Reader {
+    source.reader(first_splits(source).remove(0)).unwrap()
+}
+
+fn await_stream(server: &Postgres, slot: &str) {
+    let streams = format!(
+        "SELECT 1 FROM pg_replication_slots, pg_stat_replication WHERE slot_name = '{slot}' AND pid = active_pid"
+    );
+    until("the stream begins", || server.sql(&streams) == "1");
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+struct Account {
+    id: String,
+    value: i32,
+}
+
+/// Applies a change, which must fit the rows exactly.
+fn apply(rows: &mut BTreeMap<String, i32>, change: Change<Account>) {
+    match change {
+        Change::Insert(row) => assert_eq!(rows.insert(row.id, row.value), None),
+        Change::Update { before, after } => assert_eq!(rows.insert(after.id, after.value), Some(before.value)),
+        Change::Delete(row) => assert_eq!(rows.remove(&row.id), Some(row.value)),
+        Change::Truncate => rows.clear(),
+    }
+}
+
+/// Returns random transactions that insert, update, move and delete rows. `key` makes a key out of the number `#`.
+fn churn(table: &str, key: &str, rounds: u32) -> String {
+    let [one, other] = ["a", "b"].map(|number| key.replace('#', number));
+    format!(
+        "DO $$ DECLARE a int; b int; BEGIN FOR round IN 1..{rounds} LOOP
+            a := random() * 300; b := random() * 300;
+            INSERT INTO {table} AS t VALUES ({one}, 1) ON CONFLICT (id) DO UPDATE SET value = t.value + 1;
+            DELETE FROM {table} WHERE id = {other};
+            UPDATE {table} SET id = {other} WHERE id = {one} AND round % 2 = 0;
+            PERFORM pg_sleep(0.002); COMMIT;
+        END LOOP; END $$"
+    )
+}
+
+#[test]
+fn changes_during_the_copy_arrive_exactly_once_with_restarts_anywhere() {
+    // Neither kind of key is ordered like its bytes.
+    let texts = "(CASE # % 2 WHEN 0 THEN 'a''' ELSE 'B\\' END || #)";
+    for (table, of, key) in [("by_number", "int", "#"), ("by_text", "text COLLATE \"und-x-icu\"", texts)] {
+        let source =
+            new_table::<Account>(&SERVER, table, &format!("id {of} PRIMARY KEY, value int")).snapshot_chunk_rows(7);
+        SERVER
+            .sql(&format!("INSERT INTO {table} SELECT {}, 0 FROM generate_series(1, 300) AS n", key.replace('#', "n")));
+        let (mut reader, mut rows) = (open(&source), BTreeMap::new());
+        for _ in 0..10 {
+            let mut writer = SERVER.psql(&churn(table, key, 150)).spawn().unwrap();
+            take(&mut reader, 37).unwrap().into_iter().for_each(|change| apply(&mut rows, change));
+            reader = source.reader(reader.split()).unwrap();
+            assert!(writer.wait().unwrap().success());
+        }
+        SERVER.sql(&format!("INSERT INTO {table} VALUES ('999', 0)"));
+        while !rows.contains_key("999") {
+            apply(&mut rows, take(&mut reader, 1).unwrap().remove(0));
+        }
+        let expected = SERVER.sql(&format!("SELECT json_object_agg(id, value) FROM {table}"));
+        assert_eq!(rows, serde_json::from_str(&expected).unwrap());
+    }
+}
+
+#[test]
+fn a_successor_evicts_its_predecessor_and_goes_on_inside_a_transaction() {
+    let source = new_table::<Value>(&SERVER, "keyless", "n int").publication("Shared one").changes_only();
+    SERVER.sql(r#"INSERT INTO keyless VALUES (0); CREATE TABLE beside (); CREATE PUBLICATION "Shared one" FOR TABLE keyless, beside"#);
+    let (mut first, row) = (open(&source), |n| Change::Insert(json!({ "n": n })));
+    await_stream(&SERVER, "keyless");
+    SERVER.sql(
+        "INSERT INTO beside DEFAULT VALUES; TRUNCATE beside; INSERT INTO keyless VALUES (1), (2); TRUNCATE keyless",
+    );
+    assert_eq!(take(&mut first, 1).unwrap(), [row(1)]);
+    let mut second = source.reader(first.split()).unwrap();
+    assert_eq!(take(&mut second, 2).unwrap(), [row(2), Change::Truncate]);
+    assert_fails(take(&mut first, 3), &["follow the replication stream"]);
+    SERVER.sql("ALTER TABLE keyless ADD m int; INSERT INTO keyless VALUES (3, 4)");
+    assert_eq!(take(&mut second, 1).unwrap(), [Change::Insert(json!({ "n": 3, "m": 4 }))]);
+}
+
+#[test]
+fn values_of_many_types_survive_the_sink_the_copy_and_the_stream() {
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    enum Mood {
+        Calm,
+    }
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    struct Wide {
+        id: u64,
+        flag: bool,
+        ratio: f64,
+        price: String,
+        at: String,
+        bytes: Vec<u8>,
+        tags: Vec<Option<String>>,
+        nested: Account,
+        mood: Mood,
+        absent: Option<i16>,
+        large: String,
+    }
+    let columns =
+        "id numeric PRIMARY KEY, flag bool, ratio float8, price numeric, at timestamptz, bytes bytea, tags text[],
+        nested jsonb, mood text, absent int2, large text, unread int[] DEFAULT '{{1}}'";
+    let source = new_table::<Wide>(&SERVER, "wide", columns);
+    SERVER.sql("ALTER TABLE wide ALTER large SET STORAGE EXTERNAL");
+    let row = json!({
+        "id": u64::MAX, "flag": true, "ratio": 0.1 + 0.2, "price": "1.10", "at": "2026-03-01T10:00:00.5Z", "bytes": [0, 255],
+        "tags": ["a", "", null, "NULL", "{\"ü\\,"], "nested": { "id": "x", "value": 1 }, "mood": "Calm", "large": "x".repeat(9000),
+    });
+    let before: Wide = serde_json::from_value(row).unwrap();
+    write(PostgresSink::new(database(&SERVER), "wide"), vec![before.clone()]).unwrap();
+    let mut reader = open(&source);
+    assert_eq!(take(&mut reader, 1).unwrap(), [Change::Insert(before.clone())]);
+    SERVER.sql("UPDATE wide SET flag = false; UPDATE wide SET ratio = NULL");
+    assert_eq!(
+        take(&mut reader, 1).unwrap(),
+        [Change::Update { after: Wide { flag: false, ..before.clone() }, before }]
+    );
+    assert_fails(
+        take(&mut reader, 1),
+        &["table wide, row [\"18446744073709551615\"], column ratio: NULL needs an Option"],
+    );
+}
+
+#[test]
+fn a_position_that_the_slot_cannot_serve_is_refused() {
+    let server = Postgres::start();
+    let source = new_table::<Value>(&server, "lost", "id int");
+    assert_fails(take(&mut open(&source), 1), &["needs a primary key", "changes_only"]);
+    server.sql("ALTER TABLE lost ADD PRIMARY KEY (id), REPLICA IDENTITY DEFAULT");
+    assert_fails(take(&mut open(&source), 1), &["run ALTER TABLE lost REPLICA IDENTITY FULL"]);
+    server.sql("ALTER TABLE lost REPLICA IDENTITY FULL");
+    let mut reader = open(&source);
+    await_stream(&server, "lost");
+    let slot = |column| server.sql(&format!("SELECT {column} FROM pg_replication_slots"));
+    let start = slot("confirmed_flush_lsn");
+    let [old, new] = [1, 2].map(|id| {
+        server.sql(&format!("INSERT INTO lost VALUES ({id})"));
+        take(&mut reader, 1).unwrap();
+        reader.split()
+    });
+    assert_eq!(slot("confirmed_flush_lsn"), start, "only checkpoints move the slot");
+    reader.completed(new.clone()).unwrap();
+    until("the slot moves", || slot("confirmed_flush_lsn") != start);
+    assert_fails(take(&mut source.reader(old).unwrap(), 1), &["has moved on to", "use a new slot"]);
+    drop(reader);
+    until("the slot is free", || slot("active") == "f");
+    server.sql("ALTER SYSTEM SET max_slot_wal_keep_size = 0");
+    until("the slot loses its log", || {
+        server.sql("SELECT pg_reload_conf(), pg_switch_wal(); CHECKPOINT");
+        slot("wal_status") == "lost"
+    });
+    assert_fails(take(&mut source.reader(new.clone()).unwrap(), 1), &["has lost its log"]);
+    slot("pg_drop_replication_slot(slot_name)");
+    assert_fails(take(&mut source.reader(new).unwrap(), 1), &["slot lost is gone"]);
+}
+
+#[test]
+fn a_job_logs_each_change_once_despite_crashes_and_rescaling() {
+    let (mut server, mut cluster) = (Postgres::start(), Cluster::start(1));
+    let _ = new_table::<Account>(&server, "accounts", "id int PRIMARY KEY, value int");
+    server.sql(
+        "INSERT INTO accounts SELECT generate_series(1, 3000), 0; CREATE TABLE changes (place serial, change json)",
+    );
+    let job = ["postgres-capture", &server.address.clone(), &server.certificate.clone()];
+    cluster.run(3, None, &job);
+    for round in 0..4 {
+        let mut writer = server.psql(&churn("accounts", "#", 1000)).spawn().unwrap();
+        cluster.await_checkpoint();
+        match round {
+            0 => drop(server.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication")),
+            1 => cluster.kill_task_manager(0),
+            2 => server.kill_and_restart(),
+            _ => cluster.run(2, Some(&cluster.stop()), &job),
+        }
+        writer.wait().unwrap();
+    }
+    // Only another table changes last, and the slot must pass that, too.
+    server.sql("CREATE TABLE quiet ()");
+    let passed = format!(
+        "SELECT confirmed_flush_lsn >= '{}' FROM pg_replication_slots",
+        server.sql("SELECT pg_current_wal_flush_lsn()")
+    );
+    until("the slot releases the log", || server.sql(&passed) == "t");
+    cluster.stop();
+    let mut rows = BTreeMap::new();
+    server
+        .sql("SELECT change FROM changes ORDER BY place")
+        .lines()
+        .for_each(|line| apply(&mut rows, serde_json::from_str(line).unwrap()));
+    assert_eq!(rows, serde_json::from_str(&server.sql("SELECT json_object_agg(id, value) FROM accounts")).unwrap());
+}
