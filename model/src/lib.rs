@@ -16,5 +16,7 @@ pub mod mutant;
 pub mod protocol;
 pub mod restart;
 pub mod savepoint;
+pub mod security;
 pub mod slot;
 pub mod time;
+pub mod visible;

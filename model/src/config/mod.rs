@@ -39,6 +39,20 @@ use value::Value;
 /// Upper bound of the alignment time when `execution.checkpointing.unaligned.enabled` is unset.
 const ALIGNED_MAX: Duration = Duration::from_secs(10);
 
+/// Parses a time as options spell it, such as `90 s` or `1h`.
+///
+/// # Errors
+///
+/// Returns a description of the allowed values.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    let kind = option::Kind::Duration { min: Duration::ZERO };
+    if let Ok(Value::Duration(duration)) = kind.parse("time", text) {
+        Ok(duration)
+    } else {
+        Err(format!("write {}", kind.allowed()))
+    }
+}
+
 /// The validated configuration of one process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Configuration {

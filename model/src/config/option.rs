@@ -180,6 +180,10 @@ pub(super) const fn pause(default: &'static str) -> Allowed<Duration> {
     Allowed::new(Kind::Duration { min: Duration::ZERO }, Fallback::Value(default))
 }
 
+pub(super) const fn duration_from(min: Duration, default: &'static str) -> Allowed<Duration> {
+    Allowed::new(Kind::Duration { min }, Fallback::Value(default))
+}
+
 pub(super) const fn memory_size(min_bytes: u64, default: &'static str) -> Allowed<u64> {
     Allowed::new(Kind::MemorySize { min_bytes }, Fallback::Value(default))
 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::option::{
     ConfigOption, Declaration, Permille, RestartStrategyKind, Scope, StateBackendKind, addresses, checkpointing_mode,
-    count, decimal, duration, externalized_retention, flag, memory_size, optional_count, optional_duration,
-    optional_flag, optional_memory_size, optional_text, pause, port, required_text, restart_strategy, runtime_mode,
-    state_backend, text,
+    count, decimal, duration, duration_from, externalized_retention, flag, memory_size, optional_count,
+    optional_duration, optional_flag, optional_memory_size, optional_text, pause, port, required_text,
+    restart_strategy, runtime_mode, state_backend, text,
 };
 use crate::checkpoint::{CheckpointingMode, ExternalizedRetention};
 use crate::job::RuntimeMode;
@@ -18,6 +18,9 @@ const JOB: &[Scope] = &[Scope::Job];
 const SERVERS: &[Scope] = &[Scope::Coordinator, Scope::TaskManager];
 const COORDINATOR_CALLERS: &[Scope] = &[Scope::TaskManager, Scope::Job];
 const EVERYONE: &[Scope] = &[Scope::Coordinator, Scope::TaskManager, Scope::Job];
+
+/// The client address of a coordinator with default options.
+pub const DEFAULT_COORDINATOR: &str = "127.0.0.1:6123";
 
 const MEBIBYTE: u64 = 1 << 20;
 
@@ -49,10 +52,14 @@ options! {
     COORDINATOR_RAFT_PORT: u16 = "coordinator.raft.port", COORDINATOR, port("6124");
     /// Port for health checks and metrics.
     COORDINATOR_HTTP_PORT: u16 = "coordinator.http.port", COORDINATOR, port("8081");
+    /// PEM file with the HTTP port's certificate chain, for browsers. It is read again when it changes.
+    COORDINATOR_HTTP_CERTIFICATE: Option<String> = "coordinator.http.certificate", COORDINATOR, optional_text("the member's certificate");
+    /// PEM file with the key of `coordinator.http.certificate`.
+    COORDINATOR_HTTP_KEY: Option<String> = "coordinator.http.key", COORDINATOR, optional_text("none");
     /// Raft addresses of all initial members, used by `tidemill cluster init`.
     COORDINATOR_JOIN: Vec<String> = "coordinator.join", COORDINATOR, addresses("");
     /// Client addresses of all coordinators. One reachable address is enough to find the leader.
-    COORDINATOR_ADDRESSES: Vec<String> = "coordinator.addresses", COORDINATOR_CALLERS, addresses("127.0.0.1:6123");
+    COORDINATOR_ADDRESSES: Vec<String> = "coordinator.addresses", COORDINATOR_CALLERS, addresses(DEFAULT_COORDINATOR);
     /// Time that a new leader waits for a task manager's report before it fails over that task manager's tasks.
     COORDINATOR_RECONCILE_TIMEOUT: Duration = "coordinator.reconcile-timeout", SERVERS, duration("10 s");
     /// Interval between the leader's Raft heartbeats.
@@ -75,6 +82,18 @@ options! {
     RPC_MAX_MESSAGE_SIZE: u64 = "rpc.max-message-size", EVERYONE, memory_size(2 * MEBIBYTE, "16 mb");
     /// Directory for the event log of this process's decisions and accepted commands. Each start creates a JSON Lines file.
     EVENTS_DIR: Option<String> = "events.dir", SERVERS, optional_text("no event log");
+    /// File with a join token, or a file or folder from `tidemill security prepare`. It is needed until the process has joined.
+    SECURITY_JOIN_FILE: Option<String> = "security.join-file", SERVERS, optional_text("none");
+    /// Lifetime of the certificates that the cluster issues. Members renew them after half of it.
+    SECURITY_CERTIFICATE_LIFETIME: Duration = "security.certificate-lifetime", COORDINATOR, duration_from(Duration::from_secs(5), "30 d");
+    /// Whether the server's own user may do everything from the server's machine, without a token.
+    SECURITY_TRUST_OWN_USER: bool = "security.trust-own-user", SERVERS, flag("true");
+    /// PEM file with this process's certificate chain, from your own CA. It is read again when it changes.
+    SECURITY_CERTIFICATE: Option<String> = "security.certificate", SERVERS, optional_text("issued by the cluster");
+    /// PEM file with the key of `security.certificate`.
+    SECURITY_KEY: Option<String> = "security.key", SERVERS, optional_text("none");
+    /// PEM file with the CAs that issue all members' `security.certificate`.
+    SECURITY_CA: Option<String> = "security.ca", SERVERS, optional_text("none");
     /// Interval between a task manager's heartbeats.
     HEARTBEAT_INTERVAL: Duration = "heartbeat.interval", SERVERS, duration("500 ms");
     /// Time without messages after which the leader or a task manager considers the other side lost.
@@ -99,6 +118,8 @@ options! {
     TASKMANAGER_RESOURCE_ID: Option<String> = "taskmanager.resource-id", TASK_MANAGER, optional_text("its host and data port");
     /// Directory for jobs' artifacts, logs and temporary files. Task managers must not share it.
     TASKMANAGER_DIR: String = "taskmanager.dir", TASK_MANAGER, required_text();
+    /// Name or number of the user that executors run as. It keeps jobs from reading the task manager's key.
+    TASKMANAGER_EXECUTOR_USER: Option<String> = "taskmanager.executor.user", TASK_MANAGER, optional_text("the task manager's user");
     /// Size limit of the artifact cache in `taskmanager.dir`. The least recently used artifacts are removed first, unless a job on this task manager needs them.
     TASKMANAGER_ARTIFACTS_MAX_SIZE: u64 = "taskmanager.artifacts.max-size", TASK_MANAGER, memory_size(0, "4 gb");
     /// Size limit for the standard output of one job attempt's processes, and separately for standard error. The oldest output is discarded first.

@@ -1,0 +1,167 @@
+//! Roles, replicated keys and secrets. The crate `tidemill-security` does the cryptography.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+/// The name of a server's own user in the audit trail, and as an owner.
+pub const LOCAL: &str = "local";
+
+/// The name of a caller without proof.
+pub const ANONYMOUS: &str = "anonymous";
+
+pub const SECRET_BYTES_MAX: usize = 64 << 10;
+
+const NAME_BYTES_MAX: usize = 64;
+
+/// A user's rights. Each role includes the roles before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Role {
+    Viewer,
+    Submitter,
+    Admin,
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Viewer => "viewer",
+            Self::Submitter => "submitter",
+            Self::Admin => "admin",
+        })
+    }
+}
+
+impl FromStr for Role {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut roles = [Self::Viewer, Self::Submitter, Self::Admin].into_iter();
+        let role = roles.find(|role| role.to_string().eq_ignore_ascii_case(text.trim()));
+        role.ok_or_else(|| format!("{text:?} is no role; choose viewer, submitter or admin"))
+    }
+}
+
+/// The SHA-256 of a token's secret or of a public key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Digest(pub [u8; 32]);
+
+/// Bytes encrypted with `cluster.key`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sealed(pub Vec<u8>);
+
+/// What a process needs to verify the cluster's members.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Trust {
+    /// The cluster's name in certificates. Unlike the cluster id, it exists before `cluster init` and survives a restore.
+    pub cluster: String,
+    /// CA certificates in DER, newest first.
+    pub authorities: Vec<Vec<u8>>,
+}
+
+/// A cluster's replicated keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Keys {
+    /// Number of changes so far; 0 before the keys are replicated.
+    pub version: u64,
+    /// Number of the CA that signs, from 1.
+    pub generation: u32,
+    pub trust: Trust,
+    /// Each recent CA's certificate signed by its predecessor, newest first.
+    pub bridges: Vec<Vec<u8>>,
+    pub authority_key: Sealed,
+    pub join_secret: Sealed,
+    /// Whether plain connections have been ended. Invariant: never goes back to `false`.
+    pub closed: bool,
+}
+
+impl Keys {
+    /// Tells whether the previous CA is still trusted.
+    #[must_use]
+    pub fn is_rotating(&self) -> bool {
+        self.trust.authorities.len() > 1
+    }
+}
+
+/// An opened secret. `Debug` hides it.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SecretValue(pub Vec<u8>);
+
+impl fmt::Debug for SecretValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("***")
+    }
+}
+
+/// Checks the name of a user or a secret.
+///
+/// # Errors
+///
+/// Returns the rule for names.
+pub fn check_name(name: &str) -> Result<(), String> {
+    let allowed = |c: char| c.is_ascii_alphanumeric() || "._@-".contains(c);
+    if name.len() <= NAME_BYTES_MAX
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(allowed)
+    {
+        return Ok(());
+    }
+    Err(format!("use up to {NAME_BYTES_MAX} ASCII letters, digits and `._@-`, and begin with a letter or digit"))
+}
+
+/// Masks likely credentials in a program's arguments: values after names such as `password`, and passwords in URLs.
+#[must_use]
+pub fn mask_arguments(arguments: &[String]) -> Vec<String> {
+    let previous = std::iter::once("").chain(arguments.iter().map(String::as_str));
+    let mask = |(argument, previous): (&String, &str)| {
+        if previous.starts_with('-') && !previous.contains('=') && names_credential(previous) {
+            return "***".to_owned();
+        }
+        let argument = mask_url(argument).unwrap_or_else(|| argument.clone());
+        let named = argument.match_indices('=').find(|(at, _)| names_credential(&argument[..*at]));
+        named.map_or_else(|| argument.clone(), |(at, _)| format!("{}=***", &argument[..at]))
+    };
+    arguments.iter().zip(previous).map(mask).collect()
+}
+
+fn names_credential(name: &str) -> bool {
+    let tail: Vec<u8> = name.bytes().rev().take(16).filter(u8::is_ascii_alphanumeric).collect();
+    let tail: String = tail.iter().rev().map(|byte| char::from(byte.to_ascii_lowercase())).collect();
+    let words = ["password", "passwd", "passphrase", "pwd", "secret", "token", "apikey", "accesskey", "secretkey"];
+    words.iter().any(|word| tail.ends_with(word))
+}
+
+fn mask_url(text: &str) -> Option<String> {
+    let (scheme, rest) = text.split_once("://")?;
+    let at = rest.split('/').next()?.rfind('@')?;
+    let (user, _) = rest[..at].split_once(':')?;
+    Some(format!("{scheme}://{user}:***{}", &rest[at..]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_in_arguments_are_masked_and_other_values_are_not() {
+        for (given, shown) in [
+            ("--db-Password x in.csv", "--db-Password *** in.csv"),
+            ("--api_key=a=b out", "--api_key=*** out"),
+            ("pg://ann:p@ss@db:5432/shop", "pg://ann:***@db:5432/shop"),
+            ("pg://db:1/a@b?user=ann&password=x", "pg://db:1/a@b?user=ann&password=***"),
+            ("--password-file /run/p --tokenizer é secret x", "--password-file /run/p --tokenizer é secret x"),
+        ] {
+            let given: Vec<String> = given.split(' ').map(str::to_owned).collect();
+            assert_eq!(mask_arguments(&given).join(" "), shown);
+        }
+    }
+
+    #[test]
+    fn a_name_cannot_imitate_a_member_a_path_or_an_option() {
+        assert_eq!(check_name("ann.lee@example.org"), Ok(()));
+        for name in ["", "coordinator:c1", "a/b", "-a", "@a", "a\n", "аnn", &"a".repeat(65)] {
+            assert!(check_name(name).is_err(), "{name:?}");
+        }
+    }
+}
