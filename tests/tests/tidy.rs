@@ -26,12 +26,13 @@ use serde_json::Value;
 use code::{code_only, words};
 
 /// Each crate and the crates of the workspace that it may depend on.
-const ARROWS: [(&str, &[&str]); 15] = [
+const ARROWS: [(&str, &[&str]); 16] = [
     ("tidemill-model", &[]),
     ("tidemill-proto", &["tidemill-model"]),
     ("tidemill-event-log", &["tidemill-model"]),
     ("tidemill-failpoint", &[]),
     ("tidemill-metrics", &[]),
+    ("tidemill-security", &["tidemill-model", "tidemill-proto"]),
     ("tidemill-storage", &["tidemill-model"]),
     ("tidemill-dataflow", &["tidemill-model", "tidemill-proto", "tidemill-failpoint", "tidemill-storage"]),
     (
@@ -43,15 +44,30 @@ const ARROWS: [(&str, &[&str]); 15] = [
             "tidemill-failpoint",
             "tidemill-metrics",
             "tidemill-storage",
+            "tidemill-security",
         ],
     ),
     (
         "tidemill-taskmanager",
-        &["tidemill-model", "tidemill-proto", "tidemill-event-log", "tidemill-failpoint", "tidemill-metrics"],
+        &[
+            "tidemill-model",
+            "tidemill-proto",
+            "tidemill-event-log",
+            "tidemill-failpoint",
+            "tidemill-metrics",
+            "tidemill-security",
+        ],
     ),
     (
         "tidemill",
-        &["tidemill-model", "tidemill-proto", "tidemill-dataflow", "tidemill-coordinator", "tidemill-storage"],
+        &[
+            "tidemill-model",
+            "tidemill-proto",
+            "tidemill-dataflow",
+            "tidemill-coordinator",
+            "tidemill-storage",
+            "tidemill-security",
+        ],
     ),
     ("tidemill-demo", &["tidemill-model", "tidemill"]),
     (
@@ -65,6 +81,7 @@ const ARROWS: [(&str, &[&str]); 15] = [
             "tidemill-taskmanager",
             "tidemill",
             "tidemill-demo",
+            "tidemill-security",
         ],
     ),
     ("tidemill-jepsen", &["tidemill-model", "tidemill"]),

@@ -1,0 +1,102 @@
+//! gRPC channels from a server to the coordinators.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tidemill_proto::{convert, pb};
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Response, Status};
+
+use crate::Guard;
+
+/// Keep-alive probes close a connection within 3 s of a partition. A new connection works as soon as the partition
+/// heals; the old connection would wait for its next retransmission.
+pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Marks connections that redial with TLS when the cluster closes, so they need no operator's attention.
+pub(crate) const MEMBER_AGENT: &str = "tidemill-member";
+
+/// One shared lazy channel per address. The cluster's history bounds their number.
+#[derive(Debug, Clone, Default)]
+pub struct Channels {
+    guard: Guard,
+    known: Arc<Mutex<BTreeMap<String, Channel>>>,
+}
+
+impl Channels {
+    #[must_use]
+    pub fn new(guard: Guard) -> Self {
+        Self { guard, known: Arc::default() }
+    }
+
+    /// Returns the shared channel to `address`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `address` is not `host:port`.
+    pub fn shared(&self, address: &str) -> Result<Channel, Status> {
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(channel) = known.get(address) {
+            return Ok(channel.clone());
+        }
+        let channel = self.dedicated(address)?;
+        known.insert(address.to_owned(), channel.clone());
+        Ok(channel)
+    }
+
+    /// Creates a channel with a connection of its own.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `address` is not `host:port`.
+    pub fn dedicated(&self, address: &str) -> Result<Channel, Status> {
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))
+            .and_then(|endpoint| endpoint.user_agent(MEMBER_AGENT))
+            .map_err(|_| Status::invalid_argument(format!("dial {address:?}: it is not host:port")))?
+            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+            .keep_alive_while_idle(true);
+        Ok(self.guard.channel(&endpoint))
+    }
+
+    /// Tries each address once, and follows leader hints.
+    ///
+    /// # Errors
+    ///
+    /// Returns the first refusal of the request itself, or else the last failure.
+    pub async fn ask<T, A>(&self, addresses: &[String], call: impl Fn(Channel) -> A) -> Result<T, Status>
+    where
+        A: Future<Output = Result<Response<T>, Status>>,
+    {
+        let mut queue: VecDeque<String> = addresses.iter().cloned().collect();
+        let mut asked: BTreeSet<String> = BTreeSet::new();
+        let mut last = Status::unavailable("no coordinator's address is known");
+        while let Some(address) = queue.pop_front() {
+            if !asked.insert(address.clone()) {
+                continue;
+            }
+            let status = match call(self.shared(&address)?).await {
+                Ok(answer) => return Ok(answer.into_inner()),
+                Err(status) => status,
+            };
+            let detail = convert::error_detail(&status).unwrap_or_default();
+            if detail.kind() == pb::ErrorKind::User || status.code() == Code::PermissionDenied {
+                return Err(status);
+            }
+            if let Some(leader) = detail.leader {
+                queue.push_front(leader);
+            }
+            last = Status::unavailable(format!("{address}: {}", describe(&status)));
+        }
+        Err(last)
+    }
+}
+
+/// Returns a failed call's innermost cause. tonic's own message for a failed connection omits it.
+#[must_use]
+pub fn describe(status: &Status) -> String {
+    let causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
+    causes.last().map_or_else(|| status.message().to_owned(), ToString::to_string)
+}

@@ -1,0 +1,108 @@
+//! The key that seals replicated secrets, and the other symmetric primitives.
+
+use std::fmt;
+use std::path::Path;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::rand::{SecureRandom, SystemRandom};
+use serde::{Deserialize, Serialize};
+use tidemill_model::security::{Digest, Sealed};
+
+use crate::{Error, files};
+
+/// Returns bytes from the system's secure generator.
+#[must_use]
+pub fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).expect("Linux always provides random bytes");
+    bytes
+}
+
+#[must_use]
+pub fn digest(bytes: &[u8]) -> Digest {
+    let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
+    Digest(digest.as_ref().try_into().expect("a SHA-256 has 32 bytes"))
+}
+
+/// The content of `cluster.key`. It is never part of the log, a snapshot or a backup.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterKey([u8; 32]);
+
+impl ClusterKey {
+    /// The file's name in a coordinator's directory.
+    pub const FILE: &str = "cluster.key";
+
+    #[must_use]
+    pub fn generate() -> Self {
+        Self(random())
+    }
+
+    /// # Errors
+    ///
+    /// Fails if the file is unreadable or holds no key.
+    pub fn read(path: &Path) -> Result<Self, Error> {
+        let bytes = BASE64_STANDARD.decode(files::ascii(&files::read(path)?).trim()).unwrap_or_default();
+        let wrong =
+            |_| Error::content(path, "it holds no cluster key; copy cluster.key from a coordinator's directory");
+        bytes.try_into().map(Self).map_err(wrong)
+    }
+
+    /// # Errors
+    ///
+    /// Fails if the file cannot be written.
+    pub fn write(&self, path: &Path) -> Result<(), Error> {
+        files::write(path, format!("{}\n", BASE64_STANDARD.encode(self.0)).as_bytes())
+    }
+
+    /// Encrypts `plain`. The result opens only for the same `purpose`, so it cannot be moved to another name.
+    #[must_use]
+    pub fn seal(&self, purpose: &str, plain: &[u8]) -> Sealed {
+        let nonce: [u8; NONCE_LEN] = random();
+        let mut body = plain.to_vec();
+        self.cipher()
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(purpose), &mut body)
+            .expect("secrets are far below the cipher's limit");
+        Sealed([&nonce[..], &body].concat())
+    }
+
+    /// # Errors
+    ///
+    /// Fails if `sealed` was changed, or was sealed with another key or purpose.
+    pub fn open(&self, purpose: &str, sealed: &Sealed) -> Result<Vec<u8>, Error> {
+        let (nonce, body) = sealed.0.split_first_chunk().ok_or(Error::WrongKey)?;
+        let mut body = body.to_vec();
+        let plain = self.cipher().open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(purpose), &mut body);
+        plain.map(|plain| plain.to_vec()).map_err(|_| Error::WrongKey)
+    }
+
+    fn cipher(&self) -> LessSafeKey {
+        LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &self.0).expect("the key has 256 bits"))
+    }
+}
+
+impl fmt::Debug for ClusterKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ClusterKey(..)")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sealed_bytes_open_only_unchanged_with_their_key_and_purpose() {
+        let key = ClusterKey::generate();
+        let sealed = key.seal("ann/database", b"hunter2");
+        assert_eq!(key.open("ann/database", &sealed).unwrap(), b"hunter2");
+        assert!(key.open("bob/database", &sealed).is_err());
+        assert!(ClusterKey::generate().open("ann/database", &sealed).is_err());
+        for index in 0..sealed.0.len() {
+            let mut changed = sealed.clone();
+            changed.0[index] ^= 1;
+            assert!(key.open("ann/database", &changed).is_err());
+            assert!(key.open("ann/database", &Sealed(sealed.0[..index].to_vec())).is_err());
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Outgoing connections.
+
+use std::io;
+use std::time::Duration;
+
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tonic::transport::{Channel, Endpoint, Uri};
+use tower::ServiceExt;
+
+use crate::{Expected, Guard, Stream, Tls};
+
+/// Short, because a reachable host answers immediately.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// As long as keep-alive probes take to detect a frozen peer.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Guard {
+    /// Connects to a member, with TLS if this process has a certificate. Until the guard is closed, a failed handshake
+    /// falls back to a plain connection: the peer may not have its certificate yet.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the peer is unreachable or is not the expected member.
+    pub async fn connect(&self, address: &str, expected: &Expected) -> io::Result<Stream> {
+        let failure = match self.tls() {
+            Some(tls) => match handshake(tcp(address).await?, &tls, expected).await {
+                Ok(stream) => return Ok(stream),
+                Err(error) => error,
+            },
+            None => io::Error::other("this process has no certificate yet"),
+        };
+        if self.is_closed() { Err(failure) } else { tcp(address).await.map(Stream::Left) }
+    }
+
+    /// Creates a channel to a coordinator. It connects on first use and after each failure.
+    #[must_use]
+    pub fn channel(&self, endpoint: &Endpoint) -> Channel {
+        let guard = self.clone();
+        endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| {
+            let guard = guard.clone();
+            let address = uri.authority().map(ToString::to_string).unwrap_or_default();
+            async move { guard.connect(&address, &Expected::Coordinator).await.map(TokioIo::new) }
+        }))
+    }
+}
+
+/// Connects through hyper, which tries all of a host's IPv4 and IPv6 addresses within the time-out.
+async fn tcp(address: &str) -> io::Result<TcpStream> {
+    let mut connector = HttpConnector::new();
+    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    connector.set_nodelay(true);
+    let uri: Uri = format!("http://{address}").parse().map_err(io::Error::other)?;
+    connector.oneshot(uri).await.map(TokioIo::into_inner).map_err(io::Error::other)
+}
+
+async fn handshake(socket: TcpStream, tls: &Tls, expected: &Expected) -> io::Result<Stream> {
+    let connector = TlsConnector::from(std::sync::Arc::new(tls.client_config(expected)));
+    let connecting = connector.connect(socket.peer_addr()?.ip().into(), socket);
+    let connected = tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await?;
+    connected.map(|stream| Stream::Right(Box::new(stream.into()))).map_err(|error| {
+        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(rustls::Error::General(reason)) => io::Error::other(format!("verify the server: {reason}")),
+            Some(_) | None => io::Error::other(format!("start TLS: {error}; the server may have no certificate")),
+        }
+    })
+}

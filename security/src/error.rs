@@ -1,0 +1,33 @@
+//! Errors of keys, certificates and tokens.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{action} {}: {source}; check the path, its permissions and the disk", path.display())]
+    Io { action: &'static str, path: PathBuf, source: io::Error },
+    /// `reason` includes the next step.
+    #[error("use {}: {reason}", path.display())]
+    Content { path: PathBuf, reason: String },
+    #[error("read token: {0}; copy the whole line that begins with `tidemill1.`")]
+    Token(&'static str),
+    #[error("open sealed data: cluster.key does not fit; use the file of one of this cluster's coordinators")]
+    WrongKey,
+    #[error("create certificate: {0}; check the configured host name")]
+    Create(#[from] rcgen::Error),
+    #[error("use certificate: {0}; check that the certificate, the key and the CA belong together")]
+    Use(#[from] rustls::Error),
+    #[error("read configuration: {0} work only together; set all of them or none")]
+    Incomplete(&'static str),
+}
+
+impl Error {
+    pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::Io { action, path: path.to_owned(), source }
+    }
+
+    pub(crate) fn content(path: &Path, reason: impl ToString) -> Self {
+        Self::Content { path: path.to_owned(), reason: reason.to_string() }
+    }
+}

@@ -1,0 +1,82 @@
+//! Files that hold keys and tokens. Only their owner can read them, and they are replaced atomically.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::Error;
+
+/// Format version of [`encode`].
+const VERSION: u8 = 1;
+
+/// Enough for a system's whole CA bundle.
+const BYTES_MAX: u64 = 1 << 20;
+
+/// Writes a private file durably.
+///
+/// # Errors
+///
+/// Fails if the folder is missing or not writable.
+pub fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
+    let temporary = path.with_extension("new");
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let written = || -> io::Result<()> {
+        // A leftover file would keep its permissions. If it cannot be removed, `create_new` reports that.
+        drop(fs::remove_file(&temporary));
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)?;
+        File::open(folder)?.sync_all()
+    };
+    written().map_err(Error::io("write", path))
+}
+
+/// Reads a small file.
+///
+/// # Errors
+///
+/// Fails if the file is unreadable or larger than 1 MiB.
+pub fn read(path: &Path) -> Result<Vec<u8>, Error> {
+    let mut bytes = Vec::new();
+    let mut file = File::open(path).map_err(Error::io("read", path))?.take(BYTES_MAX + 1);
+    file.read_to_end(&mut bytes).map_err(Error::io("read", path))?;
+    if file.limit() == 0 {
+        return Err(Error::content(path, "it is larger than 1 MiB, so it is no key or token; check the path"));
+    }
+    Ok(bytes)
+}
+
+/// Decodes ASCII text that an editor may have saved as UTF-8 or UTF-16, with or without a byte order mark.
+#[must_use]
+pub fn ascii(bytes: &[u8]) -> String {
+    bytes.iter().filter(|byte| byte.is_ascii() && **byte != 0).map(|&byte| char::from(byte)).collect()
+}
+
+/// Encodes a value after a version byte.
+pub fn encode(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_extend(value, vec![VERSION]).expect("postcard encodes all of this crate's types")
+}
+
+/// Reverses [`encode`]. Returns `None` for damaged bytes or another version.
+#[must_use]
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    postcard::from_bytes(bytes.strip_prefix(&[VERSION])?).ok()
+}
+
+/// Reads an [`encode`]d value. Returns `None` if the file does not exist.
+///
+/// # Errors
+///
+/// Fails if the file is unreadable or damaged.
+pub fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Error> {
+    if !path.try_exists().map_err(Error::io("find", path))? {
+        return Ok(None);
+    }
+    let damaged = "it is damaged or from a newer release; remove it and join again with security.join-file";
+    decode(&read(path)?).map(Some).ok_or_else(|| Error::content(path, damaged))
+}

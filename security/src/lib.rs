@@ -1,0 +1,43 @@
+//! Certificates, tokens and guarded ports. `docs/security.md` describes what they protect.
+//!
+//! Each process has one [`Guard`]. Its [`Port`]s accept connections, and its [`Channels`] dial other processes.
+//!
+//! Architecture invariant: a server passes each request through [`Guard::admit`], which applies the table in [`access`].
+
+pub mod access;
+mod admission;
+mod certificate;
+mod channels;
+pub mod clock;
+mod cluster_key;
+mod dial;
+mod error;
+pub mod files;
+mod guard;
+mod keyring;
+pub mod local_user;
+mod member;
+mod pem_files;
+mod port;
+pub mod prepare;
+mod proxy;
+mod serve;
+mod settings;
+mod tls;
+mod token;
+
+pub use admission::{Accounts, Refusal};
+pub use certificate::{PrivateKey, PublicKey, pem};
+pub use channels::{Channels, describe};
+pub use cluster_key::{ClusterKey, digest, random};
+pub use error::Error;
+pub use guard::{Guard, PlainUse};
+pub use keyring::{COORDINATOR_TOKEN_LIFETIME, Keyring};
+pub use member::{Expected, Member, MemberRole};
+pub use pem_files::PemFiles;
+pub use port::{Accepted, Peer, Port, Stream};
+pub use proxy::{FORWARD_HEADER, Proxy};
+pub use serve::{serve_grpc, serve_http};
+pub use settings::{Settings, is_loopback};
+pub use tls::Tls;
+pub use token::Token;

@@ -1,0 +1,71 @@
+//! Join files, and their creation before a cluster exists.
+
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use crate::token::{from_line, to_line};
+use crate::{ClusterKey, Error, Keyring, MemberRole, Token, clock, digest, files, pem, random};
+
+const KEYRING_PREFIX: &str = "tidemill-keys1.";
+
+pub const ADMIN_TOKEN_FILE: &str = "admin.token";
+pub const CA_FILE: &str = "ca.pem";
+
+/// The content of a coordinator's `security.join-file`.
+#[derive(Debug, Clone)]
+pub enum CoordinatorJoin {
+    /// Admission to a running cluster.
+    Token(Token),
+    /// The keys of a cluster that `cluster init` will create.
+    Prepared(Keyring),
+}
+
+impl CoordinatorJoin {
+    /// # Errors
+    ///
+    /// Fails if the file is unreadable, or holds neither a token nor keys.
+    pub fn read(path: &Path) -> Result<Self, Error> {
+        let path = join_file(path, MemberRole::Coordinator);
+        let text = files::ascii(&files::read(&path)?);
+        if !text.contains(KEYRING_PREFIX) {
+            return Token::parse(&text).map(Self::Token).map_err(|error| Error::content(&path, error));
+        }
+        let damaged = |_| Error::content(&path, "it is incomplete or changed; copy it again from the prepared folder");
+        from_line(KEYRING_PREFIX, &text).map(Self::Prepared).map_err(damaged)
+    }
+}
+
+/// Resolves `security.join-file`, which names a file or a prepared folder.
+#[must_use]
+pub fn join_file(path: &Path, role: MemberRole) -> PathBuf {
+    if path.is_dir() { path.join(format!("{}.join", role.name())) } else { path.to_owned() }
+}
+
+/// Creates a CA, both join files and an administrator's token in `dir`. Returns `false` if they exist already.
+///
+/// # Errors
+///
+/// Fails if the folder cannot be written.
+pub fn prepare(dir: &Path, coordinators: &[String]) -> Result<bool, Error> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(Error::io("create", dir))?;
+    let keyring_file = join_file(dir, MemberRole::Coordinator);
+    if keyring_file.exists() {
+        return Ok(false);
+    }
+    let admin: [u8; 32] = random();
+    let keyring = Keyring { first_admin: Some(digest(&admin)), ..Keyring::generate(ClusterKey::generate())? };
+    let trust = &keyring.keys.trust;
+    let line = |secret: Vec<u8>| Token { coordinators: coordinators.to_vec(), trust: trust.clone(), secret }.reveal();
+    let worker = keyring.join_secret(MemberRole::TaskManager, clock::now())?;
+    // The keyring comes last, so an interrupted run starts over.
+    for (path, text) in [
+        (dir.join(CA_FILE), pem(&trust.authorities)),
+        (dir.join(ADMIN_TOKEN_FILE), line(admin.to_vec()) + "\n"),
+        (join_file(dir, MemberRole::TaskManager), line(worker) + "\n"),
+        (keyring_file, to_line(KEYRING_PREFIX, &keyring) + "\n"),
+    ] {
+        files::write(&path, text.as_bytes())?;
+    }
+    Ok(true)
+}

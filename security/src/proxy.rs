@@ -1,0 +1,115 @@
+//! A loopback port through which one user's programs reach a secured cluster. It adds TLS and the user's token.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderValue, Request, Response};
+use http_body_util::BodyExt;
+use tidemill_proto::{convert, pb};
+use tokio::net::TcpListener;
+use tonic::body::Body;
+use tonic::{Code, Status};
+use tower::ServiceExt;
+
+use crate::{Channels, Guard, Peer, Port, Tls, Token, describe, local_user, serve_grpc};
+
+/// Asks a follower to pass the call on to the leader.
+pub const FORWARD_HEADER: &str = "tidemill-forward";
+
+#[derive(Debug)]
+pub struct Proxy {
+    coordinators: Vec<String>,
+    /// Counts failures, and thereby selects the coordinator in use. The program retries a failed call.
+    turn: AtomicUsize,
+    guard: Guard,
+    bearer: HeaderValue,
+}
+
+impl Proxy {
+    #[must_use]
+    pub fn new(coordinators: Vec<String>, token: &Token) -> Self {
+        let guard = Guard::client(Tls::without_certificate(token.trust.clone()));
+        Self { coordinators, turn: AtomicUsize::new(0), guard, bearer: token.bearer() }
+    }
+
+    /// Serves until the future is dropped.
+    pub async fn serve(self, listener: TcpListener) {
+        let proxy = Arc::new(self);
+        let connection = |accepted| {
+            let proxy = Arc::clone(&proxy);
+            // Each program has its own connections, so a stopped program cannot exhaust another's flow control window.
+            let channels = Channels::new(proxy.guard.clone());
+            serve_grpc(accepted, move |peer, request| Arc::clone(&proxy).answer(channels.clone(), peer, request))
+        };
+        Port::new(listener, Guard::default(), "programs").serve(std::future::pending(), connection).await;
+    }
+
+    async fn answer(
+        self: Arc<Self>,
+        channels: Channels,
+        peer: Arc<Peer>,
+        mut request: Request<Body>,
+    ) -> Response<Body> {
+        if peer.user != Some(local_user::own()) {
+            let message = "access denied: this proxy is another user's; start your own with `tidemill proxy`";
+            return Status::unauthenticated(message).into_http();
+        }
+        peer.prove();
+        request.headers_mut().insert(AUTHORIZATION, self.bearer.clone());
+        request.headers_mut().insert(FORWARD_HEADER, HeaderValue::from_static("1"));
+        let turn = self.turn.load(Ordering::Relaxed);
+        let address = self.coordinators.get(turn % self.coordinators.len().max(1)).cloned().unwrap_or_default();
+        // A program that gives up on a silent coordinator drops this future, which also counts as a failure.
+        let mut attempt = Attempt { proxy: &self, turn, failed: true };
+        let mut response = channels.pass_on(&address, request).await;
+        let code = Status::from_header_map(response.headers()).map(|status| status.code());
+        attempt.failed = matches!(code, Some(Code::Unavailable | Code::FailedPrecondition));
+        hide_leader(response.headers_mut());
+        response.map(|body| {
+            Body::new(body.map_frame(|mut frame| {
+                if let Some(trailers) = frame.trailers_mut() {
+                    hide_leader(trailers);
+                }
+                frame
+            }))
+        })
+    }
+}
+
+struct Attempt<'a> {
+    proxy: &'a Proxy,
+    turn: usize,
+    failed: bool,
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        if self.failed {
+            self.proxy.turn.fetch_max(self.turn + 1, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Removes a leader hint. The program would follow it past the proxy, without TLS.
+fn hide_leader(headers: &mut HeaderMap) {
+    let detail = Status::from_header_map(headers).as_ref().and_then(convert::error_detail);
+    if detail.is_some_and(|detail| detail.leader.is_some()) {
+        let retry = convert::status(pb::ErrorKind::NoLeader, "the leader has just changed; try again", None);
+        retry.add_header(headers).expect("the message is a valid header");
+    }
+}
+
+impl Channels {
+    /// Sends a call to a coordinator without decoding it.
+    pub async fn pass_on(&self, address: &str, request: Request<Body>) -> Response<Body> {
+        let failure = match self.shared(address) {
+            Ok(channel) => match channel.oneshot(request).await {
+                Ok(response) => return response,
+                Err(error) => Status::from_error(error.into()),
+            },
+            Err(status) => status,
+        };
+        Status::unavailable(format!("reach coordinator {address}: {}", describe(&failure))).into_http()
+    }
+}
