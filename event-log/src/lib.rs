@@ -6,6 +6,9 @@
 mod clock;
 mod manifest;
 
+#[cfg(feature = "server-log")]
+pub mod server_log;
+
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
