@@ -70,6 +70,7 @@ fn answer(environments: &str) -> (Event, Option<i32>) {
     let cluster_id = vec![2; 16].into();
     let task_manager_id = vec![3; 16].into();
     let start = pb::ExecutorStart {
+        secrets: std::collections::BTreeMap::new(),
         spec: Some(spec()),
         cluster_id,
         task_manager_id,

@@ -81,7 +81,7 @@ fn wrong_settings_are_refused_with_the_reason() {
     let exposed = output(command(dir.path()).args(["-D", "coordinator.bind-host=0.0.0.0"]));
     assert_eq!(exposed.status.code(), Some(1));
     let reason = String::from_utf8_lossy(&exposed.stderr).into_owned();
-    assert!(reason.contains("--insecure"), "{reason}");
+    assert!(reason.contains("set coordinator.host"), "{reason}");
     let unknown = output(command(dir.path()).args(["-D", "coordinator.prot=1"]));
     assert_eq!(unknown.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&unknown.stderr).contains("coordinator.prot"));

@@ -4,6 +4,7 @@
 //! Architecture invariant: `pb` types stay at the boundaries, in modules that do I/O and in [`convert`].
 
 pub mod convert;
+pub mod data_socket;
 pub mod version;
 
 /// The messages and services of `proto/tidemill/*.proto`.

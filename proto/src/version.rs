@@ -15,6 +15,10 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// gRPC metadata key for the client's protocol version.
 pub const PROTOCOL_METADATA: &str = "tidemill-protocol";
 
+/// Metadata of a task manager that has no certificate but can use one. A secured cluster refuses its session as
+/// unauthenticated, so that it enrolls first. Earlier releases do not send it.
+pub const CAN_ENROLL_METADATA: &str = "tidemill-can-enroll";
+
 /// An incompatible peer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {

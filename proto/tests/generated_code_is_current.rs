@@ -4,13 +4,14 @@
 
 use std::path::Path;
 
-const PROTOS: [&str; 6] = [
+const PROTOS: [&str; 7] = [
     "tidemill/job.proto",
     "tidemill/logs.proto",
     "tidemill/client.proto",
     "tidemill/task_manager.proto",
     "tidemill/executor.proto",
     "tidemill/raft.proto",
+    "tidemill/security.proto",
 ];
 
 fn generate(out: &Path) -> String {

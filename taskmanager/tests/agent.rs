@@ -385,6 +385,8 @@ async fn a_second_process_on_one_directory_and_an_exposed_port_are_refused_with_
     };
     let text = failure(&[]);
     assert!(text.contains("another process uses it") && text.contains("taskmanager.dir"), "{text}");
-    let text = failure(&["-D", "taskmanager.bind-host=0.0.0.0"]);
-    assert!(text.contains("run native code here") && text.contains("--insecure"), "{text}");
+    let other = tempfile::tempdir().expect("a temporary folder");
+    let other = format!("taskmanager.dir={}", other.path().display());
+    let text = failure(&["-D", "taskmanager.bind-host=0.0.0.0", "-D", "taskmanager.host=127.0.0.1", "-D", &other]);
+    assert!(text.contains("security.join-file") && text.contains("--insecure"), "{text}");
 }

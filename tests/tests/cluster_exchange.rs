@@ -34,7 +34,7 @@ async fn records_that_cannot_travel_name_their_type_and_their_channel() -> Resul
 
 fn metrics(cluster: &TestCluster, process: ProcessName) -> Result<String> {
     let mut socket = TcpStream::connect(cluster.processes.http_address(process)?)?;
-    socket.write_all(b"GET /metrics HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")?;
+    socket.write_all(b"GET /metrics HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")?;
     let mut answer = String::new();
     socket.read_to_string(&mut answer)?;
     Ok(answer)

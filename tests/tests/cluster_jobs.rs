@@ -159,7 +159,7 @@ async fn servers_refuse_unknown_keys_bad_values_and_open_ports() -> Result<()> {
         let bad = refuse(&format!("{prefix}.http.port=many"))?;
         assert!(bad.contains("http.port") && bad.contains("many"), "{bad}");
         let open = refuse(&format!("{prefix}.bind-host=0.0.0.0"))?;
-        assert!(open.contains("--insecure"), "{open}");
+        assert!(open.contains(&format!("set {prefix}.host")), "{open}");
     }
     Ok(())
 }

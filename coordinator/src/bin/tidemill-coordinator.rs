@@ -1,6 +1,6 @@
 //! The coordinator's process: configuration, signals, exit code.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::path::PathBuf;
 
 use anyhow::{Context, bail};
@@ -9,7 +9,6 @@ use tidemill_coordinator::runtime::raft::Member;
 use tidemill_coordinator::runtime::server::{Coordinator, CoordinatorSettings, RecoveryPlan};
 use tidemill_model::config::{Configuration, Scope};
 use tokio::signal::unix::{SignalKind, signal};
-use tracing_subscriber::EnvFilter;
 
 /// Log filter used unless `RUST_LOG` is set. Openraft warns about a dead coordinator at every heartbeat; the
 /// coordinator itself logs that once.
@@ -27,7 +26,7 @@ struct Arguments {
     /// An option that overrides the file.
     #[arg(short = 'D', value_name = "KEY=VALUE")]
     overrides: Vec<String>,
-    /// Allow listening on non-loopback addresses, without encryption or authentication.
+    /// Let any caller do everything, without encryption or authentication, until the cluster is closed.
     #[arg(long)]
     insecure: bool,
 }
@@ -70,11 +69,7 @@ enum Offline {
 }
 
 fn main() -> anyhow::Result<()> {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(FILTER));
-    let colours = io::stderr().is_terminal();
-    // Reporting a logging error to a closed terminal would panic.
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).log_internal_errors(false);
-    log.with_ansi(colours).init();
+    tidemill_event_log::server_log::init(FILTER);
     let arguments = Arguments::parse();
     #[cfg(feature = "mutants")]
     if let Ok(name) = std::env::var(tidemill_model::mutant::VARIABLE) {

@@ -7,9 +7,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 
-use crate::engine::replicated::ClusterState;
+use crate::engine::replicated::{ClusterState, CommandBody};
 
-const VERSION: u8 = 1;
+/// Written wherever it suffices, so that earlier releases can share and take over an unsecured cluster.
+const FIRST: u8 = 1;
+
+/// Adds the commands `Security` and `Called`, and the security state.
+pub const SECURED: u8 = 2;
 
 /// A decoding error. `what` names the value being decoded.
 #[derive(Debug, thiserror::Error)]
@@ -17,14 +21,29 @@ pub enum Error {
     #[error("decode {what}: it is empty; the file is damaged")]
     Empty { what: &'static str },
     /// Written by a newer release.
-    #[error("decode {what}: format version {version} is newer than {VERSION}; run the release that wrote it")]
+    #[error("decode {what}: format version {version} is newer than {SECURED}; run the release that wrote it")]
     Version { what: &'static str, version: u8 },
     #[error("decode {what}: {source}; the file is damaged")]
     Malformed { what: &'static str, source: postcard::Error },
 }
 
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_extend(value, vec![VERSION]).expect("our types have no unsized or non-serializable parts")
+    encode_as(FIRST, value)
+}
+
+/// Encodes a log entry in the oldest version that has its command.
+pub fn encode_entry<T: Serialize>(entry: &T, command: Option<&CommandBody>) -> Vec<u8> {
+    let secured = matches!(command, Some(CommandBody::Security(_) | CommandBody::Called { .. }));
+    encode_as(if secured { SECURED } else { FIRST }, entry)
+}
+
+#[must_use]
+pub fn encode_state(state: &ClusterState) -> Vec<u8> {
+    state.security.as_ref().map_or_else(|| encode(state), |security| encode_as(SECURED, &(state, security)))
+}
+
+fn encode_as<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
+    postcard::to_extend(value, vec![version]).expect("our types have no unsized or non-serializable parts")
 }
 
 /// Decodes a value; `what` names it in errors.
@@ -35,14 +54,29 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, Error> {
     match bytes.split_first() {
         None => Err(Error::Empty { what }),
-        Some((&VERSION, body)) => postcard::from_bytes(body).map_err(|source| Error::Malformed { what, source }),
+        Some((&(FIRST | SECURED), body)) => {
+            postcard::from_bytes(body).map_err(|source| Error::Malformed { what, source })
+        }
         Some((&version, _)) => Err(Error::Version { what, version }),
     }
+}
+
+/// Reverses [`encode_state`].
+///
+/// # Errors
+///
+/// As [`decode`].
+pub fn decode_state(what: &'static str, bytes: &[u8]) -> Result<ClusterState, Error> {
+    if bytes.first() != Some(&SECURED) {
+        return decode(what, bytes);
+    }
+    let (state, security) = decode(what, bytes)?;
+    Ok(ClusterState { security: Some(security), ..state })
 }
 
 /// Computes a checksum of the whole replicated state, equal on all replicas at the same index.
 #[must_use]
 pub fn checksum(state: &ClusterState) -> u64 {
-    let digest = Sha256::digest(encode(state));
+    let digest = Sha256::digest(encode_state(state));
     u64::from_le_bytes(digest[..8].try_into().expect("a SHA-256 has 32 bytes"))
 }

@@ -1,5 +1,7 @@
 //! Effects: the actors that feed the engines, the replicated log, and (feature `raft`) the server.
 
+#[cfg(feature = "raft")]
+pub mod audit;
 pub mod clock;
 pub mod codec;
 pub mod failed_checkpoints;

@@ -152,7 +152,7 @@ impl SharedState {
             let mut follower = self.follower.lock().unwrap_or_else(PoisonError::into_inner);
             if let Some(sender) = follower.as_ref().filter(|_| command.body.is_followed()) {
                 let epoch = command.epoch;
-                let body = command.body.clone();
+                let body = command.body.unwrapped().clone();
                 let now = state.now;
                 let applied = AppliedCommand { index, epoch, body, now, response: response.clone() };
                 // Sending under the lock preserves log order. Drop a slow subscriber rather than skip a command.

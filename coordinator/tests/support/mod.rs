@@ -117,6 +117,8 @@ impl Place {
             blob_size_max: 4 << 20,
             message_size_max: 2 << 20,
             chaos_api: ChaosApi::Open,
+            security: tidemill_security::Settings::default(),
+            certificate_lifetime: Duration::from_secs(3600),
         }
     }
 }
@@ -354,7 +356,7 @@ pub async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>)
 }
 
 pub async fn http(address: SocketAddr, path: &str) -> String {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     let asked = tokio::task::spawn_blocking(move || {
         let mut stream = TcpStream::connect(address).expect("it listens");
         stream.write_all(request.as_bytes()).expect("it reads");

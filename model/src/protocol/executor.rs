@@ -1,5 +1,6 @@
 //! Messages between a task manager and its executors.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
@@ -11,6 +12,7 @@ use crate::execution::{AttemptReport, Failure, Finalization, JobDeployment};
 use crate::id::{ClusterId, ExecutionAttemptId, SubtaskIndex, TaskManagerId};
 use crate::job::JobSpec;
 use crate::job_graph::Fingerprint;
+use crate::security::SecretValue;
 
 /// The first message to an executor. The agent writes it before starting the process.
 #[derive(Debug)]
@@ -24,6 +26,8 @@ pub struct ExecutorLaunch {
     pub local_state: Option<PathBuf>,
     /// The executor's private directory, deleted after its exit.
     pub folder: PathBuf,
+    /// The secrets that the job may open, by name.
+    pub secrets: BTreeMap<String, SecretValue>,
 }
 
 /// A command from a task manager to an executor.

@@ -27,6 +27,7 @@ impl From<ExecutorLaunch> for pb::ExecutorCommand {
             // The wire carries only UTF-8 paths.
             local_state_folder: launch.local_state.and_then(|path| path.into_os_string().into_string().ok()),
             folder: launch.folder.display().to_string(),
+            secrets: launch.secrets.into_iter().map(|(name, value)| (name, value.0.into())).collect(),
         };
         Self { command: Some(Command::Start(start)) }
     }
@@ -45,6 +46,7 @@ impl TryFrom<pb::ExecutorStart> for ExecutorLaunch {
             memory_limit_bytes: start.memory_limit_bytes,
             local_state: start.local_state_folder.map(PathBuf::from),
             folder: start.folder.into(),
+            secrets: super::secrets(start.secrets),
         })
     }
 }

@@ -11,6 +11,7 @@ mod id;
 mod job;
 mod job_graph;
 mod log;
+mod security;
 mod settings;
 mod status;
 mod task_manager;
@@ -21,6 +22,7 @@ pub use id::{
     blob_bytes, blob_id, cluster_id, directory_id, fingerprint, fingerprint_bytes, job_id, task_manager_id, uuid,
     uuid_bytes,
 };
+pub use security::{digest, digest_bytes, secrets};
 pub use status::{error_detail, status};
 pub use task_manager::{command_to_pb, hello_from_pb, hello_to_pb, welcome_to_pb};
 

@@ -1,14 +1,13 @@
 //! The task manager binary: reads the configuration, binds the ports and serves until SIGTERM or SIGINT.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Parser;
 use tidemill_model::config::{Configuration, Scope};
-use tidemill_taskmanager::runtime::{Exposure, TaskManager};
+use tidemill_taskmanager::runtime::TaskManager;
 use tokio::signal::unix::{SignalKind, signal};
-use tracing_subscriber::EnvFilter;
 
 /// Offers task slots to a Tidemill cluster and runs the executor processes of its jobs.
 #[derive(Debug, Parser)]
@@ -20,17 +19,13 @@ struct Arguments {
     /// Set one option, overriding the file.
     #[arg(short = 'D', value_name = "KEY=VALUE")]
     overrides: Vec<String>,
-    /// Allow listening on non-loopback addresses, although there is no authentication.
+    /// Let any caller do everything, without encryption or authentication, until the cluster is closed.
     #[arg(long)]
     insecure: bool,
 }
 
 fn main() -> anyhow::Result<()> {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
-    let colours = io::stderr().is_terminal();
-    // Ignore logging errors, such as a closed terminal: reporting them would panic.
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).log_internal_errors(false);
-    log.with_ansi(colours).init();
+    tidemill_event_log::server_log::init("info");
     let arguments = Arguments::parse();
     #[cfg(feature = "mutants")]
     if let Ok(name) = std::env::var(tidemill_model::mutant::VARIABLE) {
@@ -42,17 +37,16 @@ fn main() -> anyhow::Result<()> {
         tracing::warn!(%error, "the limit of open files stays as it is");
     }
     let configuration = configuration(&arguments)?;
-    let exposure = if arguments.insecure { Exposure::Network } else { Exposure::Loopback };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start runtime")?;
-    runtime.block_on(serve(&configuration, exposure))
+    runtime.block_on(serve(&configuration, arguments.insecure))
 }
 
-async fn serve(configuration: &Configuration, exposure: Exposure) -> anyhow::Result<()> {
+async fn serve(configuration: &Configuration, insecure: bool) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
     // Ignore SIGHUP, so that a closed terminal or logrotate does not stop the server.
     drop(signal(SignalKind::hangup()).context("listen for SIGHUP")?);
-    let task_manager = TaskManager::bind(configuration, exposure).await?;
+    let task_manager = TaskManager::bind(configuration, insecure).await?;
     tracing::info!("configuration: {configuration}");
     // The parent process waits for this line.
     let mut stdout = io::stdout();

@@ -260,7 +260,12 @@ impl AgentLoop {
             Action::StartExecutor(start) => {
                 info!(job_id = %start.spec.id, attempt = %start.attempt, "starting {}", start.executor);
                 let executor = start.executor;
-                let handle = ExecutorHandle::start(start, self.spawner.clone(), self.sender.clone());
+                let handle = ExecutorHandle::start(
+                    start,
+                    self.spawner.clone(),
+                    Arc::clone(&self.coordinators),
+                    self.sender.clone(),
+                );
                 self.executors.insert(executor, handle);
             }
             Action::SendToExecutor { executor, command } => {

@@ -69,7 +69,7 @@ async fn put(blob: BlobId, records: &Bytes, coordinators: &Coordinators) -> Resu
 }
 
 async fn put_at(blob: BlobId, records: &Bytes, address: &str, coordinators: &Coordinators) -> Result<(), Refusal> {
-    let passing = |error: tonic::transport::Error| Refusal::Passing(error.to_string());
+    let passing = |error: tonic::Status| Refusal::Passing(error.to_string());
     let mut client = coordinators.client(address).map_err(passing)?;
     let first = pb::BlobChunk { id: convert::blob_bytes(blob), data: Bytes::new() };
     let records = records.clone();

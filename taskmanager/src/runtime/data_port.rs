@@ -4,67 +4,68 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::HeaderMap;
 use tidemill_model::id::AttemptNumber;
 use tidemill_proto::pb::data_handshake_answer::Answer;
 use tidemill_proto::{convert, pb};
+use tidemill_security::access::RECORDS;
+use tidemill_security::{Accepted, Port, Refusal, Stream};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use super::agent_loop::{Input, Ruling};
 use super::executor::Connection;
-use super::frame;
+use super::gate::Gate;
 use super::metrics::{Metrics, RefusalReason};
-use super::spawn::{TaskKind, spawn};
+use super::{frame, relay};
 use crate::engine::Handshake;
 
 /// Version of the handshake and the subsequent frames.
 const DATA_PROTOCOL_VERSION: u32 = 1;
 
-/// Maximum concurrent handshakes. Exceeds a cluster's number of task managers, each of which connects once per job.
-const PENDING_LIMIT: usize = 256;
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// An encrypted connection, and the agent's end of the executor's socket.
+type Relayed = (Stream, TcpStream);
 
-/// Pause after a failed `accept`, typically for lack of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-
-/// Accepts connections until the agent ends.
-pub(crate) async fn run(listener: TcpListener, inbox: mpsc::Sender<Input>, metrics: Arc<Metrics>) {
-    let pending = Arc::new(Semaphore::new(PENDING_LIMIT));
-    while !inbox.is_closed() {
-        let (socket, peer) = match listener.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                warn!("accept data connection: {error}");
-                sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        // Close connections above the limit; the peer retries.
-        let Ok(permit) = Arc::clone(&pending).try_acquire_owned() else { continue };
-        let inbox = inbox.clone();
-        let metrics = Arc::clone(&metrics);
-        spawn(TaskKind::Connection, peer, async move {
-            let _permit = permit;
-            let error = match timeout(HANDSHAKE_TIMEOUT, receive(socket, &inbox, &metrics)).await {
-                Ok(Ok(())) => return,
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => format!("no handshake within {HANDSHAKE_TIMEOUT:?}"),
-            };
-            metrics.refuse_connection(RefusalReason::NoHandshake);
-            debug!("receive data connection from {peer}: {error}");
-        });
-    }
+/// Accepts connections until the task is aborted.
+pub(crate) async fn run(listener: TcpListener, gate: Gate, inbox: mpsc::Sender<Input>, metrics: Arc<Metrics>) {
+    let connection = |accepted| serve(accepted, gate.clone(), inbox.clone(), Arc::clone(&metrics));
+    Port::new(listener, gate.guard.clone(), RECORDS).serve(std::future::pending(), connection).await;
 }
 
-/// Handles one connection. Fails if no valid handshake arrives or the peer disconnects.
-async fn receive(mut socket: TcpStream, inbox: &mpsc::Sender<Input>, metrics: &Metrics) -> io::Result<()> {
-    let Some(handshake) = frame::read::<pb::DataHandshake>(&mut socket, frame::HANDSHAKE_LIMIT).await? else {
-        return Ok(());
+async fn serve(accepted: Accepted, gate: Gate, inbox: mpsc::Sender<Input>, metrics: Arc<Metrics>) {
+    let error = match timeout(HANDSHAKE_TIMEOUT, receive(accepted, &gate, &inbox, &metrics)).await {
+        Ok(Ok(None)) => return,
+        Ok(Ok(Some((remote, local)))) => return relay::copy(remote, local).await,
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("no handshake within {HANDSHAKE_TIMEOUT:?}"),
     };
+    metrics.refuse_connection(RefusalReason::NoHandshake);
+    debug!("receive data connection: {error}");
+}
+
+/// Handles one handshake. Returns `None` unless the agent must relay the connection.
+/// Fails if no valid handshake arrives or the peer disconnects.
+async fn receive(
+    accepted: Accepted,
+    gate: &Gate,
+    inbox: &mpsc::Sender<Input>,
+    metrics: &Metrics,
+) -> io::Result<Option<Relayed>> {
+    let Some((mut socket, peer)) = accepted.open_for_records().await? else { return Ok(None) };
+    let Some(handshake) = frame::read::<pb::DataHandshake>(&mut socket, frame::HANDSHAKE_LIMIT).await? else {
+        return Ok(None);
+    };
+    match gate.admit(&peer, RECORDS, &HeaderMap::new()) {
+        Ok(()) => {}
+        // The peer is probably about to renew its certificate. Without an answer, it dials again for a while.
+        Err(Refusal::Certificate(_)) => return Ok(None),
+        Err(refusal) => return last_words(socket, Answer::Refused, &refusal.to_string()).await,
+    }
     let version = handshake.protocol_version;
     if version != DATA_PROTOCOL_VERSION {
         metrics.refuse_connection(RefusalReason::Version);
@@ -84,11 +85,18 @@ async fn receive(mut socket: TcpStream, inbox: &mpsc::Sender<Input>, metrics: &M
             let Ok(place) = connections.try_reserve() else {
                 return last_words(socket, Answer::NotYet, "the executor is busy").await;
             };
+            let (socket, relayed) = match socket {
+                Stream::Left(plain) => (plain, None),
+                encrypted @ Stream::Right(_) => {
+                    let (executors, own) = relay::socket_pair().await?;
+                    (executors, Some((encrypted, own)))
+                }
+            };
             let socket = socket.into_std()?;
             // Executor threads use blocking I/O.
             socket.set_nonblocking(false)?;
-            place.send(Connection { handshake, socket });
-            Ok(())
+            place.send(Connection { handshake, socket, plain: !peer.encrypted });
+            Ok(relayed)
         }
     }
 }
@@ -106,15 +114,15 @@ async fn rule(handshake: &pb::DataHandshake, inbox: &mpsc::Sender<Input>) -> Rul
 }
 
 /// Sends the answer and closes the connection. A disconnected peer is not an error.
-async fn last_words(mut socket: TcpStream, answer: Answer, reason: &str) -> io::Result<()> {
+async fn last_words(mut socket: Stream, answer: Answer, reason: &str) -> io::Result<Option<Relayed>> {
     let message = pb::DataHandshakeAnswer { answer: answer.into(), reason: reason.to_owned() };
     if let Err(error) = socket.write_all(&frame::encode(&message)?).await {
         debug!("answer data connection: {error}");
-        return Ok(());
+        return Ok(None);
     }
     // The peer may have disconnected.
     let _ = socket.shutdown().await;
-    Ok(())
+    Ok(None)
 }
 
 fn decode_handshake(handshake: &pb::DataHandshake) -> Result<Handshake, convert::Error> {

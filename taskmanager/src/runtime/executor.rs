@@ -4,14 +4,17 @@ use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::net::TcpStream;
 use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
 use tidemill_model::execution::{Failure, FailureKind};
+use tidemill_model::id::JobId;
 use tidemill_model::protocol::{ExecutorCommand, ExecutorMessage};
 use tidemill_proto::pb;
+use tidemill_security::local_user;
 use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -19,7 +22,11 @@ use tokio::sync::{mpsc, watch};
 use tracing::warn;
 
 use super::agent_loop::Input;
+use super::coordinators::Coordinators;
+use super::plain_connections::PlainConnections;
 use super::process::{Process, Spawned, Spawner};
+use super::relay::Relay;
+use super::secrets::{self, Secrets};
 use super::spawn::{TaskKind, spawn};
 use super::{frame, process};
 use crate::engine::{Event, ExecutorId, ExecutorStart};
@@ -38,6 +45,8 @@ const LAST_EVENTS_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Connection {
     pub(crate) handshake: pb::DataHandshake,
     pub(crate) socket: TcpStream,
+    /// Whether the socket leads directly to the peer, without TLS.
+    pub(crate) plain: bool,
 }
 
 pub(crate) struct ExecutorHandle {
@@ -48,14 +57,19 @@ pub(crate) struct ExecutorHandle {
 
 impl ExecutorHandle {
     /// Starts the process and the tasks that serve it; events go to `inbox`.
-    pub(crate) fn start(start: ExecutorStart, spawner: Spawner, inbox: mpsc::Sender<Input>) -> Self {
+    pub(crate) fn start(
+        start: ExecutorStart,
+        spawner: Spawner,
+        coordinators: Arc<Coordinators>,
+        inbox: mpsc::Sender<Input>,
+    ) -> Self {
         let (commands, command_queue) = mpsc::channel(COMMAND_CAPACITY);
         let (connections, connection_queue) = mpsc::channel(CONNECTION_CAPACITY);
         let (kill, kill_signal) = watch::channel(false);
         let executor = start.executor;
         let queues = Queues { commands: command_queue, connections: connection_queue, kill: kill_signal };
         spawn(TaskKind::Executor, executor, async move {
-            let event = supervise(start, spawner, queues, &inbox).await;
+            let event = supervise(start, spawner, coordinators, queues, &inbox).await;
             let _agent_ended = inbox.send(Input::Event(event)).await;
         });
         Self { commands, connections, kill }
@@ -90,14 +104,44 @@ struct Queues {
     kill: watch::Receiver<bool>,
 }
 
+/// Fetches the job's secrets and starts its relay. Without TLS, only an executor of another user needs a relay:
+/// other task managers would refuse that user.
+async fn prepare(job: JobId, coordinators: &Coordinators, user: u32) -> Result<(Secrets, Option<Relay>), String> {
+    let secured = coordinators.guard.tls().is_some();
+    if !secured && user == local_user::own() {
+        return Ok((Secrets::new(), None));
+    }
+    let secrets = if secured { secrets::fetch(job, coordinators).await? } else { Secrets::new() };
+    let relay = Relay::start(coordinators.guard.clone(), job, user).await;
+    Ok((secrets, Some(relay.map_err(|error| format!("open its relay port: {error}"))?)))
+}
+
 fn lost(message: String) -> Failure {
     Failure { kind: FailureKind::ExecutorLost, vertex: None, operator: None, message }
 }
 
 /// Starts and supervises the process. Returns its exit event after forwarding all of its messages.
-async fn supervise(start: ExecutorStart, spawner: Spawner, queues: Queues, inbox: &mpsc::Sender<Input>) -> Event {
+async fn supervise(
+    start: ExecutorStart,
+    spawner: Spawner,
+    coordinators: Arc<Coordinators>,
+    mut queues: Queues,
+    inbox: &mpsc::Sender<Input>,
+) -> Event {
     let executor = start.executor;
-    let Spawned { process_id, process, control, unsent, connections } = match spawner.spawn(start).await {
+    let job = start.spec.id;
+    let prepared = tokio::select! {
+    biased;
+    prepared = prepare(job, &coordinators, spawner.user()) => prepared,
+    _ = queues.kill.wait_for(|kill| *kill) => Err("it was cancelled while waiting for its secrets".to_owned()),
+    };
+    let (secrets, relay) = match prepared {
+        Ok(prepared) => prepared,
+        Err(reason) => {
+            return Event::ExecutorStartFailed { executor, failure: lost(format!("start executor: {reason}")) };
+        }
+    };
+    let Spawned { process_id, process, control, unsent, connections } = match spawner.spawn(start, secrets).await {
         Ok(spawned) => spawned,
         Err(failure) => return Event::ExecutorStartFailed { executor, failure },
     };
@@ -110,8 +154,9 @@ async fn supervise(start: ExecutorStart, spawner: Spawner, queues: Queues, inbox
         }
     };
     let (reader, writer) = control.into_split();
-    let commands = spawn(TaskKind::Executor, executor, write_commands(writer, unsent, queues.commands));
-    let passing = spawn(TaskKind::Executor, executor, pass_connections(connections, queues.connections));
+    let commands = spawn(TaskKind::Executor, executor, write_commands(writer, unsent, queues.commands, relay));
+    let plain = PlainConnections::new(coordinators.guard.clone(), job);
+    let passing = spawn(TaskKind::Executor, executor, pass_connections(connections, queues.connections, plain));
     let events = spawn(TaskKind::Executor, executor, read_events(executor, reader, inbox.clone()));
     let exited = process.wait(queues.kill).await;
     commands.abort();
@@ -138,10 +183,18 @@ async fn end(executor: ExecutorId, process: Process, failure: Failure) -> Event 
     Event::ExecutorStartFailed { executor, failure }
 }
 
-async fn write_commands(mut writer: OwnedWriteHalf, unsent: Bytes, mut commands: mpsc::Receiver<ExecutorCommand>) {
+async fn write_commands(
+    mut writer: OwnedWriteHalf,
+    unsent: Bytes,
+    mut commands: mpsc::Receiver<ExecutorCommand>,
+    relay: Option<Relay>,
+) {
     let write = async {
         writer.write_all(&unsent).await?;
-        while let Some(command) = commands.recv().await {
+        while let Some(mut command) = commands.recv().await {
+            if let (ExecutorCommand::Deploy(deployment), Some(relay)) = (&mut command, &relay) {
+                relay.divert(&mut deployment.schedule);
+            }
             writer.write_all(&frame::encode(&pb::ExecutorCommand::from(command))?).await?;
         }
         io::Result::Ok(())
@@ -174,13 +227,15 @@ async fn read_events(executor: ExecutorId, mut reader: OwnedReadHalf, inbox: mps
     }
 }
 
-async fn pass_connections(socket: OwnedFd, mut queue: mpsc::Receiver<Connection>) {
+async fn pass_connections(socket: OwnedFd, mut queue: mpsc::Receiver<Connection>, mut plain: PlainConnections) {
     let Ok(socket) = process::watch(socket, Interest::WRITABLE) else { return };
-    while let Some(connection) = queue.recv().await {
+    while let Some(connection) = plain.end_at_closing_during(queue.recv()).await {
         let bytes = connection.handshake.encode_to_vec();
         let sent = socket.async_io(Interest::WRITABLE, |socket| pass(socket, &bytes, &connection.socket)).await;
         if let Err(error) = sent {
             warn!("pass data connection to the executor: {error}; its peer dials again");
+        } else if connection.plain {
+            plain.keep(connection.socket);
         }
     }
 }

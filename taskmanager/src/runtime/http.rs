@@ -1,21 +1,25 @@
 //! Health, readiness and metrics over HTTP.
 
-use std::io;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HeaderName};
+use axum::http::{Request, Response, StatusCode};
 use axum::routing::get;
+use tidemill_security::{Guard, Peer, Port, serve_http};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tonic::body::Body;
+use tower::ServiceExt;
 
 use super::agent_loop::Status;
+use super::gate::Gate;
 use super::metrics::Metrics;
 
 #[derive(Clone)]
 struct Shown {
+    guard: Guard,
     metrics: Arc<Metrics>,
     status: watch::Receiver<Status>,
     /// The leader's reason for avoiding this task manager; `None`: not avoided.
@@ -25,17 +29,28 @@ struct Shown {
 /// Serves until the process ends.
 pub(crate) async fn run(
     listener: TcpListener,
+    gate: Gate,
     metrics: Arc<Metrics>,
     status: watch::Receiver<Status>,
     avoided: watch::Receiver<Option<String>>,
-) -> io::Result<()> {
+) {
     let router = Router::new()
         .route("/health", get(async || "ok\n"))
         .route("/ready", get(ready))
         .route("/metrics", get(show))
         .merge(tidemill_failpoint::http::routes())
-        .with_state(Shown { metrics, status, avoided });
-    axum::serve(listener, router).await
+        .with_state(Shown { guard: gate.guard.clone(), metrics, status, avoided });
+    let port = Port::new(listener, gate.guard.clone(), "HTTP");
+    let answer = move |peer, request| answer(gate.clone(), router.clone(), peer, request);
+    port.serve(std::future::pending(), |accepted| serve_http(accepted, answer.clone())).await;
+}
+
+async fn answer(gate: Gate, router: Router, peer: Arc<Peer>, request: Request<Body>) -> Response<Body> {
+    if let Err(refusal) = gate.admit(&peer, request.uri().path(), request.headers()) {
+        return refusal.to_http(&peer);
+    }
+    let Ok(response) = router.oneshot(request).await;
+    response.map(Body::new)
 }
 
 async fn ready(State(shown): State<Shown>) -> (StatusCode, String) {
@@ -51,5 +66,8 @@ async fn ready(State(shown): State<Shown>) -> (StatusCode, String) {
 }
 
 async fn show(State(shown): State<Shown>) -> ([(HeaderName, &'static str); 1], String) {
-    ([(CONTENT_TYPE, tidemill_metrics::CONTENT_TYPE)], shown.metrics.render(&shown.status.borrow()))
+    (
+        [(CONTENT_TYPE, tidemill_metrics::CONTENT_TYPE)],
+        shown.metrics.render(&shown.status.borrow(), shown.guard.refusals()),
+    )
 }

@@ -91,7 +91,7 @@ impl Metrics {
     }
 
     /// Renders the `/metrics` page.
-    pub(crate) fn render(&self, status: &Status) -> String {
+    pub(crate) fn render(&self, status: &Status, access_denied: u64) -> String {
         let mut page = Page::new("tidemill_taskmanager");
         let executors = status.generations.iter().filter(|generation| generation.process_id.is_some()).count();
         let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
@@ -104,6 +104,7 @@ impl Metrics {
         ] {
             page.gauge(name, help, value);
         }
+        page.metric("access_denied_total", "Requests refused for lack of rights", Total::from(access_denied));
         if let Some(free) = free_bytes(&self.directory) {
             page.gauge("disk_free_bytes", "Room on the disk of taskmanager.dir", free);
         }
@@ -170,7 +171,7 @@ mod tests {
         };
         let generations = vec![generation(0), generation(3)];
         let status = Status { slots_used: 2, generations, ..Status::default() };
-        let text = metrics.render(&status);
+        let text = metrics.render(&status, 0);
         for line in [
             "tidemill_taskmanager_slots 4",
             "tidemill_taskmanager_slots_used 2",

@@ -22,15 +22,18 @@ use tidemill_model::job::Program;
 use tidemill_model::log::LogStream;
 use tidemill_model::protocol::ExecutorLaunch;
 use tidemill_proto::pb;
+use tidemill_security::local_user;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::oneshot;
 
 use super::directory::Directory;
+use super::executor_user::ExecutorUser;
 use super::frame;
 use super::log_files::LogFiles;
 use super::logs::{Logs, OpenLogs};
 use super::memory_watch::MemoryWatch;
+use super::secrets::Secrets;
 use crate::engine::{ExecutorExit, ExecutorStart, ExitStatus, GenerationId};
 
 /// The first bytes on descriptor 3: they tell a program that it is an executor.
@@ -72,6 +75,7 @@ pub(crate) struct Spawned {
 }
 
 struct Request {
+    secrets: Secrets,
     start: ExecutorStart,
     reply: oneshot::Sender<Result<Spawned, Failure>>,
 }
@@ -81,30 +85,47 @@ struct Request {
 #[derive(Debug, Clone)]
 pub(crate) struct Spawner {
     requests: SyncSender<Request>,
+    user: Option<ExecutorUser>,
 }
 
 impl Spawner {
     /// Starts the spawner thread.
-    pub(crate) fn new(directory: Arc<Directory>, logs: Arc<Logs>, task_manager: TaskManagerId) -> io::Result<Self> {
+    pub(crate) fn new(
+        directory: Arc<Directory>,
+        logs: Arc<Logs>,
+        task_manager: TaskManagerId,
+        user: Option<ExecutorUser>,
+    ) -> io::Result<Self> {
         let (requests, inbox) = sync_channel(PENDING_STARTS);
         std::thread::Builder::new().name("executor-spawner".into()).spawn(move || {
-            serve(&inbox, &directory, &logs, task_manager);
+            serve(&inbox, &directory, &logs, task_manager, user);
         })?;
-        Ok(Self { requests })
+        Ok(Self { requests, user })
     }
 
-    pub(crate) async fn spawn(&self, start: ExecutorStart) -> Result<Spawned, Failure> {
+    /// Returns the id of the user that executors run as.
+    pub(crate) fn user(&self) -> u32 {
+        self.user.map_or_else(local_user::own, |user| user.id)
+    }
+
+    pub(crate) async fn spawn(&self, start: ExecutorStart, secrets: Secrets) -> Result<Spawned, Failure> {
         let (reply, answer) = oneshot::channel();
         let overloaded = |_| io_failure("start executor: too many starts wait already".into());
-        self.requests.try_send(Request { start, reply }).map_err(overloaded)?;
+        self.requests.try_send(Request { start, secrets, reply }).map_err(overloaded)?;
         answer.await.map_err(|_| io_failure("start executor: the spawning thread has ended".into()))?
     }
 }
 
-fn serve(inbox: &Receiver<Request>, directory: &Directory, logs: &Arc<Logs>, task_manager: TaskManagerId) {
-    for Request { start, reply } in inbox {
+fn serve(
+    inbox: &Receiver<Request>,
+    directory: &Directory,
+    logs: &Arc<Logs>,
+    task_manager: TaskManagerId,
+    user: Option<ExecutorUser>,
+) {
+    for Request { start, secrets, reply } in inbox {
         let logs = logs.open(GenerationId { job: start.spec.id, attempt: start.attempt });
-        if let Err(Ok(mut orphan)) = reply.send(spawn(&start, directory, logs, task_manager)) {
+        if let Err(Ok(mut orphan)) = reply.send(spawn(&start, directory, logs, task_manager, user, secrets)) {
             // The requesting task is gone, so the process would run unsupervised.
             orphan.process.kill();
             let _reaped = orphan.process.child.wait();
@@ -121,6 +142,8 @@ fn spawn(
     directory: &Directory,
     logs: Arc<OpenLogs>,
     task_manager: TaskManagerId,
+    user: Option<ExecutorUser>,
+    secrets: Secrets,
 ) -> Result<Spawned, Failure> {
     let failed = |step: &'static str| move |error: io::Error| io_failure(format!("start executor: {step}: {error}"));
     let (control, child_control) = StdUnixStream::pair().map_err(failed("make its control socket"))?;
@@ -137,15 +160,24 @@ fn spawn(
     let folder = directory.executor(start.spec.id, start.attempt);
     let folder = std::path::absolute(folder).map_err(failed("find its folder"))?;
     let local_state = directory.local_state(start.spec.id);
-    let unsent = write_first_frames(&control, start, task_manager, (&folder, local_state.as_deref()))
+    let unsent = write_first_frames(&control, start, task_manager, (&folder, local_state.as_deref()), secrets)
         .map_err(failed("write its first frame"))?;
     let mut command = command(start, directory).map_err(failed("prepare its folder"))?;
+    if let Some(user) = user {
+        let folders: Vec<&Path> = std::iter::once(folder.as_path()).chain(local_state.as_deref()).collect();
+        user.apply(&mut command, &folders).map_err(failed("switch to taskmanager.executor.user"))?;
+    }
     let mappings = vec![
         FdMapping { parent_fd: child_control.into(), child_fd: CONTROL_DESCRIPTOR },
         FdMapping { parent_fd: child_connections, child_fd: CONNECTIONS_DESCRIPTOR },
     ];
     command.fd_mappings(mappings).map_err(|error| failed("map its descriptors")(io::Error::other(error)))?;
-    let child = start_process(&mut command).map_err(|error| exec_failure(start, &error))?;
+    let child = match start_process(&mut command) {
+        // The client's working directory may be closed to the executor's user.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => start_process(command.current_dir(&folder)),
+        started => started,
+    };
+    let child = child.map_err(|error| exec_failure(start, &error))?;
     let process_id = child.id();
     let process = Process::new(child, logs).map_err(failed("watch it"))?;
     Ok(Spawned { process_id, process, control, unsent, connections })
@@ -156,6 +188,7 @@ fn write_first_frames(
     start: &ExecutorStart,
     task_manager: TaskManagerId,
     folders: (&Path, Option<&Path>),
+    secrets: Secrets,
 ) -> io::Result<Bytes> {
     let (folder, local_state) = folders;
     let launch = ExecutorLaunch {
@@ -166,6 +199,7 @@ fn write_first_frames(
         memory_limit_bytes: start.memory_limit.map(|limit| limit.bytes),
         local_state: local_state.map(Path::to_owned),
         folder: folder.to_owned(),
+        secrets,
     };
     let frame = frame::encode(&pb::ExecutorCommand::from(launch))?;
     let mut bytes = BytesMut::with_capacity(MAGIC.len() + frame.len());
@@ -246,9 +280,11 @@ fn exec_failure(start: &ExecutorStart, error: &io::Error) -> Failure {
         Some(rustix::io::Errno::NOEXEC) => {
             (FailureKind::InvalidArtifact, "it is no executable for this machine; build it for this target")
         }
-        Some(rustix::io::Errno::ACCESS) => {
-            (FailureKind::Io, "executing it is not permitted; is taskmanager.dir on a file system mounted noexec?")
-        }
+        Some(rustix::io::Errno::ACCESS) => (
+            FailureKind::Io,
+            "executing it is not permitted; is taskmanager.dir on a file system mounted noexec, or closed \
+             to taskmanager.executor.user?",
+        ),
         Some(rustix::io::Errno::NOENT) => (
             FailureKind::InvalidArtifact,
             "its program interpreter does not exist on this machine; link it statically or install the loader",

@@ -12,8 +12,10 @@ use tidemill_model::id::LeaderEpoch;
 use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand, TaskManagerHello, TaskManagerMessage};
 use tidemill_proto::pb::coordinator_message::Message as FromLeader;
 use tidemill_proto::pb::task_manager_client::TaskManagerClient;
+use tidemill_proto::version::CAN_ENROLL_METADATA;
 use tidemill_proto::{convert, pb};
-use tokio::sync::{mpsc, oneshot, watch};
+use tidemill_security::describe;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -69,6 +71,8 @@ pub(crate) struct Sessions {
     /// Time for which tasks keep running without a leader.
     pub(crate) orphan_timeout: Duration,
     pub(crate) backoff: Backoff,
+    /// Starts the enrolment when a coordinator asks for a certificate.
+    pub(crate) unauthenticated: Arc<Notify>,
 }
 
 impl Sessions {
@@ -79,21 +83,22 @@ impl Sessions {
 
     /// Reconnects after each session until the agent stops.
     pub(crate) async fn run(mut self) {
-        let count = self.coordinators.addresses().len();
-        let mut turn = fastrand::usize(0..count.max(1));
+        let mut turn = fastrand::usize(0..self.coordinators.addresses().len().max(1));
         let mut hint = None;
         let mut misses = 0;
         let mut patience = WELCOME_TIMEOUTS.0;
         let mut told = BTreeSet::new();
         let mut absence = Absence::new(clock::now());
         while !self.inbox.is_closed() {
+            let addresses = self.coordinators.addresses();
+            let count = addresses.len();
             // Never follow two leader hints in a row: two coordinators could redirect to each other.
             let followed = hint.is_some();
             let address = match hint.take() {
                 Some(leader) => leader,
                 None => {
                     turn = (turn + 1) % count.max(1);
-                    self.coordinators.addresses().get(turn).cloned().unwrap_or_default()
+                    addresses.get(turn).cloned().unwrap_or_default()
                 }
             };
             let error = self.session(&address, patience).await;
@@ -136,7 +141,7 @@ impl Sessions {
                 misses = 0;
                 patience = (patience * 2).min(WELCOME_TIMEOUTS.1);
                 let tasks = (self.status.borrow().slots_used > 0).then_some(self.orphan_timeout);
-                if let Some(line) = absence.line(clock::now(), self.coordinators.addresses(), &reason, tasks) {
+                if let Some(line) = absence.line(clock::now(), &addresses, &reason, tasks) {
                     warn!("{line}");
                 }
                 self.backoff.pause().await;
@@ -177,20 +182,27 @@ impl Sessions {
         let address = address.to_owned();
         let connect = |reason: String| Error::Connect { address: address.clone(), reason };
         let refused = |status: tonic::Status| {
-            let detail = convert::error_detail(&status).unwrap_or_default();
+            if status.code() == tonic::Code::Unauthenticated {
+                self.unauthenticated.notify_one();
+            }
+            let Some(detail) = convert::error_detail(&status) else { return connect(describe(&status)) };
             let address = address.clone();
             let message = status.message().to_owned();
             Error::Refused { address, message, kind: detail.kind(), leader: detail.leader }
         };
         let broken = |reason: &str| connect(reason.to_owned());
-        let mut client = self.coordinators.session(&address).await.map_err(|error| connect(innermost(&error)))?;
+        let mut client = self.coordinators.session(&address).map_err(refused)?;
         let (outbound, queue) = mpsc::channel(OUTBOUND_CAPACITY);
         let status = self.status.borrow().clone();
         let hello =
             convert::hello_to_pb(TaskManagerHello { fence: status.fence, ..self.hello.clone() }, status.cluster);
         FailPoint::TaskManagerRegisterPre.check().map_err(|error| connect(error.to_string()))?;
         outbound.send(hello).await.map_err(|_| broken("the stream closed at once"))?;
-        let mut inbound = client.session(ReceiverStream::new(queue)).await.map_err(refused)?.into_inner();
+        let mut request = tonic::Request::new(ReceiverStream::new(queue));
+        if self.coordinators.guard.tls().is_none() {
+            request.metadata_mut().insert(CAN_ENROLL_METADATA, 1.into());
+        }
+        let mut inbound = client.session(request).await.map_err(refused)?.into_inner();
         let first = inbound.message().await.map_err(refused)?;
         let first = first.ok_or_else(|| broken("the stream ended before a welcome"))?;
         let Some(FromLeader::Welcome(welcome)) = first.message else {
@@ -214,11 +226,6 @@ impl Sessions {
         self.coordinators.set_leader(Some(address));
         Ok(Session { client, inbound, outbound, drop_signal, welcome })
     }
-}
-
-/// Returns the root cause, because tonic's outer message is only "transport error".
-fn innermost(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), innermost)
 }
 
 enum End {

@@ -9,23 +9,26 @@ use std::sync::Arc;
 use tidemill_event_log::EventLog;
 use tidemill_model::config::{
     Configuration, EVENTS_DIR, EXECUTION_STATE_RECOVERY_FROM_LOCAL, TASK_CANCELLATION_TIMEOUT,
-    TASKMANAGER_ARTIFACTS_MAX_SIZE, TASKMANAGER_BIND_HOST, TASKMANAGER_DATA_PORT, TASKMANAGER_DIR, TASKMANAGER_HOST,
-    TASKMANAGER_HTTP_PORT, TASKMANAGER_MEMORY_MANAGED_SIZE, TASKMANAGER_MEMORY_PROCESS_SIZE,
-    TASKMANAGER_NUMBER_OF_TASK_SLOTS, TASKMANAGER_ORPHAN_TIMEOUT, TASKMANAGER_RESOURCE_ID, bare_host, with_port,
+    TASKMANAGER_ARTIFACTS_MAX_SIZE, TASKMANAGER_BIND_HOST, TASKMANAGER_DATA_PORT, TASKMANAGER_DIR,
+    TASKMANAGER_EXECUTOR_USER, TASKMANAGER_HOST, TASKMANAGER_HTTP_PORT, TASKMANAGER_MEMORY_MANAGED_SIZE,
+    TASKMANAGER_MEMORY_PROCESS_SIZE, TASKMANAGER_NUMBER_OF_TASK_SLOTS, TASKMANAGER_ORPHAN_TIMEOUT,
+    TASKMANAGER_RESOURCE_ID, bare_host, with_port,
 };
 use tidemill_model::event::EventRole;
 use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::{LeaderEpoch, TaskManagerId, TaskManagerName};
 use tidemill_model::protocol::TaskManagerHello;
 use tidemill_model::slot::SlotOffer;
+use tidemill_security::Guard;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
-use tracing::error;
 use uuid::Uuid;
 
 use super::agent_loop::{AgentLoop, Channels, Status};
 use super::coordinators::Coordinators;
 use super::directory::{self, Directory, LocalState};
+use super::enrolment::Enrolment;
+use super::executor_user::{self, ExecutorUser};
 use super::logs::Logs;
 use super::metrics::Metrics;
 use super::process::Spawner;
@@ -38,21 +41,13 @@ use crate::engine::{Agent, Settings};
 /// Capacity of the agent's inbox. A full inbox applies backpressure to socket readers.
 const INBOX_CAPACITY: usize = 1024;
 
-/// Addresses on which a task manager may listen.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Exposure {
-    Loopback,
-    /// Any address (`--insecure`).
-    Network,
-}
-
 /// Failure to start a task manager.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A non-loopback address without `--insecure`.
+    /// A non-loopback address without a way to a certificate.
     #[error(
-        "bind {host}: it is no loopback address, and there is no authentication: any client of the port can run \
-         native code here; start with --insecure if the network is closed to others"
+        "bind {host}: this task manager has no certificate; set security.join-file to a file with a token from `tidemill \
+         security join-token`, or start with --insecure if the network is closed to others"
     )]
     Exposed { host: String },
     #[error("bind {host}:{port} ({key}): {source}; choose another with -D {key}=...")]
@@ -71,6 +66,10 @@ pub enum Error {
     /// The event log cannot be opened.
     #[error(transparent)]
     Events(#[from] tidemill_event_log::Error),
+    #[error(transparent)]
+    Security(#[from] tidemill_security::Error),
+    #[error(transparent)]
+    ExecutorUser(#[from] executor_user::Error),
     /// A basic system call failed, such as spawning a thread.
     #[error("start task manager: {0}")]
     Start(#[from] io::Error),
@@ -89,6 +88,8 @@ pub struct TaskManager {
     logs: Arc<Logs>,
     backoff: super::backoff::Backoff,
     events: EventLog,
+    enrolment: Enrolment,
+    executor_user: Option<ExecutorUser>,
 }
 
 /// Returns the memory limit for all executors together. Defaults to three quarters of the machine's memory.
@@ -109,18 +110,14 @@ impl TaskManager {
     /// # Errors
     ///
     /// Fails if a port or the directory is unavailable, or if `exposure` forbids the bind address.
-    pub async fn bind(configuration: &Configuration, exposure: Exposure) -> Result<Self, Error> {
+    pub async fn bind(configuration: &Configuration, insecure: bool) -> Result<Self, Error> {
         let bind_host = configuration.get(&TASKMANAGER_BIND_HOST);
         let data_port = configuration.get(&TASKMANAGER_DATA_PORT);
         let data_listener = listen(configuration, data_port, TASKMANAGER_DATA_PORT.key()).await?;
         let bound = data_listener.local_addr()?;
-        // Check the resolved address instead of the host name. No connection has been accepted yet.
-        if exposure == Exposure::Loopback && !bound.ip().is_loopback() {
-            return Err(Error::Exposed { host: bind_host });
-        }
         let http_port = configuration.get(&TASKMANAGER_HTTP_PORT);
         let http_listener = listen(configuration, http_port, TASKMANAGER_HTTP_PORT.key()).await?;
-        let host = configuration.get(&TASKMANAGER_HOST).unwrap_or(bind_host);
+        let host = configuration.get(&TASKMANAGER_HOST).unwrap_or_else(|| bind_host.clone());
         if bare_host(&host).parse().is_ok_and(|address: IpAddr| address.is_unspecified()) {
             return Err(Error::Unspecified { host });
         }
@@ -142,7 +139,19 @@ impl TaskManager {
         let directory = Directory::open(&PathBuf::from(configuration.get(&TASKMANAGER_DIR)), local_state)?;
         let name = configuration.get(&TASKMANAGER_RESOURCE_ID).unwrap_or_else(|| data_address.clone());
         let events_dir = configuration.get(&EVENTS_DIR).map(PathBuf::from);
+        // The resolved address counts, not the host name.
+        let guard =
+            Guard::new(tidemill_security::Settings::new(configuration, insecure, &bound.ip().to_string(), &host)?);
+        let coordinators = Arc::new(Coordinators::new(configuration, guard.clone()));
+        let executor_user =
+            configuration.get(&TASKMANAGER_EXECUTOR_USER).map(|user| ExecutorUser::find(&user)).transpose()?;
+        let enrolment = Enrolment::open(directory.root(), &name, Arc::clone(&coordinators), executor_user.is_some())?;
+        if guard.is_closed() && !enrolment.is_expected() {
+            return Err(Error::Exposed { host: bind_host });
+        }
         Ok(Self {
+            enrolment,
+            executor_user,
             settings,
             events: EventLog::open(events_dir.as_deref(), EventRole::TaskManager, &name)?,
             name: TaskManagerName(name),
@@ -150,7 +159,7 @@ impl TaskManager {
             http_address: http_listener.local_addr()?,
             data_listener,
             http_listener,
-            coordinators: Arc::new(Coordinators::new(configuration)),
+            coordinators,
             logs: Arc::new(Logs::new(directory.logs(), configuration)),
             directory: Arc::new(directory),
             backoff: Sessions::backoff(configuration),
@@ -206,7 +215,12 @@ impl TaskManager {
         let (sender, inbox) = mpsc::channel(INBOX_CAPACITY);
         let (status_sender, status) = watch::channel(Status::default());
         let metrics = Arc::new(Metrics::new(self.settings.offer.count, self.directory.root()));
-        let spawner = Spawner::new(Arc::clone(&self.directory), Arc::clone(&self.logs), self.settings.task_manager)?;
+        let spawner = Spawner::new(
+            Arc::clone(&self.directory),
+            Arc::clone(&self.logs),
+            self.settings.task_manager,
+            self.executor_user,
+        )?;
         let agent = Agent::new(self.settings, clock::now());
         let witness = Witness::new(self.events, self.settings.task_manager);
         let channels =
@@ -214,7 +228,10 @@ impl TaskManager {
         let agent_loop =
             AgentLoop::new(agent, Arc::clone(&self.coordinators), Arc::clone(&self.directory), spawner, channels);
         let (avoided_sender, avoided) = watch::channel(None);
+        let gate = self.enrolment.gate();
+        let guard = gate.guard.clone();
         let sessions = Sessions {
+            unauthenticated: self.enrolment.trigger(),
             coordinators: self.coordinators,
             hello,
             status: status.clone(),
@@ -225,16 +242,17 @@ impl TaskManager {
             orphan_timeout: self.settings.orphan_timeout,
             backoff: self.backoff,
         };
-        let data_listener = self.data_listener;
         let services = [
             spawn(TaskKind::Service, "session", sessions.run()),
             spawn(TaskKind::Service, "logs", self.logs.tidy_regularly()),
-            spawn(TaskKind::Service, "data port", data_port::run(data_listener, sender, Arc::clone(&metrics))),
-            spawn(TaskKind::Service, "http", async move {
-                if let Err(error) = http::run(self.http_listener, metrics, status, avoided).await {
-                    error!("serve http: {error}");
-                }
-            }),
+            spawn(
+                TaskKind::Service,
+                "data port",
+                data_port::run(self.data_listener, gate.clone(), sender, Arc::clone(&metrics)),
+            ),
+            spawn(TaskKind::Service, "http", http::run(self.http_listener, gate, metrics, status, avoided)),
+            spawn(TaskKind::Service, "certificate files", guard.reload_files(self.enrolment.member())),
+            spawn(TaskKind::Service, "enrolment", self.enrolment.run()),
         ];
         agent_loop.run(shutdown).await;
         for service in services {

@@ -349,7 +349,7 @@ impl Agent {
     /// Sends an HTTP GET request and returns the raw response.
     pub(crate) fn get(&self, path: &str) -> String {
         let mut socket = TcpStream::connect(&self.http).expect("http listens");
-        write!(socket, "GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").expect("asked");
+        write!(socket, "GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").expect("asked");
         let mut answer = String::new();
         socket.read_to_string(&mut answer).expect("answered");
         answer

@@ -292,6 +292,8 @@ impl JobMaster {
             | CommandBody::RegisterBlob { .. }
             | CommandBody::SubmitJob { .. }
             | CommandBody::SetDraining { .. }
+            | CommandBody::Security(_)
+            | CommandBody::Called { .. }
             | CommandBody::Chaos(_) => {}
         }
     }

@@ -15,6 +15,7 @@ use tidemill_model::time::Timestamp;
 use super::chaos::ChaosState;
 use super::command::{Command, CommandBody, Response};
 use super::job_state::JobState;
+use super::security::{SecurityCommand, SecurityState};
 
 const TAKEOVERS_KEPT: usize = 64;
 
@@ -74,6 +75,9 @@ pub struct ClusterState {
     pub chaos: ChaosState,
     /// Draining task manager incarnations, with each drain's start time.
     pub draining: BTreeMap<TaskManagerId, Timestamp>,
+    /// `None` until the cluster is secured. The codec stores it after the other fields, as format version 2.
+    #[serde(skip)]
+    pub security: Option<SecurityState>,
 }
 
 impl ClusterState {
@@ -84,7 +88,6 @@ impl ClusterState {
         response
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the job's state lists all other commands")]
     fn decide(&mut self, index: u64, term: u64, command: &Command) -> Response {
         if let CommandBody::LeaderStarted { node, term: elected } = &command.body {
             return self.start_leadership(index, term, *node, *elected, command.stamp);
@@ -94,7 +97,19 @@ impl ClusterState {
             return Response::Stale { current: self.epoch };
         }
         self.now = self.now.max(command.stamp);
-        match &command.body {
+        let body = command.body.unwrapped();
+        let response = self.change(body);
+        if let (CommandBody::Called { origin, .. }, Response::Submitted { created: true }) = (&command.body, &response)
+            && let (Some(security), Some(job)) = (&mut self.security, body.job())
+        {
+            security.add_job(job, &origin.caller);
+        }
+        response
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the job's state lists all other commands")]
+    fn change(&mut self, body: &CommandBody) -> Response {
+        match body {
             CommandBody::LeaderStarted { .. } => Response::Lingered,
             CommandBody::RegisterBlob { blob, size_bytes, holders } => {
                 let size_bytes = *size_bytes;
@@ -106,7 +121,12 @@ impl ClusterState {
             CommandBody::Chaos(command) => Response::Chaos(self.chaos.apply(command)),
             CommandBody::SetDraining { task_manager, draining } => self.set_draining(*task_manager, *draining),
             CommandBody::RecordTakeover { job, adopted, restarted } => self.record_takeover(*job, *adopted, *restarted),
-            CommandBody::EndJob { job, history_size, .. } => self.end_job(*job, *history_size, &command.body),
+            CommandBody::EndJob { job, history_size, .. } => self.end_job(*job, *history_size, body),
+            CommandBody::Security(SecurityCommand::GiveJob { job, .. }) if !self.jobs.contains_key(job) => {
+                Response::UnknownJob
+            }
+            CommandBody::Security(command) => SecurityState::apply(&mut self.security, command, self.now)
+                .map_or_else(Response::Rejected, |()| Response::Done),
             body => body.job().map_or(Response::UnknownJob, |job| self.apply_to_job(job, body)),
         }
     }
@@ -194,6 +214,9 @@ impl ClusterState {
         }
         for job in forgettable {
             self.jobs.remove(&job);
+            if let Some(security) = &mut self.security {
+                security.forget_job(job);
+            }
             self.purge_horizon_ms = self.purge_horizon_ms.max(made(job).0);
         }
         let jobs = &self.jobs;
@@ -211,17 +234,7 @@ impl ClusterState {
     }
 
     fn referenced_blobs(&self) -> BTreeSet<BlobId> {
-        use tidemill_model::execution::TerminalState;
-        let mut referenced = BTreeSet::new();
-        for job in self.jobs.values() {
-            referenced.extend(job.spec.artifact());
-            for state in job.terminal.values() {
-                if let TerminalState::Finished { collected, .. } = state {
-                    referenced.extend(collected.iter().map(|part| part.blob));
-                }
-            }
-        }
-        referenced
+        self.jobs.values().flat_map(|job| job.results().chain(job.spec.artifact())).collect()
     }
 
     /// Returns the jobs that need a job master: active jobs, and ended jobs with garbage.

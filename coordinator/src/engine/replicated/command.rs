@@ -16,6 +16,7 @@ use tidemill_model::time::Timestamp;
 
 use super::chaos::{ChaosAnswer, ChaosCommand};
 use super::checkpoints::Garbage;
+use super::security::{Origin, SecurityCommand};
 
 /// A log entry's payload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,6 +148,13 @@ pub enum CommandBody {
         job: JobId,
         how: StopMode,
     },
+    /// Changes keys, users or secrets. Format version 2.
+    Security(SecurityCommand),
+    /// A command with the caller who requested it. Format version 2.
+    Called {
+        origin: Origin,
+        body: Box<CommandBody>,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,6 +183,8 @@ impl CommandBody {
             Self::LeaderStarted { .. } => ("LeaderStarted", Scope::Cluster),
             Self::RegisterBlob { .. } => ("RegisterBlob", Scope::Cluster),
             Self::Chaos(_) => ("Chaos", Scope::Cluster),
+            Self::Security(_) => ("Security", Scope::Cluster),
+            Self::Called { body, .. } => body.describe(),
             Self::SetDraining { .. } => ("SetDraining", Scope::TaskManager),
             Self::SubmitJob { spec } => ("SubmitJob", Scope::NewJob(spec.id)),
             Self::CancelJob { job } => ("CancelJob", Scope::JobStatus(*job)),
@@ -193,6 +203,12 @@ impl CommandBody {
             Self::RecordNotified { job, .. } => ("RecordNotified", Scope::Job(*job)),
             Self::RecordGarbageDeleted { job, .. } => ("RecordGarbageDeleted", Scope::Job(*job)),
         }
+    }
+
+    /// Returns the command without its caller.
+    #[must_use]
+    pub fn unwrapped(&self) -> &Self {
+        if let Self::Called { body, .. } = self { body } else { self }
     }
 
     /// Returns the name used in logs and metrics.
@@ -269,6 +285,8 @@ pub enum Response {
     MadeAhead {
         by: Duration,
     },
+    /// A security command had no effect, for this reason.
+    Rejected(String),
 }
 
 impl fmt::Display for Response {
@@ -287,6 +305,7 @@ impl fmt::Display for Response {
             Self::Refused { status } => write!(f, "refused in status {status}"),
             Self::Chaos(answer) => write!(f, "chaos: {answer:?}"),
             Self::MadeAhead { by } => write!(f, "made {} s ahead", by.as_secs()),
+            Self::Rejected(reason) => write!(f, "rejected: {reason}"),
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tidemill_model::execution::{Failure, FailureKind, Schedule, TerminalState};
-use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionAttemptId, ExecutionVertexId};
+use tidemill_model::id::{AttemptNumber, BlobId, CheckpointId, ExecutionAttemptId, ExecutionVertexId};
 use tidemill_model::job::{HistoryEntry, JobResult, JobSpec, JobStatus, StopMode};
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::restart::{FailureHistory, RestartDecision};
@@ -53,6 +53,14 @@ pub struct JobState {
 }
 
 impl JobState {
+    /// Returns the blobs that hold the job's collected records.
+    pub fn results(&self) -> impl Iterator<Item = BlobId> + '_ {
+        let parts = self.terminal.values().flat_map(|state| {
+            if let TerminalState::Finished { collected, .. } = state { collected.as_slice() } else { &[] }
+        });
+        parts.map(|part| part.blob)
+    }
+
     #[must_use]
     pub fn new(spec: JobSpec, now: Timestamp) -> Self {
         let awaiting = spec.graph.execution_vertices().collect();
@@ -121,6 +129,8 @@ impl JobState {
             | CommandBody::RegisterBlob { .. }
             | CommandBody::SubmitJob { .. }
             | CommandBody::SetDraining { .. }
+            | CommandBody::Security(_)
+            | CommandBody::Called { .. }
             | CommandBody::Chaos(_) => self.refused(),
         }
     }

@@ -5,12 +5,14 @@ mod checkpoints;
 mod cluster_state;
 mod command;
 mod job_state;
+mod security;
 
 pub use chaos::{ChaosAnswer, ChaosCommand, ChaosState};
 pub use checkpoints::{Checkpoints, Garbage};
 pub use cluster_state::{BlobState, ClusterState, Takeover};
 pub use command::{Command, CommandBody, Ending, Response};
 pub use job_state::JobState;
+pub use security::{Enrolled, KeyChange, Origin, SecurityCommand, SecurityState, User};
 
 #[cfg(test)]
 mod tests;

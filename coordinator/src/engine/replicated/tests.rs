@@ -346,7 +346,7 @@ fn durable_bytes_of_commands_and_state_never_change() {
     expect!["0103040610000000000005700080000000000000000100000500000662726f6b656e"].assert_eq(&hex);
     assert_eq!(codec::decode::<Command>("command", &bytes).expect("decodes"), command);
     expect!["52a3ff31a16d197c"].assert_eq(&format!("{:016x}", codec::checksum(&log.state)));
-    let state: ClusterState = codec::decode("state", &codec::encode(&log.state)).expect("decodes");
+    let state: ClusterState = codec::decode_state("state", &codec::encode_state(&log.state)).expect("decodes");
     assert_eq!(state, log.state);
 }
 
@@ -355,6 +355,6 @@ fn damaged_durable_bytes_are_refused_by_name() {
     let bytes = codec::encode(&Log::led().state);
     let error = |bytes: &[u8]| codec::decode::<ClusterState>("snapshot", bytes).expect_err("damaged").to_string();
     assert!(error(&[]).starts_with("decode snapshot: it is empty"));
-    assert!(error(&[9, 0]).contains("format version 9 is newer than 1"));
+    assert!(error(&[9, 0]).contains("format version 9 is newer than 2"));
     assert!(error(&bytes[..bytes.len() - 1]).starts_with("decode snapshot: "));
 }

@@ -19,7 +19,9 @@ use crate::engine::leader::{
     AttemptObservation, CheckpointActivity, JobMasterEvent, Kept, ResourceManagerEvent, SessionId,
     TaskManagerObservation,
 };
-use crate::engine::replicated::{ChaosAnswer, ChaosCommand, ClusterState, CommandBody, Response};
+use crate::engine::replicated::{
+    ChaosAnswer, ChaosCommand, ClusterState, CommandBody, Origin, Response, SecurityCommand,
+};
 use crate::runtime::spawn::spawn;
 
 /// Time for which a cancellation waits for a running output commit. Shorter than the client's timeout.
@@ -76,9 +78,47 @@ pub struct LeaderHandle {
     pub(super) context: Arc<LeaderContext>,
     pub(super) dispatcher: ActorRef<Dispatcher>,
     pub(super) resource_manager: ActorRef<ResourceManagerActor>,
+    /// The caller that proposals name; `None` for the leader itself.
+    pub(super) origin: Option<Origin>,
 }
 
 impl LeaderHandle {
+    /// Returns a handle whose proposals name their caller, once the cluster is secured.
+    #[must_use]
+    pub fn on_behalf_of(self, origin: Origin) -> Self {
+        Self { origin: Some(origin), ..self }
+    }
+
+    #[must_use]
+    pub fn origin(&self) -> Option<&Origin> {
+        self.origin.as_ref()
+    }
+
+    /// Changes keys, users or secrets.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the leadership has ended or the state rejects the command. `action` begins the message.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
+    pub async fn change_security(&self, action: &str, command: SecurityCommand) -> Result<(), Error> {
+        match self.propose(CommandBody::Security(command)).await?.response {
+            Response::Done => Ok(()),
+            Response::Rejected(reason) => Err(Error::Refused { message: format!("{action}: {reason}") }),
+            response => Err(Error::Refused { message: format!("{action}: {response}") }),
+        }
+    }
+
+    /// Adds the caller, unless the log must stay in format version 1.
+    fn with_origin(&self, body: CommandBody) -> CommandBody {
+        let secured = || self.context.log.state().read(|state| state.security.is_some());
+        match self.origin.clone() {
+            Some(origin) if matches!(body, CommandBody::Security(_)) || secured() => {
+                CommandBody::Called { origin, body: Box::new(body) }
+            }
+            Some(_) | None => body,
+        }
+    }
+
     #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         self.context.epoch
@@ -285,7 +325,7 @@ impl LeaderHandle {
     async fn propose(&self, body: CommandBody) -> Result<Decided, Error> {
         let handle = self.clone();
         let proposal = spawn("propose", async move {
-            let decided = handle.context.propose(body.clone()).await?;
+            let decided = handle.context.propose(handle.with_origin(body.clone())).await?;
             if matches!(body, CommandBody::SubmitJob { .. }) {
                 FailPoint::JobSubmitPostPropose.hit();
             }

@@ -157,6 +157,11 @@ impl From<&Entry> for DurableEntry {
 }
 
 impl DurableEntry {
+    pub(crate) fn seal(&self) -> Vec<u8> {
+        let command = if let DurablePayload::Command(command) = &self.payload { Some(&command.body) } else { None };
+        seal_bytes(&codec::encode_entry(self, command))
+    }
+
     pub(crate) fn restore(self) -> Result<Entry, Error> {
         let payload = match self.payload {
             DurablePayload::Blank => EntryPayload::Blank,

@@ -174,7 +174,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let family = self.storage.family(LOG);
             let mut appended = Vec::new();
             for entry in entries {
-                let sealed = format::seal(&DurableEntry::from(&entry));
+                let sealed = DurableEntry::from(&entry).seal();
                 batch.put_cf(&family, entry.index().to_be_bytes(), &sealed);
                 appended.push((entry, sealed.len()));
             }

@@ -1,9 +1,6 @@
 //! Outgoing Raft calls, over one lazy gRPC channel per peer.
 
-use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use futures::{FutureExt, Stream, StreamExt, future, stream};
 use openraft::OptionalSend;
@@ -18,7 +15,8 @@ use tidemill_proto::convert::uuid_bytes;
 use tidemill_proto::pb;
 use tidemill_proto::pb::raft_client::RaftClient;
 use tidemill_proto::version::PROTOCOL_VERSION;
-use tonic::transport::{Channel, Endpoint};
+use tidemill_security::Channels;
+use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use super::commit_news::with_later_entries;
@@ -38,53 +36,11 @@ pub(crate) const RAFT_MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// Snapshots are sent in chunks so that heartbeats can interleave.
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
-/// A peer that does not accept the connection within this time counts as unreachable.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Keep-alive probes close a connection within 3 s of a partition. A new connection works as soon as the partition
-/// heals; the old connection would wait for its next retransmission.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Creates a channel that connects on first use and reconnects after each failure.
-///
-/// # Errors
-///
-/// Fails if `address` is not `host:port`.
-pub fn peer_channel(address: &str) -> Result<Channel, tonic::transport::Error> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))?
-        .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_nodelay(true)
-        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-        .keep_alive_while_idle(true);
-    Ok(endpoint.connect_lazy())
-}
-
-/// One shared lazy channel per address. Channels of former coordinators are never removed.
-#[derive(Debug, Clone, Default)]
-pub struct Channels(Arc<Mutex<BTreeMap<String, Channel>>>);
-
-impl Channels {
-    /// Returns the channel to `address`, or `None` if the address is invalid.
-    #[must_use]
-    pub fn to(&self, address: &str) -> Option<Channel> {
-        let mut channels = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(channel) = channels.get(address) {
-            return Some(channel.clone());
-        }
-        let channel = peer_channel(address);
-        let channel = channel.inspect_err(|error| tracing::error!(address, %error, "not a peer's address")).ok()?;
-        channels.insert(address.to_owned(), channel.clone());
-        Some(channel)
-    }
-
-    /// Returns a Raft client for `address`, or `None` if the address is invalid.
-    pub(crate) fn client(&self, address: &str) -> Option<RaftClient<Channel>> {
-        let client = RaftClient::new(self.to(address)?);
-        let client = client.max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX);
-        Some(client.max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX))
-    }
+/// Returns a Raft client for `address`, or `None` if the address is invalid.
+pub(crate) fn raft_client(channels: &Channels, address: &str) -> Option<RaftClient<Channel>> {
+    let channel = channels.shared(address).inspect_err(|status| tracing::error!("{}", status.message())).ok()?;
+    let client = RaftClient::new(channel).max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX);
+    Some(client.max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX))
 }
 
 /// Factory for peer connections.
@@ -108,7 +64,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, member: &Member) -> Peer {
-        let client = self.channels.client(&member.raft_address);
+        let client = raft_client(&self.channels, &member.raft_address);
         let frames = Frames { to: NodeId(target), ..self.frames.clone() };
         Peer { client, frames, refusals: self.refusals.clone(), reservations: self.reservations.clone() }
     }

@@ -16,6 +16,7 @@ use super::state_machine::{StateMachine, Witness, write_snapshot};
 use super::storage::{Error, Storage};
 use super::types::{Committed, LogId, Membership, SnapshotMeta, StoredMembership, Vote};
 use crate::engine::replicated::ClusterState;
+use crate::runtime::audit::AuditTrail;
 use crate::runtime::codec;
 use crate::runtime::replicated_log::SharedState;
 
@@ -49,7 +50,7 @@ impl Survivor {
     pub async fn read(path: &Path, cluster: ClusterId, node: NodeId) -> Result<Self, Error> {
         let storage = Storage::open(path, cluster, node)?;
         let shared = SharedState::default();
-        let witness = Witness { node, events: EventLog::off() };
+        let witness = Witness { node, events: EventLog::off(), audit: AuditTrail::default() };
         let machine = StateMachine::load(storage.clone(), shared.clone(), witness)?;
         let mut log = LogStore::new(storage);
         log.verify(machine.snapshot_index())?;
@@ -122,7 +123,7 @@ pub async fn begin_cluster(
     let unsound = |reason: String| FormatError::Membership { what: "first membership", reason };
     let membership = membership.map_err(|error| storage.damaged("snapshot", "state", &unsound(error.to_string())))?;
     let meta = SnapshotMeta { last_log_id: Some(last), last_membership: StoredMembership::new(Some(last), membership) };
-    write_snapshot(&storage, &meta, &format::seal_bytes(&codec::encode(state)))?;
+    write_snapshot(&storage, &meta, &format::seal_bytes(&codec::encode_state(state)))?;
     log.purge(last).await?;
     log.save_committed(Some(last)).await?;
     // This vote gives the next leader a higher term than every entry.

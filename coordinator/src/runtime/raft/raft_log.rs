@@ -12,6 +12,7 @@ use openraft::errors::{ClientWriteError, InitializeError, RaftError};
 use prometheus_client::metrics::histogram::Histogram;
 use tidemill_event_log::EventLog;
 use tidemill_model::id::{ClusterId, NodeId};
+use tidemill_security::Channels;
 use tokio::sync::watch;
 
 use super::applied::AppliedTerms;
@@ -20,7 +21,7 @@ use super::health::Health;
 use super::leadership::{Announcements, Observed, watch_leadership};
 use super::log_store::LogStore;
 use super::member::Member;
-use super::network::{Channels, Frames, Network};
+use super::network::{Frames, Network};
 use super::reads::{Heard, ReadIndexPolicy};
 use super::refusals::Refusals;
 use super::settings::RaftSettings;
@@ -30,6 +31,7 @@ use super::storage::{Storage, WeakStorage};
 use super::types::{Metrics, TypeConfig};
 use super::votes::Reservations;
 use crate::engine::replicated::{Command, Response};
+use crate::runtime::audit::AuditTrail;
 use crate::runtime::replicated_log::{self, Applied, Leadership, ReplicatedLog, SharedState};
 use crate::runtime::spawn::spawn;
 
@@ -93,6 +95,8 @@ impl RaftLog {
         node: NodeId,
         settings: RaftSettings,
         events: EventLog,
+        audit: AuditTrail,
+        channels: Channels,
     ) -> Result<Arc<Self>, Error> {
         let config = Arc::new(settings.config(cluster)?);
         let closed = storage.closed();
@@ -101,10 +105,9 @@ impl RaftLog {
         let sync_times = storage.sync_times();
         let refusals = Refusals::default();
         let shared = SharedState::default();
-        let witness = Witness { node, events };
+        let witness = Witness { node, events, audit };
         let machine = StateMachine::load(storage.clone(), shared.clone(), witness);
         let machine = machine.map_err(super::storage::Error::from)?;
-        let channels = Channels::default();
         let standings = Standings::begin(&storage, node).await.map_err(super::storage::Error::from)?;
         let frames = Frames { cluster, from: node, to: node, standings: standings.clone() };
         let reservations = Reservations { node, storage: weak_storage.clone() };
@@ -163,7 +166,7 @@ impl RaftLog {
         self.node
     }
 
-    pub(super) fn channels(&self) -> &Channels {
+    pub(crate) fn channels(&self) -> &Channels {
         &self.channels
     }
 

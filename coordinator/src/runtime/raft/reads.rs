@@ -120,7 +120,7 @@ impl RaftLog {
     async fn ask_read_index(&self, leader: NodeId, policy: ReadIndexPolicy) -> Result<u64, Error> {
         let no_leader = || Error::NotLeader { leader: None };
         let member = self.members().remove(&leader).ok_or_else(no_leader)?;
-        let mut client = self.channels().client(&member.raft_address).ok_or_else(no_leader)?;
+        let mut client = super::raft_client(self.channels(), &member.raft_address).ok_or_else(no_leader)?;
         let frames = self.frames_to(leader);
         let asked = client.read_index(Request::new(frames.frame(&policy)));
         let answer = tokio::time::timeout(READ_TIMEOUT, asked).await.map_err(|_| no_leader())?;

@@ -19,6 +19,7 @@ use super::format::{self, DurableSnapshotMeta};
 use super::storage::{META, SNAPSHOT, Storage};
 use super::types::{EntryResponder, LogId, Membership, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::engine::replicated::{ClusterState, Command, CommandBody, Response};
+use crate::runtime::audit::AuditTrail;
 use crate::runtime::codec;
 use crate::runtime::replicated_log::SharedState;
 
@@ -37,15 +38,17 @@ pub(crate) struct StateMachine {
     witness: Witness,
 }
 
-/// Writes this replica's applied commands to the event log.
+/// Writes this replica's applied commands to the event log and the audit trail.
 #[derive(Debug, Clone)]
 pub(crate) struct Witness {
     pub(crate) node: NodeId,
     pub(crate) events: EventLog,
+    pub(crate) audit: AuditTrail,
 }
 
 impl Witness {
     fn applied(&self, index: u64, command: &Command, response: &Response) {
+        self.audit.applied(index, command, response);
         self.events.write(|| Event::ProposalApplied {
             node: self.node,
             term: command.epoch,
@@ -209,7 +212,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         // Encoding 100,000 jobs is slow and must not block a worker thread needed for heartbeats.
         let state = std::mem::take(&mut self.state);
-        let seal = move || Bytes::from(format::seal_bytes(&codec::encode(&state)));
+        let seal = move || Bytes::from(format::seal_bytes(&codec::encode_state(&state)));
         let snapshot = tokio::task::spawn_blocking(seal).await.map_err(io::Error::other)?;
         FailPoint::SnapshotBuildPre.check()?;
         match self.write(&snapshot)? {
@@ -246,7 +249,9 @@ impl SnapshotBuilder {
 }
 
 fn decode_state(storage: &Storage, sealed: &[u8]) -> io::Result<ClusterState> {
-    format::open("replicated state", sealed).map_err(|error| storage.damaged(SNAPSHOT, STATE, &error))
+    let what = "replicated state";
+    let state = format::open_bytes(what, sealed).and_then(|bytes| Ok(codec::decode_state(what, bytes)?));
+    state.map_err(|error| storage.damaged(SNAPSHOT, STATE, &error))
 }
 
 pub(super) fn write_snapshot(storage: &Storage, meta: &SnapshotMeta, sealed: &[u8]) -> io::Result<()> {

@@ -83,7 +83,7 @@ impl Node {
         for (blob, _) in &blobs {
             self.obtain_blob(replica, *blob).await?;
         }
-        let encoded = Bytes::from(codec::encode(&state));
+        let encoded = Bytes::from(codec::encode_state(&state));
         let header = Header {
             cluster: replica.cluster,
             node: replica.node,
@@ -190,7 +190,7 @@ impl Backup {
         let header = read_part(&mut reader, u64::from(length)).map_err(io)?;
         let header: Header = codec::decode("backup header", &header).map_err(codec)?;
         let state = read_part(&mut reader, header.state_bytes).map_err(io)?;
-        let state = codec::decode("backed-up state", &state).map_err(codec)?;
+        let state = codec::decode_state("backed-up state", &state).map_err(codec)?;
         Ok(Self { header, state, path: path.to_owned(), reader })
     }
 
@@ -241,7 +241,7 @@ mod tests {
     }
 
     async fn written(dir: &Path) -> PathBuf {
-        let state = codec::encode(&ClusterState::default());
+        let state = codec::encode_state(&ClusterState::default());
         let store = BlobStore::open(&dir.join("blobs"), 1 << 20).expect("an empty folder");
         let pieces = sealed(pieces(store, header(&state), state.into()));
         let bytes: Vec<Bytes> = pieces.map(|piece| piece.expect("sound")).collect().await;

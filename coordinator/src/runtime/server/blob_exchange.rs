@@ -18,7 +18,7 @@ use tonic::{Request, Status, Streaming};
 use super::blob_store::{BlobStore, Error};
 use super::node::{Node, Replica};
 use super::refusal;
-use crate::runtime::raft::{Member, peer_channel};
+use crate::runtime::raft::Member;
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::spawn::spawn;
 
@@ -115,21 +115,27 @@ async fn stalled<T>(next: impl Future<Output = T>) -> Result<T, Status> {
     timed.map_err(|_| Status::deadline_exceeded("copy blob: no progress; try again"))
 }
 
-async fn push(store: BlobStore, blob: BlobId, to: (ClusterId, NodeId), member: Member) -> Result<(), Status> {
+async fn push(store: BlobStore, blob: BlobId, replica: Replica, to: NodeId, member: Member) -> Result<(), Status> {
     let Some(pieces) = store.read(blob)? else {
         return Err(refusal::internal(format!("push blob {blob}: it is gone")));
     };
-    let mut client = client(&member)?;
+    let mut client = client(&replica, &member)?;
     // A damaged file ends the stream, and the receiver's hash check then refuses the data.
     let request = chunks(blob, pieces)
         .take_while(|chunk| std::future::ready(chunk.is_ok()))
         .filter_map(|chunk| std::future::ready(chunk.ok()));
-    client.store_blob(addressed(request, to)).await.map(drop)
+    client.store_blob(addressed(request, (replica.cluster, to))).await.map(drop)
 }
 
-async fn fetch_from(store: &BlobStore, blob: BlobId, from: (ClusterId, NodeId), member: &Member) -> Result<(), Status> {
-    let request = addressed(pb::BlobId::from(blob), from);
-    let mut answer = client(member)?.fetch_blob(request).await?.into_inner();
+async fn fetch_from(
+    store: &BlobStore,
+    blob: BlobId,
+    replica: &Replica,
+    from: NodeId,
+    member: &Member,
+) -> Result<(), Status> {
+    let request = addressed(pb::BlobId::from(blob), (replica.cluster, from));
+    let mut answer = client(replica, member)?.fetch_blob(request).await?.into_inner();
     let mut writer = store.begin(blob).await?;
     while let Some(chunk) = stalled(answer.message()).await?? {
         writer.write(chunk.data).await?;
@@ -159,9 +165,9 @@ pub(super) fn check_cluster<T>(request: &Request<T>, replica: &Replica) -> Resul
     )))
 }
 
-fn client(member: &Member) -> Result<RaftClient<tonic::transport::Channel>, Status> {
-    let channel = peer_channel(&member.raft_address);
-    channel.map(RaftClient::new).map_err(|error| Status::unavailable(error.to_string()))
+/// Uses a connection of its own, so that a transfer delays no heartbeat.
+fn client(replica: &Replica, member: &Member) -> Result<RaftClient<tonic::transport::Channel>, Status> {
+    replica.log.channels().dedicated(&member.raft_address).map(RaftClient::new)
 }
 
 impl Node {
@@ -178,9 +184,9 @@ impl Node {
         for (node, member) in peers {
             let sender = sender.clone();
             let store = self.blobs().clone();
-            let to = (replica.cluster, node);
+            let replica = replica.clone();
             spawn("push-blob", async move {
-                let pushed = push(store, blob, to, member).await;
+                let pushed = push(store, blob, replica, node, member).await;
                 // The receiver is dropped once a majority has the blob.
                 let _ = sender.send((node, pushed)).await;
             });
@@ -222,7 +228,7 @@ impl Node {
             self.peers(replica).into_iter().partition(|(node, _)| holders.contains(node));
         let mut failures = Vec::new();
         for (node, member) in first.into_iter().chain(later) {
-            match fetch_from(self.blobs(), blob, (replica.cluster, node), &member).await {
+            match fetch_from(self.blobs(), blob, replica, node, &member).await {
                 Ok(()) => return Ok(()),
                 Err(status) => failures.push(format!("node {node}: {}", status.message())),
             }
@@ -295,7 +301,7 @@ fn has_majority(voters: &BTreeSet<NodeId>, holders: &BTreeSet<NodeId>) -> bool {
 pub(super) async fn ask_to_sync(replica: &Replica, node: NodeId, member: &Member) -> Result<Vec<String>, Status> {
     let registered = *replica.log.state().applied_index().borrow();
     let frame = replica.log.message_to(node, &registered);
-    let answer = client(member)?.sync_blobs(frame).await?.into_inner();
+    let answer = client(replica, member)?.sync_blobs(frame).await?.into_inner();
     Ok(replica.log.message_from::<Vec<String>>("answer about blobs", answer)?.1)
 }
 

@@ -12,11 +12,12 @@ use tidemill_model::id::{ClusterId, DirectoryId, NodeId};
 use tidemill_proto::pb::raft_client::RaftClient;
 use tidemill_proto::version::check_version;
 use tidemill_proto::{convert, pb};
+use tidemill_security::{Channels, describe};
 use tonic::{Code, Status};
 use uuid::Uuid;
 
 use super::node::{self, Node};
-use crate::runtime::raft::{self, Member, peer_channel};
+use crate::runtime::raft::{self, Member};
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 
 /// Time limit for one `Identify` or `Adopt` call.
@@ -122,6 +123,8 @@ pub(super) struct Identified {
     pub(super) initialized: bool,
     /// Id of the process run; 0 for a non-member, or a release that does not send it.
     pub(super) run: u64,
+    /// The newest storage format that the coordinator reads.
+    pub(super) format_version: u32,
 }
 
 impl Node {
@@ -153,7 +156,7 @@ impl Node {
         }
         let members = allot(&found)?;
         for (&node, coordinator) in &members {
-            adopt(coordinator, cluster, node).await?;
+            adopt(self.channels(), coordinator, cluster, node).await?;
         }
         tracing::info!(cluster_id = %cluster, members = members.len(), "every directory is adopted: make the cluster");
         if let Some(replica) = self.replica() {
@@ -167,7 +170,7 @@ impl Node {
         let own = self.own().raft_address.clone();
         let join = &self.settings().join;
         let addresses: BTreeSet<&String> = if join.is_empty() { BTreeSet::from([&own]) } else { join.iter().collect() };
-        let answers = join_all(addresses.iter().map(|address| identify(address))).await;
+        let answers = join_all(addresses.iter().map(|address| identify(self.channels(), address))).await;
         let mut found = Vec::new();
         let mut missing = Vec::new();
         for answer in answers {
@@ -204,19 +207,15 @@ impl Node {
 }
 
 /// Requests a coordinator's identity.
-pub(super) async fn identify(address: &str) -> Result<Identified, Unidentified> {
+pub(super) async fn identify(channels: &Channels, address: &str) -> Result<Identified, Unidentified> {
     let failed = |reason: String| Unidentified::Silent { address: address.to_owned(), reason };
-    let channel = peer_channel(address).map_err(|error| failed(error.to_string()))?;
+    let channel = channels.dedicated(address).map_err(|status| failed(describe(&status)))?;
     let asked = async { RaftClient::new(channel).identify(pb::IdentifyRequest {}).await };
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, asked).await;
     let answer = answer.map_err(|_| failed("silent".to_owned()))?;
     let answer = answer.map_err(|status| {
         let not_raft = status.code() == Code::Unimplemented;
-        if not_raft {
-            Unidentified::NotRaft { address: address.to_owned() }
-        } else {
-            failed(status.message().to_owned())
-        }
+        if not_raft { Unidentified::NotRaft { address: address.to_owned() } } else { failed(describe(&status)) }
     });
     let answer = answer?.into_inner();
     check_version(answer.protocol_version, || format!("coordinator {}", answer.name))
@@ -232,9 +231,9 @@ fn identified(address: &str, answer: pb::IdentifyResponse) -> Result<Identified,
         let cluster = convert::cluster_id(&answer.cluster_id, "IdentifyResponse.cluster_id")?;
         Some((cluster, NodeId(answer.node_id)))
     };
-    let pb::IdentifyResponse { name, raft_address, client_address, initialized, run, .. } = answer;
+    let pb::IdentifyResponse { name, raft_address, client_address, initialized, run, format_version, .. } = answer;
     let member = Member { name, raft_address, client_address };
-    Ok(Identified { dialled: address.to_owned(), member, directory, belongs, initialized, run })
+    Ok(Identified { dialled: address.to_owned(), member, directory, belongs, initialized, run, format_version })
 }
 
 /// Returns the coordinators' common cluster, or `None` if no directory has been adopted.
@@ -264,12 +263,17 @@ fn allot(found: &[Identified]) -> Result<BTreeMap<NodeId, Identified>, Error> {
 
 /// Makes a coordinator's directory a member. Retries unanswered calls: only the response may have been lost, and
 /// adoption is idempotent.
-pub(super) async fn adopt(coordinator: &Identified, cluster: ClusterId, node: NodeId) -> Result<(), Error> {
+pub(super) async fn adopt(
+    channels: &Channels,
+    coordinator: &Identified,
+    cluster: ClusterId,
+    node: NodeId,
+) -> Result<(), Error> {
     let name = coordinator.member.name.clone();
     let mut last = Status::unavailable("it was not asked");
     let asking = async {
         loop {
-            match ask_to_adopt(coordinator, cluster, node).await {
+            match ask_to_adopt(channels, coordinator, cluster, node).await {
                 Ok(()) => return Ok(()),
                 Err(status) if may_pass(&status) => last = status,
                 Err(status) => return Err(status.message().to_owned()),
@@ -284,8 +288,13 @@ pub(super) async fn adopt(coordinator: &Identified, cluster: ClusterId, node: No
     }
 }
 
-async fn ask_to_adopt(coordinator: &Identified, cluster: ClusterId, node: NodeId) -> Result<(), Status> {
-    let channel = peer_channel(&coordinator.dialled).map_err(|error| Status::invalid_argument(error.to_string()))?;
+async fn ask_to_adopt(
+    channels: &Channels,
+    coordinator: &Identified,
+    cluster: ClusterId,
+    node: NodeId,
+) -> Result<(), Status> {
+    let channel = channels.dedicated(&coordinator.dialled)?;
     let request = pb::AdoptRequest {
         cluster_id: convert::uuid_bytes(cluster.0),
         node_id: node.0,

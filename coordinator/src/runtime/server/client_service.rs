@@ -18,6 +18,7 @@ use super::cluster_details::{cluster_status, membership_change, nodes};
 use super::job_details::summary;
 use super::node::Node;
 use super::reads::ReadView;
+use super::security::Call;
 use super::{chaos, draining, logs, refusal};
 use crate::engine::leader::Kept;
 use crate::runtime::codec;
@@ -99,7 +100,7 @@ impl pb::client_server::Client for ClientService {
         &self,
         request: Request<pb::SubmitJobRequest>,
     ) -> Result<Response<pb::SubmitJobResponse>, Status> {
-        let (_, handle) = self.node.leading()?;
+        let (_, handle) = self.node.leading_for(&request)?;
         let spec = request.into_inner().spec.ok_or(convert::Error::Missing { field: "SubmitJobRequest.spec" })?;
         let spec = JobSpec::try_from(spec)?;
         let size = codec::encode(&spec).len();
@@ -127,11 +128,10 @@ impl pb::client_server::Client for ClientService {
         &self,
         request: Request<pb::ReadSavepointRequest>,
     ) -> Result<Response<pb::SavepointDetails>, Status> {
-        let request = request.into_inner();
-        let job = convert::job_id(&request.job_id, "ReadSavepointRequest.job_id")?;
         let unspecified = pb::ReadConsistency::Unspecified.into();
         let view = self.node.read(unspecified, pb::ReadConsistency::Linearizable).await?;
-        Ok(Response::new(self.node.read_savepoint(&view, job, request.checkpoint.map(CheckpointId))?))
+        let job = self.node.own_job(&request, &request.get_ref().job_id)?;
+        Ok(Response::new(self.node.read_savepoint(&view, job, request.get_ref().checkpoint.map(CheckpointId))?))
     }
 
     async fn watch_job(&self, request: Request<pb::ReadJobRequest>) -> Result<Response<Self::WatchJobStream>, Status> {
@@ -168,9 +168,11 @@ impl pb::client_server::Client for ClientService {
         &self,
         request: Request<pb::TriggerSavepointRequest>,
     ) -> Result<Response<pb::TriggerSavepointResponse>, Status> {
+        let (_, handle) = self.node.leading_for(&request)?;
+        let job = self.node.own_job(&request, &request.get_ref().job_id)?;
         let request = request.into_inner();
-        let job = convert::job_id(&request.job_id, "TriggerSavepointRequest.job_id")?;
-        let (_, handle) = self.node.leading()?;
+        let subject = format!("{job} after checkpoint {}", request.newer_than());
+        self.node.note(&handle, "TriggerSavepoint", subject).await?;
         let triggered = handle.trigger_savepoint(job, request.newer_than.map(CheckpointId)).await;
         triggered.map_err(|error| self.node.refused_by_leader(&error))?;
         Ok(Response::new(pb::TriggerSavepointResponse {}))
@@ -180,19 +182,20 @@ impl pb::client_server::Client for ClientService {
         &self,
         request: Request<pb::KeepSavepointRequest>,
     ) -> Result<Response<pb::KeepSavepointResponse>, Status> {
+        let (_, handle) = self.node.leading()?;
+        let job = self.node.own_job(&request, &request.get_ref().job_id)?;
         let request = request.into_inner();
-        let job = convert::job_id(&request.job_id, "KeepSavepointRequest.job_id")?;
         let copy = convert::uuid(&request.copy_id, "KeepSavepointRequest.copy_id")?;
         let kept =
             Kept { copy, checkpoint: CheckpointId(request.checkpoint), time: Duration::from_millis(request.keep_ms) };
-        let (_, handle) = self.node.leading()?;
         handle.keep_savepoint(job, kept).await.map_err(|error| self.node.refused_by_leader(&error))?;
         Ok(Response::new(pb::KeepSavepointResponse {}))
     }
 
     async fn stop_job(&self, request: Request<pb::StopJobRequest>) -> Result<Response<pb::StopJobResponse>, Status> {
+        let (_, handle) = self.node.leading_for(&request)?;
+        let job = self.node.own_job(&request, &request.get_ref().job_id)?;
         let request = request.into_inner();
-        let job = convert::job_id(&request.job_id, "StopJobRequest.job_id")?;
         let how = match request.mode() {
             pb::stop_job_request::Mode::Suspend => StopMode::Suspend,
             pb::stop_job_request::Mode::Drain => StopMode::Drain,
@@ -200,14 +203,13 @@ impl pb::client_server::Client for ClientService {
                 return Err(convert::Error::UnknownEnum { field: "StopJobRequest.mode", value: request.mode }.into());
             }
         };
-        let (_, handle) = self.node.leading()?;
         let log_index = handle.stop(job, how).await.map_err(|error| self.node.refused_by_leader(&error))?;
         Ok(Response::new(pb::StopJobResponse { log_index }))
     }
 
     async fn cancel_job(&self, request: Request<pb::JobId>) -> Result<Response<pb::CancelJobResponse>, Status> {
-        let job = JobId::try_from(request.into_inner())?;
-        let (_, handle) = self.node.leading()?;
+        let (_, handle) = self.node.leading_for(&request)?;
+        let job = self.node.own_job(&request, &request.get_ref().id)?;
         let log_index = handle.cancel(job).await.map_err(|error| self.node.refused_by_leader(&error))?;
         Ok(Response::new(pb::CancelJobResponse { log_index }))
     }
@@ -237,8 +239,10 @@ impl pb::client_server::Client for ClientService {
     }
 
     async fn get_blob(&self, request: Request<pb::BlobId>) -> Result<Response<Self::GetBlobStream>, Status> {
+        let call = Call::of(&request)?;
         let blob = BlobId::try_from(request.into_inner())?;
         let replica = self.node.initialized()?;
+        self.node.check_blob(&call, blob).await?;
         Ok(Response::new(self.node.blob_chunks(&replica, blob).await?.boxed()))
     }
 
@@ -255,6 +259,7 @@ impl pb::client_server::Client for ClientService {
         &self,
         request: Request<pb::InitClusterRequest>,
     ) -> Result<Response<pb::InitClusterResponse>, Status> {
+        self.node.before_init()?;
         let cluster = self.node.init_cluster(request.into_inner().coordinators).await.map_err(|error| {
             let message = error.to_string();
             match error {
@@ -271,6 +276,7 @@ impl pb::client_server::Client for ClientService {
                 | BootstrapError::NotAMember { .. } => refusal::user(message),
             }
         })?;
+        self.node.after_init().await?;
         Ok(Response::new(pb::InitClusterResponse { cluster_id: convert::uuid_bytes(cluster.0) }))
     }
 
@@ -279,7 +285,12 @@ impl pb::client_server::Client for ClientService {
         Ok(Response::new(chaos::serve(&self.node, leading, request.into_inner()).await?))
     }
 
-    async fn backup(&self, _request: Request<pb::BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
+    async fn backup(&self, request: Request<pb::BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
+        if self.node.secured(|_| ()).is_some() {
+            // Only the leader can record the request.
+            let (_, handle) = self.node.leading_for(&request)?;
+            self.node.note(&handle, "Backup", String::new()).await?;
+        }
         let consistency = pb::ReadConsistency::Linearizable;
         let view = self.node.read(consistency.into(), consistency).await?;
         Ok(Response::new(self.node.backup(&view).await?))
@@ -287,11 +298,13 @@ impl pb::client_server::Client for ClientService {
 
     async fn list_logs(&self, request: Request<pb::ListLogsRequest>) -> Result<Response<pb::ListLogsResponse>, Status> {
         let leading = self.node.leading()?;
+        self.node.own_job(&request, &request.get_ref().job_id)?;
         Ok(Response::new(logs::list(&self.node, leading, request.into_inner()).await?))
     }
 
     async fn read_log(&self, request: Request<pb::ReadLogRequest>) -> Result<Response<pb::LogPiece>, Status> {
         let (_, handle) = self.node.leading()?;
+        self.node.own_job(&request, &request.get_ref().job_id)?;
         Ok(Response::new(logs::read(&self.node, handle, request.into_inner()).await?))
     }
 
@@ -299,7 +312,7 @@ impl pb::client_server::Client for ClientService {
         &self,
         request: Request<pb::SetDrainingRequest>,
     ) -> Result<Response<pb::DrainingSet>, Status> {
-        let leading = self.node.leading()?;
+        let leading = self.node.leading_for(&request)?;
         Ok(Response::new(draining::set_draining(&self.node, leading, request.into_inner()).await?))
     }
 
@@ -307,7 +320,9 @@ impl pb::client_server::Client for ClientService {
         &self,
         request: Request<pb::MembershipChange>,
     ) -> Result<Response<pb::MembershipChanged>, Status> {
-        let change = membership_change(request.into_inner())?;
+        let change = membership_change(request.get_ref().clone())?;
+        let (_, handle) = self.node.leading_for(&request)?;
+        self.node.note(&handle, "ChangeMembership", format!("{change:?}")).await?;
         let changed = self.node.change_membership(change).await;
         let changed = changed.map_err(|error| self.node.refused_by_membership(&error))?;
         let nodes = self.node.replica().map(|replica| nodes(&replica)).unwrap_or_default();

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use tidemill_model::time::Timestamp;
 use tidemill_proto::{convert, pb};
+use tidemill_security::Channels;
 use tokio::sync::watch;
 
 use super::node::Replica;
 use crate::runtime::clock::Clock;
-use crate::runtime::raft::{Channels, Concern};
+use crate::runtime::raft::{Concern, raft_client};
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -39,7 +40,7 @@ impl Replica {
         }
         let Leadership::Follower { leader: Some(leader) } = *self.log.leadership().borrow() else { return None };
         let address = self.log.members().remove(&leader)?.raft_address;
-        let mut client = channels.client(&address)?;
+        let mut client = raft_client(channels, &address)?;
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.identify(pb::IdentifyRequest {})).await.ok()?.ok()?;
         let pb::IdentifyResponse { cluster_ms, failed_checkpoints, .. } = answer.into_inner();
         let time = cluster_ms.map(Timestamp)?;

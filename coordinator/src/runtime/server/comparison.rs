@@ -13,10 +13,11 @@ use futures::future::join_all;
 use tidemill_model::id::NodeId;
 use tidemill_proto::pb;
 use tidemill_proto::pb::client_client::ClientClient;
+use tidemill_security::Channels;
 use tokio::sync::watch;
 
 use super::node::Replica;
-use crate::runtime::raft::{Channels, Member};
+use crate::runtime::raft::Member;
 use crate::runtime::replicated_log::ReplicatedLog;
 
 /// Delay before the first comparison; short, because a replica may restart with outdated data. The delay doubles up to
@@ -139,7 +140,7 @@ async fn compare(replica: &Replica, channels: &Channels) {
 /// Requests a peer's applied index and checksum. Returns `None` if the peer does not respond or runs another
 /// executable.
 async fn ask(id: NodeId, member: &Member, replica: &Replica, channels: &Channels) -> Option<(NodeId, Checked)> {
-    let mut client = ClientClient::new(channels.to(&member.client_address)?);
+    let mut client = ClientClient::new(channels.shared(&member.client_address).ok()?);
     let request = pb::ClusterStatusRequest { consistency: pb::ReadConsistency::Stale.into() };
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.cluster_status(request)).await.ok()?.ok()?.into_inner();
     let asked = answer.node_id == id.0 && answer.cluster_id == replica.cluster.0.as_bytes()[..];

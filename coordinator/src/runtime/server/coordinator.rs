@@ -1,41 +1,42 @@
 //! Start-up, listeners and shutdown of a coordinator.
 
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::select;
 use tidemill_event_log::EventLog;
 use tidemill_model::config::{bare_host, with_port};
 use tidemill_model::event::EventRole;
 use tidemill_proto::pb::client_server::ClientServer;
+use tidemill_proto::pb::join_server::JoinServer;
 use tidemill_proto::pb::raft_server::RaftServer;
+use tidemill_proto::pb::security_server::SecurityServer;
 use tidemill_proto::pb::task_manager_server::TaskManagerServer;
 use tidemill_proto::version::CheckVersion;
+use tidemill_security::{Channels, Port, serve_grpc, serve_http};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Server;
 
 use super::blob_exchange::sweep_regularly;
 use super::blob_store::{self, BlobStore};
 use super::client_service::ClientService;
 use super::data_directory::{self, DataDirectory};
 use super::http;
-use super::incoming::incoming;
 use super::node::{self, Node};
 use super::raft_service::RaftService;
-use super::settings::{CoordinatorSettings, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT};
+use super::security::{self, JOIN_MESSAGE_BYTES_MAX, JoinService, SecurityService};
+use super::settings::CoordinatorSettings;
 use super::task_manager_service::TaskManagerService;
 use crate::runtime::raft::{Failure, Member, RAFT_MESSAGE_BYTES_MAX};
 use crate::runtime::spawn::spawn;
 
 /// Time that connections get to close during shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Limit on heartbeats that the leader cancelled before this process accepted them, as after a CPU stall. Exceeding it
-/// closes the connection, which delays the entries in flight.
-const HEARTBEATS_GIVEN_UP: usize = 1000;
 
 /// A failure to start a coordinator.
 #[derive(Debug, thiserror::Error)]
@@ -115,6 +116,14 @@ impl Coordinator {
         let services = Services { stopping, ended: told };
         let servers = serve(&node, listeners, &services);
         services.run("sweep-blobs", sweep_regularly(node.clone()));
+        services.run("follow-keys", security::follow_keys(node.clone()));
+        services.run("advance-keys", security::advance_keys(node.clone()));
+        services.run("join", security::join(node.clone()));
+        let reloading = node.keys().guard.clone().reload_files(node.keys().own.clone());
+        let stopped = services.stopped();
+        services.run("reload-certificates", async move {
+            select(pin!(reloading), pin!(stopped)).await;
+        });
         Ok(Self { node, http_address, stop, servers, ended })
     }
 
@@ -195,6 +204,11 @@ struct Services {
 }
 
 impl Services {
+    fn stopped(&self) -> impl Future<Output = ()> + use<> {
+        let mut stopping = self.stopping.clone();
+        async move { drop(stopping.wait_for(|stopping| *stopping).await) }
+    }
+
     /// Runs a service. If it returns unexpectedly or panics, signals the process to exit, so that its supervisor
     /// restarts it.
     fn run(&self, name: &'static str, service: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
@@ -213,10 +227,6 @@ impl Services {
 }
 
 fn serve(node: &Arc<Node>, listeners: Listeners, services: &Services) -> Vec<JoinHandle<()>> {
-    let stopped = || {
-        let mut stopping = services.stopping.clone();
-        async move { drop(stopping.wait_for(|stopping| *stopping).await) }
-    };
     let limit = node.settings().message_size_max;
     let clients = ClientServer::new(ClientService::new(node.clone()))
         .max_decoding_message_size(limit)
@@ -228,33 +238,35 @@ fn serve(node: &Arc<Node>, listeners: Listeners, services: &Services) -> Vec<Joi
     let raft = RaftServer::new(RaftService::new(node.clone()))
         .max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX);
-    let client_server = server()
-        .add_service(clients)
-        .add_service(task_managers)
-        .serve_with_incoming_shutdown(incoming(listeners.client, "clients"), stopped());
-    let raft_server = server()
-        .http2_max_pending_accept_reset_streams(Some(HEARTBEATS_GIVEN_UP))
-        .add_service(raft)
-        .serve_with_incoming_shutdown(incoming(listeners.raft, "coordinators"), stopped());
-    let http_server = axum::serve(listeners.http, http::router(node.clone())).with_graceful_shutdown(stopped());
+    let join = JoinServer::new(JoinService { node: node.clone() }).max_decoding_message_size(JOIN_MESSAGE_BYTES_MAX);
+    let management = SecurityServer::new(SecurityService { node: node.clone() });
+    let clients = Routes::new(clients).add_service(task_managers).add_service(join).add_service(management);
+    let port = |listener, purpose| Port::new(listener, node.keys().guard.clone(), purpose);
+    let grpc = |port: Port, routes: Routes| grpc_port(node.clone(), port, routes.prepare(), services.stopped());
     vec![
-        services.run("serve-clients", async move { ended("clients", client_server.await) }),
-        services.run("serve-raft", async move { ended("coordinators", raft_server.await) }),
-        services.run("serve-http", async move { ended("health checks", http_server.await) }),
+        services.run("serve-clients", grpc(port(listeners.client, "clients"), clients)),
+        services.run("serve-raft", grpc(port(listeners.raft, "coordinators"), Routes::new(raft))),
+        services.run("serve-http", http_port(node.clone(), port(listeners.http, "HTTP"), services.stopped())),
     ]
 }
 
-fn server() -> Server {
-    Server::builder()
-        .tcp_nodelay(true)
-        .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+async fn grpc_port(node: Arc<Node>, port: Port, routes: Routes, stopped: impl Future<Output = ()>) {
+    let connection = |accepted| {
+        let node = node.clone();
+        let routes = routes.clone();
+        // Forwarded calls of different clients share no connection, so a stalled client delays no other.
+        let channels = Channels::new(node.keys().guard.clone());
+        serve_grpc(accepted, move |peer, request| {
+            security::answer_grpc(node.clone(), routes.clone(), channels.clone(), peer, request)
+        })
+    };
+    port.serve(stopped, connection).await;
 }
 
-fn ended<E: std::fmt::Display>(purpose: &str, result: Result<(), E>) {
-    if let Err(error) = result {
-        tracing::error!(%error, purpose, "a server ended");
-    }
+async fn http_port(node: Arc<Node>, port: Port, stopped: impl Future<Output = ()>) {
+    let router = http::router(node.clone());
+    let answer = move |peer, request| security::answer_http(node.clone(), router.clone(), peer, request);
+    port.serve(stopped, |accepted| serve_http(accepted, answer.clone())).await;
 }
 
 #[cfg(test)]

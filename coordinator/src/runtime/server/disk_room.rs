@@ -9,10 +9,11 @@ use std::time::Duration;
 use tidemill_metrics::free_bytes;
 use tidemill_model::id::NodeId;
 use tidemill_proto::pb;
+use tidemill_security::Channels;
 use tokio::sync::watch;
 
 use super::node::Replica;
-use crate::runtime::raft::{Channels, Concern};
+use crate::runtime::raft::{Concern, raft_client};
 
 /// Alarm threshold for free space. An artifact with debug information takes dozens of megabytes, and the log needs
 /// space too.
@@ -81,7 +82,7 @@ async fn with_room(replica: &Replica, channels: &Channels) -> Option<NodeId> {
 
 /// Requests a peer's free space. Returns `None` if the peer does not respond or runs an earlier release.
 async fn free_bytes_of(address: &str, channels: &Channels) -> Option<u64> {
-    let mut client = channels.client(address)?;
+    let mut client = raft_client(channels, address)?;
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.identify(pb::IdentifyRequest {})).await.ok()?.ok()?;
     answer.into_inner().free_bytes
 }

@@ -13,6 +13,7 @@ use tonic::{Status, Streaming};
 
 use super::node::{Node, Replica};
 use super::refusal;
+use super::security::Call;
 use crate::engine::replicated::ClusterState;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
@@ -79,15 +80,22 @@ impl LogReaders {
 /// Serves a task manager's log stream, with one request in flight at a time.
 pub(super) async fn serve(
     node: &Node,
+    call: &Call,
     mut answers: Streaming<pb::LogMessage>,
 ) -> Result<ReceiverStream<Result<pb::LogQuestion, Status>>, Status> {
-    node.leading()?;
+    let (_, handle) = node.leading()?;
     let first = tokio::time::timeout(HELLO_TIMEOUT, answers.message()).await;
     let first = first.map_err(|_| refusal::user("serve logs: the task manager did not send its id in time"))??;
     let Some(Message::TaskManagerId(id)) = first.and_then(|first| first.message) else {
         return Err(refusal::user("serve logs: the first message does not say who serves them"));
     };
-    let inbox = node.log_readers().enter(convert::task_manager_id(&id, "LogMessage.task_manager_id")?);
+    let id = convert::task_manager_id(&id, "LogMessage.task_manager_id")?;
+    if call.task_manager().is_some()
+        && let Some(known) = handle.task_managers().await.iter().find(|known| known.location.id == id)
+    {
+        node.check_task_manager(call, &known.location.name.0)?;
+    }
+    let inbox = node.log_readers().enter(id);
     let (questions, outbound) = mpsc::channel(1);
     spawn("logs", pump(inbox, questions, answers, node.stopping()));
     Ok(ReceiverStream::new(outbound))

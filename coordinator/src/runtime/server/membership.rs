@@ -11,6 +11,7 @@ use tidemill_model::id::NodeId;
 
 use super::bootstrap::{Identified, adopt, identify};
 use super::node::{Node, Replica};
+use crate::runtime::codec;
 use crate::runtime::raft::{Member, MemberView, MembershipError};
 use crate::runtime::spawn::spawn;
 
@@ -136,7 +137,7 @@ async fn step_aside(replica: &Replica, going: NodeId) -> Result<(), Error> {
 /// Checks that a member is running on its own data directory. Sends a new request, because earlier heartbeats prove
 /// nothing.
 async fn answers(replica: &Replica, id: NodeId, view: &MemberView) -> bool {
-    let found = identify(&view.member.raft_address).await;
+    let found = identify(replica.log.channels(), &view.member.raft_address).await;
     found.is_ok_and(|found| found.belongs == Some((replica.cluster, id)))
 }
 
@@ -168,10 +169,13 @@ async fn admit(
     address: &str,
     replaces: Option<NodeId>,
 ) -> Result<(NodeId, Identified), Error> {
-    let found = identify(address).await?;
+    let found = identify(replica.log.channels(), address).await?;
+    if found.format_version < codec::SECURED.into() && node.secured(|_| ()).is_some() {
+        return Err(Error::OldRelease { name: found.member.name });
+    }
     let id = number(replica, &found, address, replaces).await?;
     forget_address(replica, id, &found).await?;
-    adopt(&found, replica.cluster, id).await?;
+    adopt(replica.log.channels(), &found, replica.cluster, id).await?;
     let members = replica.log.members();
     if !members.contains_key(&id) {
         replica.log.add_learner(id, found.member.clone()).await?;
@@ -187,7 +191,7 @@ async fn forget_address(replica: &Replica, id: NodeId, found: &Identified) -> Re
     if address == found.member.raft_address {
         return Ok(());
     }
-    let there = identify(&address).await.ok().filter(|there| there.belongs == found.belongs);
+    let there = identify(replica.log.channels(), &address).await.ok().filter(|there| there.belongs == found.belongs);
     if there.is_some_and(|there| there.run != found.run) {
         let Member { name, raft_address: copy, .. } = found.member.clone();
         return Err(Error::Copy { name, node: id, address, copy });

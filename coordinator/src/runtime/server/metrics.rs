@@ -22,6 +22,11 @@ pub(super) async fn render(node: &Node) -> String {
     let leader_changes = node.leader_changes();
     page.metric("leader_changes_total", "Leaders seen since the start", Total::from(leader_changes));
     page.gauge("leader_changes", "Deprecated: use leader_changes_total", leader_changes);
+    page.metric(
+        "access_denied_total",
+        "Requests refused for lack of rights",
+        Total::from(node.keys().guard.refusals()),
+    );
     page.gauge("member", "1 when this directory is part of a cluster", u64::from(node.replica().is_some()));
     if let Some(free) = free_bytes(&node.settings().dir) {
         page.gauge("disk_free_bytes", "Room on the disk of coordinator.dir", free);

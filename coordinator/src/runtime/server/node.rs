@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tidemill_event_log::EventLog;
 use tidemill_model::id::{ClusterId, DirectoryId, NodeId};
+use tidemill_security::Channels;
 use tokio::sync::{Mutex, watch};
 
 use super::blob_store::BlobStore;
@@ -14,12 +15,14 @@ use super::data_directory::{self, DataDirectory, Identity};
 use super::disk_room::watch_room;
 use super::logs::LogReaders;
 use super::membership::settle_regularly;
+use super::security::{KeyStore, Notes, Reports};
 use super::settings::CoordinatorSettings;
 use super::silence::watch_silence;
 use super::whereabouts::watch_address;
+use crate::runtime::audit::AuditTrail;
 use crate::runtime::clock::Clock;
 use crate::runtime::leader::{LeaderHandle, run_leaderships};
-use crate::runtime::raft::{self, Channels, Member, RaftLog, Storage, StorageError};
+use crate::runtime::raft::{self, Member, RaftLog, Storage, StorageError};
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 use crate::runtime::spawn::spawn;
 
@@ -32,6 +35,14 @@ pub enum Error {
     Storage(#[from] StorageError),
     #[error(transparent)]
     Raft(#[from] raft::Error),
+    #[error(transparent)]
+    Security(#[from] tidemill_security::Error),
+    /// The peers of an unsecured cluster could not reach a coordinator that requires TLS.
+    #[error(
+        "listen on {host}: this coordinator has no keys, so it would refuse its peers; start it with --insecure and run \
+         `tidemill cluster secure`, or give it a security.join-file"
+    )]
+    Unsecured { host: String },
     #[error("adopt directory: this coordinator is stopping; start it again, then repeat")]
     Stopping,
     /// The adoption task panicked.
@@ -68,6 +79,10 @@ pub struct Node {
     channels: Channels,
     log_readers: LogReaders,
     clock: Clock,
+    keys: KeyStore,
+    audit: AuditTrail,
+    reports: Reports,
+    notes: Notes,
 }
 
 impl Node {
@@ -86,7 +101,12 @@ impl Node {
     ) -> Result<Arc<Self>, Error> {
         let identity = directory.identity();
         let raft_path = directory.raft_path();
+        let keys = KeyStore::open(&settings, &own.name)?;
+        if identity.member.is_some() && keys.guard.is_closed() && keys.guard.tls().is_none() && keys.token.is_none() {
+            return Err(Error::Unsecured { host: settings.bind_host });
+        }
         let node = Self {
+            audit: AuditTrail::open(&settings.dir),
             settings,
             own,
             directory: Mutex::new(directory),
@@ -96,7 +116,10 @@ impl Node {
             leader_changes: Arc::default(),
             events,
             membership: Mutex::new(()),
-            channels: Channels::default(),
+            channels: Channels::new(keys.guard.clone()),
+            keys,
+            reports: Reports::default(),
+            notes: Notes::default(),
             log_readers: LogReaders::default(),
             clock: Clock::default(),
         };
@@ -130,6 +153,22 @@ impl Node {
 
     pub(super) fn channels(&self) -> &Channels {
         &self.channels
+    }
+
+    pub(super) fn keys(&self) -> &KeyStore {
+        &self.keys
+    }
+
+    pub(super) fn audit(&self) -> &AuditTrail {
+        &self.audit
+    }
+
+    pub(super) fn notes(&self) -> &Notes {
+        &self.notes
+    }
+
+    pub(super) fn reports(&self) -> &Reports {
+        &self.reports
     }
 
     pub(super) fn log_readers(&self) -> &LogReaders {
@@ -227,7 +266,10 @@ impl Node {
     }
 
     async fn run(&self, storage: Storage, cluster: ClusterId, node: NodeId) -> Result<(), Error> {
-        let log = RaftLog::start(storage, cluster, node, self.settings.raft, self.events.clone()).await?;
+        let channels = Channels::new(self.keys.guard.clone());
+        let events = self.events.clone();
+        let log =
+            RaftLog::start(storage, cluster, node, self.settings.raft, events, self.audit.clone(), channels).await?;
         let leader = run_leaderships(log.clone(), self.settings.leader, Clock::default(), self.events.clone());
         spawn("leader-changes", count_leaders(log.leadership(), node, self.leader_changes.clone()));
         let replica = Replica { log, leader, node, cluster };

@@ -13,6 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::blob_exchange::{check_cluster, chunks, receive};
 use super::node::{Error, Node, Replica};
 use super::{data_directory, refusal};
+use crate::runtime::codec;
 use crate::runtime::raft::RaftLog;
 use crate::runtime::replicated_log::ReplicatedLog;
 
@@ -96,6 +97,8 @@ impl pb::raft_server::Raft for RaftService {
         let failed = leading.map(|replica| replica.log.state().failed_checkpoints().all()).unwrap_or_default();
         let failed =
             failed.into_iter().map(|(job, count)| pb::FailedCheckpoints { job: convert::uuid_bytes(job.0), count });
+        let store = self.node.keys();
+        let keyring = store.keyring();
         Ok(Response::new(pb::IdentifyResponse {
             name: own.name,
             raft_address: own.raft_address,
@@ -109,6 +112,11 @@ impl pb::raft_server::Raft for RaftService {
             cluster_ms: self.node.replica().and_then(|replica| Some(replica.leader.borrow().as_ref()?.time().0)),
             free_bytes: free_bytes(&self.node.settings().dir),
             failed_checkpoints: failed.collect(),
+            format_version: codec::SECURED.into(),
+            key_digest: convert::digest_bytes(store.key.public().map_err(refusal::failed)?.digest()),
+            keys_version: keyring.as_ref().map_or(0, |keyring| keyring.keys.version),
+            key_generation: keyring.as_ref().map_or(0, |keyring| keyring.keys.generation),
+            plain_uses: store.guard.plain_uses(),
         }))
     }
 
@@ -127,6 +135,8 @@ impl pb::raft_server::Raft for RaftService {
                 | Error::Interrupted { .. }
                 | Error::Directory(_)
                 | Error::Storage(_)
+                | Error::Security(_)
+                | Error::Unsecured { .. }
                 | Error::Raft(_) => refusal::internal(message),
             }
         })?;

@@ -104,7 +104,7 @@ impl Node {
         };
         let address = replica.log.members().remove(&leader)?.client_address;
         let limit = self.settings().message_size_max;
-        let client = ClientClient::new(self.channels().to(&address)?);
+        let client = ClientClient::new(self.channels().shared(&address).ok()?);
         let mut client = client.max_decoding_message_size(limit).max_encoding_message_size(limit);
         let request =
             pb::ReadJobRequest { id: convert::uuid_bytes(job.0), consistency: pb::ReadConsistency::Stale.into() };

@@ -18,6 +18,7 @@ use super::backup::{self, Backup};
 use super::blob_store::{self, BlobStore};
 use super::data_directory::{self, DataDirectory};
 use super::newest_checkpoints::go_on_from_newest;
+use super::security::RestoredKeys;
 use crate::engine::replicated::{ClusterState, JobState};
 use crate::runtime::clock::Clock;
 use crate::runtime::raft::{Beginning, Member, Storage, StorageError, Survivor, begin_cluster};
@@ -44,6 +45,8 @@ pub enum Error {
     Backup(#[from] backup::Error),
     #[error(transparent)]
     Blobs(#[from] blob_store::Error),
+    #[error(transparent)]
+    Security(#[from] tidemill_security::Error),
     #[error("recover {}: this directory is not a member of a cluster; name the data directory of a survivor", dir.display())]
     NoMember { dir: PathBuf },
     /// Restoring would overwrite a member's data.
@@ -70,6 +73,7 @@ pub struct Plan {
     member: Member,
     state: ClusterState,
     beginning: Beginning,
+    keys: RestoredKeys,
     backup: Option<Backup>,
 }
 
@@ -99,8 +103,10 @@ impl Plan {
         let member = survivor.members.get(&node).cloned().ok_or_else(no_member)?;
         let blobs = BlobStore::open(&dir.join("blobs"), u64::MAX)?;
         let report = recovery_report(cluster, node, &survivor, &missing(&survivor.state, &blobs), &jobs);
+        let keys = RestoredKeys::plan(&mut survivor.state, dir)?;
         Ok(Self {
-            report,
+            report: report + keys.report,
+            keys,
             phrase: format!("new cluster from node {node} of {cluster}"),
             directory,
             dir: dir.to_owned(),
@@ -123,9 +129,11 @@ impl Plan {
             return Err(Error::NotEmpty { dir: dir.to_owned(), cluster });
         }
         let jobs = go_on_from_newest(&mut backup.state).await;
+        let keys = RestoredKeys::plan(&mut backup.state, dir)?;
         let header = &backup.header;
         Ok(Self {
-            report: restore_report(&backup, Clock::default().wall(), &jobs),
+            report: restore_report(&backup, Clock::default().wall(), &jobs) + keys.report,
+            keys,
             phrase: format!("new cluster from backup of {} at {}", header.cluster, header.index),
             directory,
             dir: dir.to_owned(),
@@ -153,6 +161,7 @@ impl Plan {
         for blob in self.state.blobs.values_mut() {
             blob.holders = [FIRST_NODE].into();
         }
+        self.keys.save(&self.dir)?;
         let raft = self.directory.raft_path();
         let fresh = self.dir.join(FRESH);
         remove_folder(&fresh)?;

@@ -22,6 +22,11 @@ pub(super) fn user(message: impl Into<String>) -> Status {
     convert::status(ErrorKind::User, message, None)
 }
 
+/// Reports an error as this coordinator's fault.
+pub(super) fn failed(error: impl ToString) -> Status {
+    internal(error.to_string())
+}
+
 impl Node {
     /// Returns the replica if the cluster is initialized.
     pub(super) fn initialized(&self) -> Result<Replica, Status> {
@@ -95,6 +100,7 @@ impl Node {
             }
             membership::Error::Adoption(_) | membership::Error::Stalled { .. } => internal(message),
             membership::Error::Busy
+            | membership::Error::OldRelease { .. }
             | membership::Error::Unknown { .. }
             | membership::Error::Unidentified(_)
             | membership::Error::OtherCluster { .. }

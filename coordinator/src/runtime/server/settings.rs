@@ -12,16 +12,8 @@ use crate::runtime::raft::RaftSettings;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The bind address would expose the unauthenticated ports.
-    #[error(
-        "listen on {host}: it is not a loopback address, and this release has neither encryption nor authentication: \
-         any client of the port can run programs; bind to 127.0.0.1, or say --insecure when the network keeps \
-         strangers out"
-    )]
-    Exposed {
-        /// `coordinator.bind-host`.
-        host: String,
-    },
+    #[error(transparent)]
+    Security(#[from] tidemill_security::Error),
     /// The bind address is a wildcard, and no advertised host is set.
     #[error(
         "advertise {host}: it is the address of every interface and no place to dial; set coordinator.host to the \
@@ -60,6 +52,8 @@ pub struct CoordinatorSettings {
     /// The largest message of clients and task managers, in bytes.
     pub message_size_max: usize,
     pub chaos_api: ChaosApi,
+    pub security: tidemill_security::Settings,
+    pub certificate_lifetime: Duration,
 }
 
 /// Whether operations of the chaos harness are accepted (`coordinator.chaos-api`).
@@ -72,17 +66,14 @@ pub enum ChaosApi {
 }
 
 impl CoordinatorSettings {
-    /// Reads the settings from a validated configuration. `insecure` allows non-loopback bind addresses.
+    /// Reads the settings from a validated configuration. `insecure` admits callers without proof.
     ///
     /// # Errors
     ///
-    /// Fails if the bind address is exposed or cannot be advertised.
+    /// Fails if the bind address cannot be advertised, or the certificate options are incomplete.
     pub fn new(configuration: &Configuration, insecure: bool) -> Result<Self, Error> {
         let bind_host = configuration.get(&config::COORDINATOR_BIND_HOST);
         let host = configuration.get(&config::COORDINATOR_HOST);
-        if !insecure && !is_loopback(&bind_host) {
-            return Err(Error::Exposed { host: bind_host });
-        }
         let unspecified = bare_host(&bind_host).parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
         let host = match host {
             Some(host) => host,
@@ -90,6 +81,8 @@ impl CoordinatorSettings {
             None => bind_host.clone(),
         };
         Ok(Self {
+            security: tidemill_security::Settings::new(configuration, insecure, &bind_host, &host)?,
+            certificate_lifetime: configuration.get(&config::SECURITY_CERTIFICATE_LIFETIME),
             name: configuration.get(&config::COORDINATOR_NAME),
             bind_host,
             host,
@@ -130,15 +123,6 @@ impl CoordinatorSettings {
     }
 }
 
-fn is_loopback(host: &str) -> bool {
-    host == "localhost" || bare_host(host).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-}
-
-/// Interval between HTTP/2 keep-alive probes of the gRPC servers.
-pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after which an unanswered probe closes the connection.
-pub(super) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-
 #[cfg(test)]
 mod tests {
     use tidemill_model::config::Scope;
@@ -153,11 +137,11 @@ mod tests {
     }
 
     #[test]
-    fn a_non_loopback_address_needs_consent() {
-        let error = settings(&["coordinator.bind-host=192.0.2.1"], false).expect_err("exposed").to_string();
-        assert!(error.contains("192.0.2.1") && error.contains("--insecure"), "{error}");
-        let settings = settings(&["coordinator.bind-host=192.0.2.1"], true).expect("consented");
-        assert_eq!(settings.host, "192.0.2.1");
+    fn a_non_loopback_address_requires_tls_unless_the_operator_opens_it() {
+        for insecure in [false, true] {
+            let settings = settings(&["coordinator.bind-host=192.0.2.1"], insecure).expect("valid");
+            assert_eq!((settings.host.as_str(), settings.security.requires_tls()), ("192.0.2.1", !insecure));
+        }
     }
 
     #[test]

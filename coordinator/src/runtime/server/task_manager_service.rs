@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use tidemill_model::protocol::{AddressedCommand, TaskManagerMessage};
-use tidemill_proto::version::check_version;
+use tidemill_proto::version::{CAN_ENROLL_METADATA, check_version};
 use tidemill_proto::{convert, pb};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::node::{Node, Replica};
+use super::security::Call;
 use super::{logs, refusal};
 use crate::runtime::leader::{LeaderHandle, SessionInbox};
 use crate::runtime::spawn::spawn;
@@ -38,6 +39,7 @@ impl TaskManagerService {
         replica: Replica,
         handle: LeaderHandle,
         inbox: SessionInbox,
+        (call, name): (Call, String),
         mut inbound: Streaming<pb::TaskManagerMessage>,
     ) -> Option<Status> {
         let mut stopping = self.node.stopping();
@@ -53,6 +55,10 @@ impl TaskManagerService {
                 received = inbound.message() => received,
             };
             let Ok(Some(message)) = received else { return None };
+            // Ends the session of a revoked task manager.
+            if let Err(status) = self.node.check_task_manager(&call, &name) {
+                return Some(status);
+            }
             let message = match TaskManagerMessage::try_from(message) {
                 Ok(message) => message,
                 Err(error) => {
@@ -77,6 +83,10 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
         request: Request<Streaming<pb::TaskManagerMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let (replica, handle) = self.node.leading()?;
+        let call = Call::of(&request)?;
+        if request.metadata().contains_key(CAN_ENROLL_METADATA) && self.node.issues_certificates() {
+            return Err(Status::unauthenticated("open session: the cluster is secured; enroll first"));
+        }
         let mut inbound = request.into_inner();
         let first = tokio::time::timeout(HELLO_TIMEOUT, inbound.message()).await;
         let first = first.map_err(|_| refusal::user("open session: no hello came in time"))??;
@@ -84,6 +94,8 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
             return Err(refusal::user("open session: the first message is not a hello"));
         };
         check_version(hello.protocol_version, || format!("task manager {}", hello.name))?;
+        let name = hello.name.clone();
+        self.node.check_task_manager(&call, &name)?;
         let (cluster, hello) = convert::hello_from_pb(hello)?;
         if let Some(expected) = cluster.filter(|cluster| *cluster != replica.cluster) {
             let message = format!(
@@ -101,7 +113,7 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
         let cluster = replica.cluster;
         let settings = self.node.settings().leader;
         let pump = async move {
-            let status = service.pump(replica, handle, inbox, inbound).await;
+            let status = service.pump(replica, handle, inbox, (call, name), inbound).await;
             // The stream may have ended already.
             let _ = end.send(status);
         };
@@ -116,7 +128,7 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
         &self,
         request: Request<Streaming<pb::LogMessage>>,
     ) -> Result<Response<Self::ServeLogsStream>, Status> {
-        Ok(Response::new(logs::serve(&self.node, request.into_inner()).await?))
+        Ok(Response::new(logs::serve(&self.node, &Call::of(&request)?, request.into_inner()).await?))
     }
 }
 

@@ -83,7 +83,7 @@ async fn look(own: &Member, replica: &Replica) -> bool {
     if !moved && log.withheld().is_none() {
         log.withhold(None);
     }
-    let answer = match identify(&known.raft_address).await {
+    let answer = match identify(replica.log.channels(), &known.raft_address).await {
         Ok(found) if found.belongs != Some((replica.cluster, replica.node)) => Answer::Absent,
         Ok(found) if found.run == log.run() => Answer::Itself,
         Ok(_) => Answer::Another,

@@ -13,7 +13,6 @@ mod handshake;
 mod link;
 pub(crate) mod local_channel;
 pub(crate) mod message;
-mod socket;
 mod tcp;
 #[cfg(test)]
 mod tests;

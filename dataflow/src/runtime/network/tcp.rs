@@ -9,11 +9,12 @@ use std::time::Duration;
 use tidemill_model::execution::{Schedule, TaskManagerLocation};
 use tidemill_model::id::{AttemptNumber, ClusterId, JobId, TaskManagerId};
 use tidemill_model::job_graph::JobGraph;
+use tidemill_proto::data_socket;
 
 use super::connection::{self, read_frames, write_frames};
 use super::handshake::{self, Answer, Handshake};
 use super::link::{self, Acceptance, Generation, Link};
-use super::{ChannelId, ConnectionLost, Network, RemoteReceiver, RemoteSender, socket};
+use super::{ChannelId, ConnectionLost, Network, RemoteReceiver, RemoteSender};
 use crate::engine::frame::Frame;
 use crate::engine::topology::Topology;
 use crate::runtime::clock::Stopwatch;
@@ -76,7 +77,7 @@ impl TcpNetwork {
     }
 
     fn try_accept(&self, handshake: Handshake, stream: TcpStream) -> Result<(), Error> {
-        socket::prepare(&stream)?;
+        data_socket::prepare(&stream)?;
         let link = match self.check(handshake) {
             Ok(link) => link,
             Err(reason) => return Ok(handshake::answer(&stream, Answer::Refused(reason))?),
@@ -260,14 +261,14 @@ pub(super) fn dial(link: &Link, identity: Identity, limit: Duration) -> Result<T
 
 fn dial_once(link: &Link, identity: Identity) -> Result<TcpStream, Error> {
     let stream = connect(&link.peer().data_address)?;
-    socket::prepare(&stream)?;
+    data_socket::prepare(&stream)?;
     stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
     stream.set_write_timeout(Some(ANSWER_TIMEOUT))?;
     let Identity { cluster, job, attempt, task_manager } = identity;
     let handshake = Handshake { cluster, job, attempt, from: task_manager, to: link.peer().id };
     match handshake::ask(&stream, handshake)? {
         Answer::Accepted => {
-            socket::prepare(&stream)?;
+            data_socket::prepare(&stream)?;
             Ok(stream)
         }
         Answer::NotYet(reason) => Err(Error::NotYet(reason)),

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::job::{JobSpec, Program};
 use tidemill_model::protocol::{ExecutorLaunch, ExecutorMessage};
+use tidemill_model::security::SecretValue;
 
 use self::control::ControlSocket;
 use self::descriptor::Descriptors;
@@ -120,6 +121,12 @@ impl ExecutorRole {
         let control = ControlSocket::new(control);
         let start = control.read_start()?;
         Ok(Self { start, control, connections })
+    }
+
+    /// Returns a secret of the job's owner, or `None` if there is none of this name.
+    #[must_use]
+    pub fn secret(&self, name: &str) -> Option<&SecretValue> {
+        self.start.secrets.get(name)
     }
 
     /// Returns the job that this executor runs.

@@ -123,6 +123,7 @@ impl Agent {
         (&control).write_all(MAGIC).expect("room");
         let agent = Self { control, connections };
         agent.say(Command::Start(pb::ExecutorStart {
+            secrets: std::collections::BTreeMap::new(),
             spec: Some(spec.into()),
             cluster_id: convert::uuid_bytes(id::<ClusterId>(0xC).0),
             task_manager_id: convert::uuid_bytes(id::<TaskManagerId>(100 + index).0),

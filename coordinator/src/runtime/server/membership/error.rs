@@ -13,6 +13,8 @@ pub(super) const STALLED: Duration = Duration::from_secs(60);
 /// A refused or partly completed membership change.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    #[error("add coordinator {name}: its release cannot read a secured cluster's log; upgrade it first")]
+    OldRelease { name: String },
     #[error("change membership: this coordinator does not lead")]
     NotLeading,
     #[error("change membership: another change is under way on this leader; wait for its end, then repeat")]

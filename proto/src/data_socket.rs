@@ -1,7 +1,8 @@
-//! The options of a data connection's socket.
+//! The options of a data connection's socket, shared by executors and the task managers that relay for them.
 
 use std::io;
 use std::net::TcpStream;
+use std::os::fd::AsFd;
 use std::time::Duration;
 
 use nix::errno::Errno;
@@ -39,13 +40,25 @@ sockopt_impl!(
     u32
 );
 
-/// Sets blocking mode, whatever the previous owner chose. Also enables `TCP_NODELAY`, dead peer detection and fast
-/// recovery from partitions.
-pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
+/// Sets blocking mode, whatever the previous owner chose. Also enables `TCP_NODELAY` and [`watch_peer`].
+///
+/// # Errors
+///
+/// Fails if the socket is closed.
+pub fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nonblocking(false)?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(None)?;
     stream.set_write_timeout(None)?;
+    watch_peer(stream)
+}
+
+/// Enables dead peer detection and fast recovery from partitions.
+///
+/// # Errors
+///
+/// Fails if the socket is closed.
+pub fn watch_peer(stream: &impl AsFd) -> io::Result<()> {
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, PROBE_INTERVAL)?;
     sockopt::set_tcp_keepintvl(stream, PROBE_INTERVAL)?;

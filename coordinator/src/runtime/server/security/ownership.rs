@@ -1,0 +1,83 @@
+//! Checks that depend on a request's content: a submitter's own jobs, and a task manager's own name.
+
+use bytes::Bytes;
+use tidemill_model::id::{BlobId, JobId};
+use tidemill_model::security::Role;
+use tidemill_proto::convert;
+use tidemill_security::access::Caller;
+use tidemill_security::{Accounts, Member, MemberRole};
+use tonic::{Request, Status};
+
+use super::Call;
+use crate::runtime::leader::{self, LeaderHandle};
+use crate::runtime::raft::ReadIndexPolicy;
+use crate::runtime::replicated_log::ReplicatedLog;
+use crate::runtime::server::{Node, Replica};
+
+impl Call {
+    /// Returns the user whose jobs limit this call, or `None` for administrators and members.
+    pub(super) fn limited_to(&self) -> Option<&String> {
+        if let Caller::User { name, role: Role::Viewer | Role::Submitter } = &self.caller { Some(name) } else { None }
+    }
+
+    /// Returns the name in a task manager's certificate, or `None` for other callers.
+    pub(crate) fn task_manager(&self) -> Option<&String> {
+        if let Caller::Member(Member { role: MemberRole::TaskManager, name }) = &self.caller {
+            Some(name)
+        } else {
+            None
+        }
+    }
+}
+
+impl Node {
+    /// Like [`leading`](Self::leading), with a handle whose commands name the request's caller.
+    pub(crate) fn leading_for<T>(&self, request: &Request<T>) -> Result<(Replica, LeaderHandle), Status> {
+        let (replica, handle) = self.leading()?;
+        Ok((replica, handle.on_behalf_of(Call::of(request)?.origin())))
+    }
+
+    /// Decodes a job id, and checks that the caller may control that job.
+    pub(crate) fn own_job<T>(&self, request: &Request<T>, id: &Bytes) -> Result<JobId, Status> {
+        let job = convert::job_id(id, "job_id")?;
+        let call = Call::of(request)?;
+        let Some(user) = call.limited_to() else { return Ok(job) };
+        if self.secured(|state| state.owners.get(&job) == Some(user)) == Some(true) {
+            return Ok(job);
+        }
+        if !self.initialized()?.log.state().read(|state| state.jobs.contains_key(&job)) {
+            return Err(self.refused_by_leader(&leader::Error::UnknownJob(job)));
+        }
+        Err(self.forbid(&call, format!("job {job} is not theirs; its owner can run `tidemill job give`")))
+    }
+
+    /// Limits a submitter to the results of own jobs. Viewers see the ids of all results.
+    pub(crate) async fn check_blob(&self, call: &Call, blob: BlobId) -> Result<(), Status> {
+        let Some(user) = call.limited_to() else { return Ok(()) };
+        let log = self.initialized()?.log;
+        log.linearize_read(ReadIndexPolicy::Lease).await.map_err(|error| self.refused_by_log(&error))?;
+        let is_own = log.state().read(|state| {
+            let owners = state.security.iter().flat_map(|security| &security.owners);
+            let mut jobs = owners.filter(|(_, owner)| *owner == user).filter_map(|(job, _)| state.jobs.get(job));
+            // Artifacts do not count: a submitter can name any blob as a job's artifact.
+            jobs.any(|job| job.results().any(|result| result == blob))
+        });
+        if is_own {
+            Ok(())
+        } else {
+            Err(self.forbid(call, format!("blob {blob} is no result of their jobs; ask its owner")))
+        }
+    }
+
+    pub(crate) fn check_task_manager(&self, call: &Call, name: &str) -> Result<(), Status> {
+        if call.peer.key.as_ref().is_some_and(|key| self.is_revoked(&key.digest())) {
+            return Err(self.forbid(call, "its key was revoked; empty its directory and join again"));
+        }
+        if call.task_manager().is_some_and(|certified| certified != name) {
+            return Err(
+                self.forbid(call, format!("its certificate is not for {name:?}; check taskmanager.resource-id"))
+            );
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,249 @@
+//! The gRPC service for keys, users and secrets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tidemill_model::job::JobStatus;
+use tidemill_model::security::{ANONYMOUS, LOCAL, Role, SECRET_BYTES_MAX, check_name};
+use tidemill_proto::{convert, pb};
+use tidemill_security::access::Caller;
+use tidemill_security::{MemberRole, Token, clock};
+use tonic::{Request, Response, Status};
+
+use super::Call;
+use crate::engine::replicated::{JobState, KeyChange, SecurityCommand, User};
+use crate::runtime::replicated_log::ReplicatedLog;
+use crate::runtime::server::Node;
+use crate::runtime::server::refusal::{failed, user};
+
+type Answer<T = pb::Nothing> = Result<Response<T>, Status>;
+
+#[derive(Clone)]
+pub(crate) struct SecurityService {
+    pub(crate) node: Arc<Node>,
+}
+
+impl SecurityService {
+    async fn change<T>(&self, request: &Request<T>, action: &str, command: SecurityCommand) -> Answer {
+        let (_, handle) = self.node.leading_for(request)?;
+        // Older coordinators cannot read the command, so it must not reach the log of an unsecured cluster.
+        self.node.current_keyring()?;
+        self.node.propose(&handle, action, command).await?;
+        Ok(Response::new(pb::Nothing {}))
+    }
+
+    /// Refuses a caller that only `--insecure` admits. Its connection would expose secrets, and closing would lock it out.
+    fn identified<T>(&self, request: &Request<T>) -> Result<Call, Status> {
+        let call = Call::of(request)?;
+        if call.caller == Caller::Anonymous {
+            let reason = "this is not possible over a plain connection; run `tidemill user add` and `tidemill login`";
+            return Err(self.node.forbid(&call, reason));
+        }
+        Ok(call)
+    }
+
+    fn check_issuer(&self, action: &str) -> Result<(), Status> {
+        if self.node.keys().has_own_certificate() {
+            return Err(user(format!("{action}: this cluster uses security.certificate; replace those files instead")));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the purpose for which a secret is sealed.
+fn purpose(holder: &str, name: &str) -> String {
+    format!("secret {holder}/{name}")
+}
+
+/// Tells whether a task manager may have to start an executor of this job. Any task manager may finalize the output.
+fn may_host(job: &JobState, task_manager: &str) -> bool {
+    let mut hosts = job.schedule.iter().flat_map(|schedule| schedule.task_managers.values());
+    matches!(job.status, JobStatus::Committing | JobStatus::Cancelling | JobStatus::Failing(_))
+        || (!job.status.is_terminal() && hosts.any(|host| host.name.0 == task_manager))
+}
+
+#[tonic::async_trait]
+impl pb::security_server::Security for SecurityService {
+    async fn get_security(&self, request: Request<pb::Nothing>) -> Answer<pb::SecurityStatus> {
+        let node = &self.node;
+        node.leading()?;
+        let caller = Call::of(&request)?.caller;
+        let role = if let Caller::User { role, .. } = caller { role } else { Role::Admin };
+        let unsecured = pb::SecurityStatus {
+            coordinators: node.client_addresses(),
+            caller: caller.to_string(),
+            role: role.to_string(),
+            ..pb::SecurityStatus::default()
+        };
+        let Some(keys) = node.replicated_keys() else { return Ok(Response::new(unsecured)) };
+        let survey = node.survey().await?;
+        let enrolled: Option<BTreeSet<String>> = node.secured(|state| {
+            state.enrolled.values().filter(|known| !known.revoked).map(|known| known.name.clone()).collect()
+        });
+        let own = node.keys().guard.tls().filter(|_| node.keys().has_own_certificate());
+        Ok(Response::new(pb::SecurityStatus {
+            closed: keys.closed,
+            generation: keys.generation,
+            rotating: keys.is_rotating(),
+            waiting_for: survey.behind(keys.generation),
+            plain_uses: if keys.closed { Vec::new() } else { survey.plain_uses() },
+            sharing_user: survey.sharing_user(),
+            enrolled: enrolled.into_iter().flatten().collect(),
+            trust: Some(own.map_or(keys.trust, |tls| tls.trust().clone()).into()),
+            ..unsecured
+        }))
+    }
+
+    async fn secure(&self, request: Request<pb::SecureRequest>) -> Answer {
+        let (_, handle) = self.node.leading_for(&request)?;
+        let pb::SecureRequest { close, force } = *request.get_ref();
+        if close {
+            // Securing cannot be undone, so a refused closing must not include it.
+            self.node.current_keyring()?;
+            self.identified(&request)?;
+            self.node.until_keys_have_spread().await?;
+            self.node.close(&handle, force).await?;
+        } else {
+            self.node.secure(&handle).await?;
+        }
+        self.node.until_keys_have_spread().await?;
+        Ok(Response::new(pb::Nothing {}))
+    }
+
+    async fn rotate_authority(&self, request: Request<pb::RotateAuthorityRequest>) -> Answer {
+        let (_, handle) = self.node.leading_for(&request)?;
+        self.check_issuer("rotate CA")?;
+        let keyring = self.node.current_keyring()?;
+        if keyring.keys.generation == request.get_ref().generation && !keyring.keys.is_rotating() {
+            let keys = keyring.with_new_authority().map_err(failed)?;
+            self.node.change_keys(&handle, KeyChange::RotateAuthority, keys).await?;
+        }
+        Ok(Response::new(pb::Nothing {}))
+    }
+
+    async fn get_join_tokens(&self, request: Request<pb::GetJoinTokensRequest>) -> Answer<pb::JoinTokens> {
+        let node = &self.node;
+        let (_, handle) = node.leading_for(&request)?;
+        self.identified(&request)?;
+        self.check_issuer("create join tokens")?;
+        if request.get_ref().rotate {
+            let keys = node.current_keyring()?.with_new_join_secret();
+            node.change_keys(&handle, KeyChange::RotateJoinTokens, keys).await?;
+        }
+        let keyring = node.current_keyring()?;
+        node.note(&handle, "GetJoinTokens", String::new()).await?;
+        let token = |role: MemberRole| -> Result<String, Status> {
+            let secret = keyring.join_secret(role, clock::now()).map_err(failed)?;
+            Ok(Token { coordinators: node.client_addresses(), trust: keyring.keys.trust.clone(), secret }.reveal())
+        };
+        let coordinator = token(MemberRole::Coordinator)?;
+        Ok(Response::new(pb::JoinTokens { coordinator, task_manager: token(MemberRole::TaskManager)? }))
+    }
+
+    async fn revoke(&self, request: Request<pb::Named>) -> Answer {
+        self.check_issuer("revoke task manager")?;
+        let name = request.get_ref().name.clone();
+        self.change(&request, "revoke task manager", SecurityCommand::Revoke { name }).await
+    }
+
+    async fn put_user(&self, request: Request<pb::PutUserRequest>) -> Answer {
+        let pb::PutUserRequest { name, role, token_digest, replace } = request.get_ref().clone();
+        let action = if replace { "reset user" } else { "add user" };
+        let refuse = |reason: String| user(format!("{action} {name:?}: {reason}"));
+        check_name(&name).map_err(refuse)?;
+        if [LOCAL, ANONYMOUS].iter().any(|reserved| reserved.eq_ignore_ascii_case(&name)) {
+            return Err(refuse("the name is reserved; choose another".to_owned()));
+        }
+        let role: Option<Role> = role.map(|role| role.parse()).transpose().map_err(refuse)?;
+        let token = convert::digest(&token_digest, "PutUserRequest.token_digest")?;
+        let command = if replace {
+            SecurityCommand::ResetUser { name, role, token }
+        } else {
+            let role = role.ok_or(convert::Error::Missing { field: "PutUserRequest.role" })?;
+            SecurityCommand::AddUser { name, user: User { role, token } }
+        };
+        self.change(&request, action, command).await
+    }
+
+    async fn remove_user(&self, request: Request<pb::Named>) -> Answer {
+        let name = request.get_ref().name.clone();
+        self.change(&request, "remove user", SecurityCommand::RemoveUser { name }).await
+    }
+
+    async fn list_users(&self, _request: Request<pb::Nothing>) -> Answer<pb::Users> {
+        self.node.leading()?;
+        let users = self.node.secured(|state| {
+            let describe = |(name, user): (&String, &User)| pb::users::User {
+                name: name.clone(),
+                role: user.role.to_string(),
+                jobs: state.owners.iter().filter(|(_, owner)| *owner == name).map(|(job, _)| job.to_string()).collect(),
+            };
+            state.users.iter().map(describe).collect()
+        });
+        Ok(Response::new(pb::Users { users: users.unwrap_or_default() }))
+    }
+
+    async fn give_job(&self, request: Request<pb::GiveJobRequest>) -> Answer {
+        self.node.leading()?;
+        let job = self.node.own_job(&request, &request.get_ref().job_id)?;
+        let name = request.get_ref().user.clone();
+        check_name(&name).map_err(|rule| user(format!("give job to {name:?}: {rule}")))?;
+        let with_secrets = Call::of(&request)?.limited_to().is_none();
+        self.change(&request, "give job", SecurityCommand::GiveJob { job, user: name, with_secrets }).await
+    }
+
+    async fn put_secret(&self, request: Request<pb::PutSecretRequest>) -> Answer {
+        self.node.leading()?;
+        let keyring = self.node.current_keyring()?;
+        let holder = self.identified(&request)?.caller.to_string();
+        let pb::PutSecretRequest { name, value } = request.get_ref().clone();
+        check_name(&name).map_err(|rule| user(format!("set secret {name:?}: {rule}")))?;
+        if value.len() > SECRET_BYTES_MAX {
+            return Err(user(format!("set secret {name}: it exceeds {SECRET_BYTES_MAX} bytes; use `Secret::file`")));
+        }
+        let value = keyring.cluster_key.seal(&purpose(&holder, &name), &value);
+        self.change(&request, "set secret", SecurityCommand::SetSecret { user: holder, name, value }).await
+    }
+
+    async fn remove_secret(&self, request: Request<pb::Named>) -> Answer {
+        let name = request.get_ref().name.clone();
+        check_name(&name).map_err(|rule| user(format!("remove secret {name:?}: {rule}")))?;
+        let holder = Call::of(&request)?.caller.to_string();
+        self.change(&request, "remove secret", SecurityCommand::RemoveSecret { user: holder, name }).await
+    }
+
+    async fn list_secrets(&self, request: Request<pb::Nothing>) -> Answer<pb::Names> {
+        self.node.leading()?;
+        let holder = Call::of(&request)?.caller.to_string();
+        let names = self.node.secured(|state| Some(state.secrets.get(&holder)?.keys().cloned().collect()));
+        Ok(Response::new(pb::Names { names: names.flatten().unwrap_or_default() }))
+    }
+
+    async fn open_secrets(&self, request: Request<pb::OpenSecretsRequest>) -> Answer<pb::OpenedSecrets> {
+        let (replica, _) = self.node.leading()?;
+        let call = Call::of(&request)?;
+        let job = convert::job_id(&request.get_ref().job_id, "OpenSecretsRequest.job_id")?;
+        let sealed = self.node.secured(|state| {
+            let holder = state.secret_holders.get(&job)?;
+            Some((holder.clone(), state.secrets.get(holder)?.clone()))
+        });
+        let Some((holder, sealed)) = sealed.flatten() else { return Ok(Response::new(pb::OpenedSecrets::default())) };
+        let hosts = |name: &String| {
+            replica.log.state().read(|state| state.jobs.get(&job).is_some_and(|job| may_host(job, name)))
+        };
+        if !call.task_manager().is_some_and(hosts) {
+            return Err(self.node.forbid(&call, format!("job {job} is not scheduled there; see `tidemill status`")));
+        }
+        let keyring = self.node.current_keyring()?;
+        let mut secrets = BTreeMap::new();
+        for (name, sealed) in sealed {
+            let value = keyring.cluster_key.open(&purpose(&holder, &name), &sealed).map_err(failed)?;
+            secrets.insert(name, value.into());
+        }
+        Ok(Response::new(pb::OpenedSecrets { secrets }))
+    }
+
+    async fn read_audit(&self, request: Request<pb::ReadAuditRequest>) -> Answer<pb::AuditLines> {
+        self.node.read_audit(request.into_inner()).await.map(Response::new)
+    }
+}

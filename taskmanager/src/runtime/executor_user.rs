@@ -1,0 +1,67 @@
+//! Runs executors as another user than the agent (`taskmanager.executor.user`).
+
+use std::os::unix::fs::lchown;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::{fs, io};
+
+use nix::unistd::{Uid, User};
+use rustix::thread::{CapabilitySet, capabilities, clear_ambient_capability_set, set_no_new_privs};
+use tidemill_security::local_user;
+
+/// To switch users, to kill an executor, to give it a folder, and to delete its files.
+const NEEDED: CapabilitySet = CapabilitySet::SETUID
+    .union(CapabilitySet::SETGID)
+    .union(CapabilitySet::KILL)
+    .union(CapabilitySet::CHOWN)
+    .union(CapabilitySet::DAC_OVERRIDE);
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("run executors as {0:?}: there is no such user; create it, or correct taskmanager.executor.user")]
+    Unknown(String),
+    #[error("run executors as {0:?}: that user can read the task manager's key; choose an unprivileged other user")]
+    Privileged(String),
+    #[error(
+        "run executors as {0:?}: this process may not; grant it CAP_SETUID, CAP_SETGID, CAP_KILL, CAP_CHOWN and \
+         CAP_DAC_OVERRIDE, or unset taskmanager.executor.user"
+    )]
+    Incapable(String),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ExecutorUser {
+    pub(crate) id: u32,
+    group: u32,
+}
+
+impl ExecutorUser {
+    /// Resolves a name or number. A number without an account, as in a container, is also the group.
+    pub(crate) fn find(name: &str) -> Result<Self, Error> {
+        let number: Option<u32> = name.parse().ok();
+        let account = number.map_or_else(|| User::from_name(name), |id| User::from_uid(Uid::from_raw(id)));
+        let user = account.ok().flatten().map(|user| Self { id: user.uid.as_raw(), group: user.gid.as_raw() });
+        let user = user.or(number.map(|id| Self { id, group: id })).ok_or_else(|| Error::Unknown(name.to_owned()))?;
+        if [0, local_user::own()].contains(&user.id) {
+            return Err(Error::Privileged(name.to_owned()));
+        }
+        if !capabilities(None).is_ok_and(|sets| sets.effective.contains(NEEDED)) {
+            return Err(Error::Incapable(name.to_owned()));
+        }
+        Ok(user)
+    }
+
+    /// Gives `folders` to the user, and makes `command` run as that user. The calling thread must spawn the command.
+    pub(crate) fn apply(self, command: &mut Command, folders: &[&Path]) -> io::Result<()> {
+        for folder in folders {
+            fs::create_dir_all(folder)?;
+            lchown(folder, Some(self.id), Some(self.group))?;
+        }
+        // A switch between two ordinary users keeps ambient capabilities, with which the job could switch back.
+        clear_ambient_capability_set()?;
+        set_no_new_privs(true)?;
+        command.uid(self.id).gid(self.group);
+        Ok(())
+    }
+}

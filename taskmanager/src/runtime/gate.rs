@@ -1,0 +1,45 @@
+//! Admission to the task manager's ports.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axum::http::HeaderMap;
+use tidemill_model::security::{Digest, Role};
+use tidemill_security::{Accounts, Guard, Peer, Refusal};
+use tokio::sync::watch;
+use tracing::warn;
+
+/// The leader's last word on users and members.
+#[derive(Debug, Default)]
+pub(crate) struct Policy {
+    /// Names by token. Other roles are not accepted, so that their tokens have no reason to reach a machine that runs jobs.
+    pub(crate) viewers: BTreeMap<Digest, String>,
+    pub(crate) revoked: BTreeSet<Digest>,
+}
+
+impl Accounts for Policy {
+    fn user(&self, token: &Digest) -> Option<(String, Role)> {
+        self.viewers.get(token).map(|name| (name.clone(), Role::Viewer))
+    }
+
+    fn is_revoked(&self, key: &Digest) -> bool {
+        self.revoked.contains(key)
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Gate {
+    pub(crate) guard: Guard,
+    pub(crate) policy: watch::Receiver<Policy>,
+}
+
+impl Gate {
+    /// Decides on a request, and logs a refusal.
+    pub(crate) fn admit(&self, peer: &Peer, path: &str, headers: &HeaderMap) -> Result<(), Refusal> {
+        let admitted = self.guard.admit(peer, path, headers, &*self.policy.borrow());
+        admitted.map(drop).inspect_err(|refusal| {
+            if self.guard.count_refusal() {
+                warn!(address = %peer.address, path = format!("{path:.100}"), reason = refusal.to_string(), "refused");
+            }
+        })
+    }
+}
