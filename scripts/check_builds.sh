@@ -59,7 +59,7 @@ check() { # WHAT FOLDER ARGUMENT...
 }
 
 check "a program with default features" "$scratch"
-for feature in s3 cli rocksdb; do check "a program with the feature $feature" "$scratch" --features "$feature"; done
+for feature in s3 tls cli rocksdb; do check "a program with the feature $feature" "$scratch" --features "$feature"; done
 check "tidemill-taskmanager" "$root" -p tidemill-taskmanager
 check "tidemill-coordinator with the feature raft" "$root" -p tidemill-coordinator --features raft
 exit "$failed"

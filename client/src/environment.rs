@@ -20,7 +20,7 @@ use crate::notice::{dropped_checkpoints, losses, unseen_output};
 use crate::result::{JobExecutionResult, Outcome};
 use crate::role::{Role, inherited_role, is_second_environment};
 use crate::submission::Submission;
-use crate::{embedded, role, savepoint, submission};
+use crate::{Secret, embedded, role, savepoint, submission};
 
 /// Fallback for `--coordinators`.
 const COORDINATORS_VARIABLE: &str = "TIDEMILL_COORDINATORS";
@@ -166,6 +166,23 @@ impl Environment {
                 state: Mutex::new(state),
             }),
         })
+    }
+
+    /// Returns a handle to a secret that the job's owner stored with `tidemill secret set NAME`.
+    ///
+    /// An embedded job reads the environment variable `TIDEMILL_SECRET_NAME` instead. There, the name is in upper case,
+    /// with `_` for each punctuation mark.
+    ///
+    /// ```no_run
+    /// let env = tidemill::Environment::from_args()?;
+    /// let password = env.secret("db-password");
+    /// // In a function of the job, such as a sink's `open`:
+    /// let connect = move || password.reveal().map(|password| format!("user=shop password={password}"));
+    /// # Ok::<(), tidemill::Error>(())
+    /// ```
+    #[must_use]
+    pub fn secret(&self, name: &str) -> Secret {
+        Secret::named(name, &self.state().role)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -7,9 +7,9 @@ use tidemill_dataflow::{flow, runtime::process};
 use tidemill_model::config;
 use tidemill_model::execution::Failure;
 use tidemill_model::id::JobId;
+use tidemill_model::visible::visible_lines;
 
 use crate::submission;
-use crate::visible::visible_lines;
 
 /// An error in setting up or running a job.
 ///

@@ -38,16 +38,17 @@ mod notice;
 mod result;
 mod role;
 pub mod savepoint;
+mod secret;
 pub mod state;
 pub mod stream;
 pub mod submission;
 pub mod testing;
-mod visible;
 mod way_on;
 
 pub use environment::Environment;
 pub use error::Error;
 pub use result::JobExecutionResult;
+pub use secret::{Secret, SecretError};
 pub use smol_str::SmolStr;
 pub use state::{
     AggregatingState, ListState, MapState, ReducingState, StateDescriptor, StateRegistry, TimeToLive, ValueState,

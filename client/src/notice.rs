@@ -9,9 +9,9 @@ use tidemill_dataflow::runtime::source::LINES_NOT_UTF_8;
 use tidemill_model::execution::Accumulators;
 use tidemill_model::id::JobId;
 use tidemill_model::job::{HistoryEntry, JobSettings};
+use tidemill_model::visible::visible_lines;
 
 use crate::job_client::{Error, JobClient};
-use crate::visible::visible_lines;
 
 /// Delay before reporting a slow leader search. An election takes well under a second.
 const SILENCE_MAX: Duration = Duration::from_secs(2);

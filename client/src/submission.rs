@@ -14,6 +14,7 @@ use tidemill_dataflow::flow::Flow;
 use tidemill_model::execution::{CollectedPart, Failure};
 use tidemill_model::id::{BlobId, JobId};
 use tidemill_model::job::{ArtifactProgram, JobResult, JobSettings, JobSpec, JobStatus, Program};
+use tidemill_model::security::mask_arguments;
 use uuid::Uuid;
 
 use self::following::{follow, taken_up};
@@ -27,6 +28,9 @@ const OWN_EXECUTABLE: &str = "/proc/self/exe";
 const RECORDED_VARIABLES: [&str; 4] = ["LANG", "TZ", "RUST_LOG", "RUST_BACKTRACE"];
 /// Prefixes of further submitted variables: locale settings and user-defined job variables.
 const RECORDED_PREFIXES: [&str; 2] = ["LC_", "TIDEMILL_JOB_"];
+
+/// The addresses behind the proxy of `tidemill run`. Advice names them, because the proxy ends with the program.
+pub(crate) const PROXIED_VARIABLE: &str = "TIDEMILL_PROXIED_COORDINATORS";
 /// Exit status that shells report after Ctrl-C.
 const EXIT_INTERRUPTED: i32 = 130;
 
@@ -125,6 +129,7 @@ async fn submit_and_follow(submission: Submission) -> Result<JobOutcome, Error> 
     find_leader(&client).await?;
     let artifact = client.put_blob_file(Path::new(OWN_EXECUTABLE)).await?;
     let spec = job_spec(submission, artifact)?;
+    warn_of_credentials(&spec);
     client.submit_job(&spec).await.map_err(|error| unanswered(spec.id, error))?;
     eprintln!("job {} ({:?}) has been submitted", spec.id, spec.name);
     if detached {
@@ -150,7 +155,7 @@ async fn until_interrupted<T>(client: &JobClient, job: JobId, work: impl Future<
         biased;
         value = work => value,
         () = interrupted() => {
-            let coordinators = client.coordinators().join(",");
+            let coordinators = std::env::var(PROXIED_VARIABLE).unwrap_or_else(|_| client.coordinators().join(","));
             eprintln!("detached from job {job}, which goes on; to follow or cancel it:");
             eprintln!("  tidemill status --coordinators {coordinators} {job}");
             eprintln!("  tidemill cancel --coordinators {coordinators} {job}");
@@ -190,6 +195,17 @@ async fn outcome(client: &JobClient, end: JobDetails) -> Result<JobOutcome, Erro
         | JobStatus::Cancelling
         | JobStatus::Failing(_)
         | JobStatus::Committing => unreachable!("watch_job returns terminal statuses only"),
+    }
+}
+
+fn warn_of_credentials(spec: &JobSpec) {
+    if let Program::Artifact(program) = &spec.program
+        && mask_arguments(&program.args) != program.args
+    {
+        eprintln!(
+            "warning: an argument looks like a password, and the cluster stores arguments unencrypted; use `tidemill \
+             secret set` and env.secret()"
+        );
     }
 }
 

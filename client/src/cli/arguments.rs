@@ -7,15 +7,20 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use super::admin::AdminCommand;
+use super::audit::AuditCommand;
 use super::checkpoints::CheckpointsCommand;
 use super::jobs::{CancelCommand, ListCommand, StatusCommand, WaitCommand};
 use super::logs::LogsCommand;
 use super::member_arguments::{AddCommand, MembersCommand, RemoveCommand, ReplaceCommand, TransferLeaderCommand};
 use super::new::NewCommand;
+use super::proxy::ProxyCommand;
 use super::savepoints::{SavepointCommand, StopJobCommand};
+use super::secrets::SecretCommand;
+use super::security::{SecureCommand, SecurityCommand};
 use super::shared_arguments::ClusterArguments;
 use super::sinks::SinksCommand;
 use super::task_manager_arguments::TaskManagerCommand;
+use super::users::{JobCommand, LoginCommand, UserCommand};
 
 const EXAMPLES: &str = "\
 Try it on this machine:
@@ -37,7 +42,7 @@ Exit codes:
 #[command(name = "tidemill", version, after_help = EXAMPLES, propagate_version = true, arg_required_else_help = true)]
 pub(super) struct Arguments {
     /// Client addresses of the coordinators; one reachable address is enough to find the leader [default:
-    /// $TIDEMILL_COORDINATORS, else 127.0.0.1:6123].
+    /// $TIDEMILL_COORDINATORS, else the last login, else 127.0.0.1:6123].
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', id = "all_coordinators")]
     pub(super) coordinators: Option<Vec<String>>,
     /// Command to run.
@@ -82,6 +87,26 @@ pub(super) enum Command {
     Stop(StopJobCommand),
     /// Cancel a job; its unfinished output is removed.
     Cancel(CancelCommand),
+    /// Give a job to another user.
+    #[command(subcommand, arg_required_else_help = true)]
+    Job(JobCommand),
+    /// Store a token from `tidemill user add` for later commands.
+    Login(LoginCommand),
+    /// Forget the stored token of a cluster.
+    Logout(ClusterArguments),
+    /// Open a loopback port through which your programs reach a secured cluster.
+    Proxy(ProxyCommand),
+    /// Store passwords and keys for your jobs.
+    #[command(subcommand, arg_required_else_help = true)]
+    Secret(SecretCommand),
+    /// Add, list and remove the users of a secured cluster.
+    #[command(subcommand, arg_required_else_help = true)]
+    User(UserCommand),
+    /// Manage the CA and join tokens.
+    #[command(subcommand, arg_required_else_help = true)]
+    Security(SecurityCommand),
+    /// Show who changed what, and who was refused.
+    Audit(AuditCommand),
 }
 
 /// Cluster management commands.
@@ -151,12 +176,15 @@ Examples:
     TransferLeader(TransferLeaderCommand),
     /// Initialize a new cluster from waiting coordinators; needed only once.
     #[command(after_help = "\
-Every coordinator must be running and be configured with the same `coordinator.join` list. Repeating the command on \
-the same coordinators is harmless.
+Run it on the first coordinator's machine, as that process's user. If the coordinator listens beyond loopback, this \
+creates the CA and prints the tokens with which other machines join. With a `coordinator.join` list, every listed \
+coordinator must be running with the same list. Repeating the command is harmless.
 
 Example:
   tidemill cluster init --coordinators a:6123,b:6123,c:6123")]
     Init(InitCommand),
+    /// Move a running cluster to TLS; earlier releases cannot read its data afterwards.
+    Secure(SecureCommand),
 }
 
 /// Arguments of `cluster start`.
@@ -177,6 +205,9 @@ pub(super) struct StartCommand {
     /// An option for every process; may be given several times.
     #[arg(short = 'D', value_name = "KEY=VALUE")]
     pub(super) settings: Vec<String>,
+    /// Create a CA, and use TLS between the processes. Enables users and secrets.
+    #[arg(long)]
+    pub(super) tls: bool,
     /// Stay in the foreground, and stop the cluster at Ctrl-C.
     #[arg(long)]
     pub(super) wait: bool,

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use tidemill_model::id::ExecutionVertexId;
 use tidemill_model::job_graph::JobVertex;
 use tidemill_model::time::Timestamp;
+use tidemill_model::visible::visible;
 
 use super::connect::client;
 use super::error::Error;
@@ -39,7 +40,7 @@ pub(super) struct CheckpointsCommand {
 /// Shows a job's checkpoints.
 pub(super) async fn run(given: Option<Vec<String>>, command: CheckpointsCommand) -> Result<ExitCode, Error> {
     let consistency = command.read.consistency();
-    let client = client(command.cluster.resolve(given)?);
+    let client = client(command.cluster.resolve(given)?)?;
     let job = client.read_job(command.job.find_as(&client, consistency).await?, consistency).await?;
     print(&if command.json {
         format!("{}\n", value(&job.value, clock::wall()))
@@ -113,7 +114,7 @@ fn activity_text(job: &JobDetails, activity: &CheckpointActivity) -> String {
         text += &format!(
             "\nLast failure: checkpoint {}: {}{}\n",
             failure.id,
-            failure.reason,
+            visible(&failure.reason),
             held_up(job, &failure.held_up_by)
         );
     }

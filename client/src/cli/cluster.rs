@@ -1,13 +1,15 @@
 //! `tidemill cluster start`, `status`, `stop` and `init`.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use super::answers::{Answers, leading};
 use super::arguments::{ClusterCommand, ClusterStatusCommand, InitCommand, StartCommand, StopCommand};
-use super::connect::load;
+use super::connect::{load, patient_client};
 use super::error::{Error, FAILED, NO_CLUSTER};
 use super::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 use super::output::print;
+use super::security;
 use super::{json, members, text};
 use crate::job_client::{self, JobClient};
 
@@ -20,6 +22,7 @@ pub(super) async fn run(before_command: Option<Vec<String>>, command: ClusterCom
         ClusterCommand::Status(command) => status(before_command, command).await,
         ClusterCommand::Stop(command) => stop(command).await,
         ClusterCommand::Init(command) => init(before_command, command).await,
+        ClusterCommand::Secure(command) => security::secure(before_command, command).await,
         ClusterCommand::Members(command) => members::members(before_command, command).await,
         ClusterCommand::Add(command) => members::add(before_command, command).await,
         ClusterCommand::Remove(command) => members::remove(before_command, command).await,
@@ -38,7 +41,7 @@ async fn start(command: StartCommand) -> Result<ExitCode, Error> {
         programs: Programs::find()?,
         kill_on_drop: false,
     };
-    let mut cluster = LocalCluster::start(spec).await?;
+    let mut cluster = LocalCluster::start(if command.tls { spec.with_tls()? } else { spec }).await?;
     let layout = cluster.layout();
     let dir = cluster.dir();
     print(&if command.json { json::started(layout, dir) } else { text::started(layout, dir) })?;
@@ -57,21 +60,29 @@ async fn status(before_command: Option<Vec<String>>, command: ClusterStatusComma
         Some(layout) => layout.addresses(),
         None => command.cluster.resolve(before_command)?,
     };
-    let answers = ask(coordinators).await;
+    let client = patient_client(coordinators)?.with_timeout(Duration::ZERO);
+    let answers = ask(&client).await;
     let output = if command.json { json::cluster(&answers) } else { text::cluster(&answers, layout.as_ref()) };
     print(&output)?;
+    // Earlier releases do not know the request.
+    if !command.json
+        && leading(&answers).is_some()
+        && let Ok(status) = client.security_status().await
+    {
+        print(&security::warnings(&status))?;
+    }
     Ok(verdict(&answers))
 }
 
 /// Queries each coordinator's status. Follows leader hints if the leader is not among them.
-pub(super) async fn ask(coordinators: Vec<String>) -> Answers {
-    let mut answers = JobClient::new(coordinators).cluster_status().await;
+pub(super) async fn ask(client: &JobClient) -> Answers {
+    let mut answers = client.cluster_status().await;
     for _ in 0..FOLLOWED_MAX {
         let named = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()?.leader());
         let mut unasked = named.filter(|leader| answers.iter().all(|(asked, _)| *asked != leader.client_address));
         let leader = unasked.next().map(|leader| leader.client_address.clone());
         match leader.filter(|_| leading(&answers).is_none()) {
-            Some(leader) => answers.extend(JobClient::new(vec![leader]).cluster_status().await),
+            Some(leader) => answers.push((leader.clone(), client.status_of(&leader).await)),
             None => break,
         }
     }
@@ -81,9 +92,10 @@ pub(super) async fn ask(coordinators: Vec<String>) -> Answers {
 /// Returns the exit code: 0 with a leader, 1 if uninitialized, 3 if leaderless or unreachable.
 pub(super) fn verdict(answers: &Answers) -> ExitCode {
     let uninitialized = |(_, answer): &(_, Result<_, _>)| *answer == Err(job_client::Error::NotInitialized);
+    let refused = |(_, answer): &(_, Result<_, _>)| matches!(answer, Err(job_client::Error::Refused(_)));
     if leading(answers).is_some() {
         ExitCode::SUCCESS
-    } else if answers.iter().all(uninitialized) {
+    } else if answers.iter().all(uninitialized) || answers.iter().all(refused) {
         FAILED.into()
     } else {
         NO_CLUSTER.into()
@@ -105,11 +117,14 @@ async fn stop(command: StopCommand) -> Result<ExitCode, Error> {
 }
 
 async fn init(before_command: Option<Vec<String>>, command: InitCommand) -> Result<ExitCode, Error> {
-    let client = JobClient::new(command.cluster.resolve(before_command)?);
+    let client = patient_client(command.cluster.resolve(before_command)?)?;
     let existed = client.cluster_status().await.iter().any(|(_, answer)| answer.is_ok());
     let cluster = client.init_cluster().await?;
+    // Only a cluster that issues certificates has join tokens.
+    let closed = client.security_status().await.is_ok_and(|status| status.closed);
+    let tokens = if closed && !existed { client.join_tokens(false).await.ok() } else { None };
     if command.json {
-        return print(&json::initialized(cluster, existed));
+        return print(&json::initialized(cluster, existed, tokens.as_ref()));
     }
     let already = if existed { " already: nothing was changed" } else { "" };
     let answers = client.cluster_status().await;
@@ -120,5 +135,6 @@ async fn init(before_command: Option<Vec<String>>, command: InitCommand) -> Resu
             members[0].name
         )
     });
-    print(&format!("cluster {cluster} is initialized{already}\n{}", alone.unwrap_or_default()))
+    let advice = tokens.as_ref().map(security::join_text).or(alone).unwrap_or_default();
+    print(&format!("cluster {cluster} is initialized{already}\n{advice}"))
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::error::Error;
 use super::local_cluster::{Layout, LocalCluster, Programs};
+use super::logins;
 use super::shared_arguments::TargetArguments;
 use crate::job_client::JobClient;
 
@@ -12,8 +13,16 @@ use crate::job_client::JobClient;
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Creates a client with the interactive timeout.
-pub(super) fn client(coordinators: Vec<String>) -> JobClient {
-    JobClient::new(coordinators).with_timeout(PATIENCE)
+pub(super) fn client(coordinators: Vec<String>) -> Result<JobClient, Error> {
+    Ok(patient_client(coordinators)?.with_timeout(PATIENCE))
+}
+
+/// Creates a client with the default time-out. It uses the login to these coordinators, if there is one.
+pub(super) fn patient_client(coordinators: Vec<String>) -> Result<JobClient, Error> {
+    Ok(match logins::token_for(&coordinators)? {
+        Some(token) => JobClient::new(coordinators).with_token(&token),
+        None => JobClient::new(coordinators),
+    })
 }
 
 /// Creates a client for the selected cluster, with the default timeout.
@@ -22,7 +31,7 @@ pub(super) fn target_client(target: TargetArguments, before_command: Option<Vec<
         Some(dir) => load(dir)?.addresses(),
         None => target.cluster.resolve(before_command)?,
     };
-    Ok(JobClient::new(coordinators))
+    patient_client(coordinators)
 }
 
 /// Loads the layout of the local cluster in `dir`.

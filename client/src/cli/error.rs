@@ -59,6 +59,14 @@ pub(super) enum Error {
     /// `tidemill new` failed.
     #[error(transparent)]
     New(#[from] new::Error),
+    #[error(transparent)]
+    Security(#[from] tidemill_security::Error),
+    #[error("use $TIDEMILL_TOKEN: {0}")]
+    TokenVariable(#[source] tidemill_security::Error),
+    #[error("start proxy: {0}; check --port, and the limits on processes and open files")]
+    Proxy(#[source] std::io::Error),
+    #[error("rotate CA: still waiting for {members}; start or remove them, and the rotation ends by itself")]
+    Rotating { members: String },
     /// A program failed to start or was killed by a signal.
     #[error("run program {program}: {reason}")]
     Program { program: String, reason: String },
@@ -70,7 +78,7 @@ pub(super) enum Error {
     Runtime(#[source] std::io::Error),
     #[error("write to standard output: {0}")]
     Output(#[from] std::io::Error),
-    #[error("read confirmation: {0}")]
+    #[error("read standard input: {0}")]
     Input(#[source] std::io::Error),
 }
 
@@ -121,6 +129,10 @@ impl Error {
             | Self::Snapshot(_)
             | Self::LocalCluster(_)
             | Self::New(_)
+            | Self::Security(_)
+            | Self::TokenVariable(_)
+            | Self::Proxy(_)
+            | Self::Rotating { .. }
             | Self::Program { .. }
             | Self::Runtime(_)
             | Self::Output(_)

@@ -83,7 +83,7 @@ pub(super) struct CancelCommand {
 /// Lists jobs, the newest last.
 pub(super) async fn list(given: Option<Vec<String>>, command: ListCommand) -> Result<ExitCode, Error> {
     let ListCommand { cluster, read, active, json } = command;
-    let mut jobs = client(cluster.resolve(given)?).read_jobs(read.consistency()).await?;
+    let mut jobs = client(cluster.resolve(given)?)?.read_jobs(read.consistency()).await?;
     jobs.value.retain(|job| !active || !job.status.is_terminal());
     jobs.value.sort_by_key(|job| (job.submitted, job.id));
     print(&if json { json::jobs(&jobs) } else { text::jobs(&jobs.value) + &text::freshness(&jobs.freshness) })
@@ -91,7 +91,7 @@ pub(super) async fn list(given: Option<Vec<String>>, command: ListCommand) -> Re
 
 pub(super) async fn status(given: Option<Vec<String>>, command: StatusCommand) -> Result<ExitCode, Error> {
     let StatusCommand { cluster, read, job, json } = command;
-    let client = client(cluster.resolve(given)?);
+    let client = client(cluster.resolve(given)?)?;
     let consistency = read.consistency();
     let job = client.read_job(job.find_as(&client, consistency).await?, consistency).await?;
     let text = || text::job(&job.value, clock::wall()) + &text::freshness(&job.freshness);
@@ -100,7 +100,7 @@ pub(super) async fn status(given: Option<Vec<String>>, command: StatusCommand) -
 
 pub(super) async fn wait(given: Option<Vec<String>>, command: WaitCommand) -> Result<ExitCode, Error> {
     let WaitCommand { cluster, job, json } = command;
-    let client = client(cluster.resolve(given)?);
+    let client = client(cluster.resolve(given)?)?;
     let job = job.find(&client).await?;
     let end = client.watch_job(job, |_| ()).await?.status;
     if json {
@@ -113,7 +113,7 @@ pub(super) async fn wait(given: Option<Vec<String>>, command: WaitCommand) -> Re
 
 pub(super) async fn cancel(given: Option<Vec<String>>, command: CancelCommand) -> Result<ExitCode, Error> {
     let CancelCommand { cluster, job, wait, json } = command;
-    let client = client(cluster.resolve(given)?);
+    let client = client(cluster.resolve(given)?)?;
     let job = job.find(&client).await?;
     client.cancel_job(job).await?;
     if !wait {

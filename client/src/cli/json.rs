@@ -10,8 +10,8 @@ use tidemill_model::job::JobStatus;
 use super::answers::{Answers, leading, several_clusters};
 use super::local_cluster::{Layout, ProcessName};
 use crate::job_client::{
-    AttemptDetails, ClusterStatus, DrainingSet, Freshness, JobDetails, JobSummary, KeptLog, LogText, MemberStatus,
-    MembershipChanged, NodeStatus, Read, TakenSavepoint, TaskManagerStatus,
+    AttemptDetails, ClusterStatus, DrainingSet, Freshness, JobDetails, JobSummary, JoinTokens, KeptLog, LogText,
+    MemberStatus, MembershipChanged, NodeStatus, Read, TakenSavepoint, TaskManagerStatus,
 };
 
 pub(super) fn jobs(jobs: &Read<Vec<JobSummary>>) -> String {
@@ -168,8 +168,8 @@ pub(super) fn stopped(names: &[String]) -> String {
 }
 
 /// Formats the result of `cluster init`.
-pub(super) fn initialized(cluster: ClusterId, existed: bool) -> String {
-    line(&json!({ "cluster": cluster.to_string(), "existed": existed }))
+pub(super) fn initialized(cluster: ClusterId, existed: bool, tokens: Option<&JoinTokens>) -> String {
+    line(&json!({ "cluster": cluster.to_string(), "existed": existed, "join_tokens": tokens }))
 }
 
 /// Formats the result of `cluster status`.

@@ -58,7 +58,7 @@ impl LogsCommand {
 }
 
 pub(super) async fn run(given: Option<Vec<String>>, command: LogsCommand) -> Result<ExitCode, Error> {
-    let client = client(command.cluster.resolve_ref(given)?);
+    let client = client(command.cluster.resolve_ref(given)?)?;
     let job = command.job.find(&client).await?;
     let JobLogs { logs, mut unavailable } = client.list_logs(job).await?;
     let others = logs.len();

@@ -3,6 +3,7 @@
 mod admin;
 mod answers;
 mod arguments;
+mod audit;
 mod checkpoints;
 mod cluster;
 mod connect;
@@ -13,13 +14,17 @@ mod job_name;
 mod jobs;
 mod json;
 pub mod local_cluster;
+mod logins;
 mod logs;
 mod member_arguments;
 mod members;
 mod new;
 mod output;
 mod program;
+mod proxy;
 mod savepoints;
+mod secrets;
+mod security;
 mod shared_arguments;
 mod sinks;
 mod source;
@@ -28,6 +33,7 @@ mod task_managers;
 #[cfg(test)]
 mod tests;
 mod text;
+mod users;
 
 use std::process::ExitCode;
 
@@ -62,6 +68,14 @@ fn run(arguments: Arguments) -> Result<ExitCode, Error> {
         Command::Admin(AdminCommand::Restore(command)) => admin::restore(command),
         Command::Admin(AdminCommand::Recover(command)) => admin::recover(command),
         Command::Taskmanager(command) => block_on(task_managers::run(given, command)),
+        Command::Security(command) => block_on(security::run(given, command)),
+        Command::User(command) => block_on(users::run(given, command)),
+        Command::Login(command) => block_on(users::login(given, command)),
+        Command::Logout(cluster) => users::logout(given, cluster),
+        Command::Job(command) => block_on(users::job(given, command)),
+        Command::Secret(command) => block_on(secrets::run(given, command)),
+        Command::Audit(command) => block_on(audit::run(given, command)),
+        Command::Proxy(command) => block_on(proxy::run(given, command)),
         Command::New(command) => new::run(&command),
         Command::Run(command) => program::run(given, &command),
         Command::Info(command) => program::info(given, &command),

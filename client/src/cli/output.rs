@@ -3,8 +3,9 @@
 use std::io::Write;
 use std::process::ExitCode;
 
+use tidemill_model::visible::visible_lines;
+
 use super::error::Error;
-use crate::visible::visible_lines;
 
 /// Writes a result to standard output. A closed pipe, as with `head`, is not an error.
 pub(super) fn print(text: &str) -> Result<ExitCode, Error> {

@@ -12,10 +12,13 @@ use tidemill_model::config::{
 
 use super::arguments::{InfoCommand, RunCommand};
 use super::block_on;
+use super::connect::patient_client;
 use super::error::Error;
 use super::shared_arguments::COORDINATORS_VARIABLE;
-use crate::job_client::{DEFAULT_TIMEOUT, JobClient};
+use super::{logins, proxy};
+use crate::job_client::DEFAULT_TIMEOUT;
 use crate::notice::find_leader;
+use crate::submission::PROXIED_VARIABLE;
 
 /// Execs a job program as a client of the cluster. Returns only on error. Checks for a leader first, because the
 /// program's exit code cannot distinguish a missing leader from a failed job.
@@ -24,12 +27,15 @@ pub(super) fn run(before_command: Option<Vec<String>>, command: &RunCommand) -> 
     // The program reports invalid settings itself.
     let configured = Configuration::parse(Scope::Job, [], &command.settings);
     let timeout = configured.map_or(DEFAULT_TIMEOUT, |configured| configured.get(&CLIENT_TIMEOUT));
-    let client = JobClient::new(coordinators).with_timeout(timeout);
+    let client = patient_client(coordinators.clone())?.with_timeout(timeout);
     block_on(async {
         find_leader(&client).await?;
         Ok(ExitCode::SUCCESS)
     })?;
-    become_program(&command.program, client.coordinators(), &run_arguments(command))
+    // Programs are built without TLS.
+    let logged_in = logins::token_for(&coordinators)?.is_some();
+    let proxy = logged_in.then(|| proxy::start_attached(&coordinators)).transpose()?;
+    become_program(&command.program, &coordinators, proxy, &run_arguments(command))
 }
 
 /// Execs a job program to print its plan. Returns only on error.
@@ -37,7 +43,7 @@ pub(super) fn run(before_command: Option<Vec<String>>, command: &RunCommand) -> 
 /// Passes the coordinators so that the plan matches what `run` would submit. The program does not contact them.
 pub(super) fn info(before_command: Option<Vec<String>>, command: &InfoCommand) -> Result<ExitCode, Error> {
     let coordinators = command.cluster.resolve_ref(before_command)?;
-    become_program(&command.program, &coordinators, &info_arguments(command))
+    become_program(&command.program, &coordinators, None, &info_arguments(command))
 }
 
 pub(super) fn run_arguments(command: &RunCommand) -> Vec<OsString> {
@@ -77,9 +83,17 @@ fn with_program_arguments(mut own: Vec<OsString>, arguments: &[OsString]) -> Vec
 }
 
 /// Replaces this process, so that signals, output and the exit code are the program's own.
-fn become_program(program: &Path, coordinators: &[String], arguments: &[OsString]) -> Result<ExitCode, Error> {
+fn become_program(
+    program: &Path,
+    coordinators: &[String],
+    proxy: Option<String>,
+    arguments: &[OsString],
+) -> Result<ExitCode, Error> {
     let mut command = Command::new(here_or_in_path(program));
-    command.args(arguments).env(COORDINATORS_VARIABLE, coordinators.join(","));
+    command.args(arguments).env(COORDINATORS_VARIABLE, coordinators.join(",")).env_remove(logins::TOKEN_VARIABLE);
+    if let Some(proxy) = proxy {
+        command.env(COORDINATORS_VARIABLE, proxy).env(PROXIED_VARIABLE, coordinators.join(","));
+    }
     let reason = match command.exec() {
         error if error.kind() == std::io::ErrorKind::NotFound => {
             "there is no such file, nor a program of that name in $PATH".to_owned()

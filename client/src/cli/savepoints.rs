@@ -95,7 +95,7 @@ pub(super) async fn run(given: Option<Vec<String>>, command: SavepointCommand) -
     let (Some(job), Some(directory)) = (command.job, command.directory) else {
         return Err(Error::Usage("savepoint: give a job and a folder, or `inspect` and a folder"));
     };
-    let client = client(command.cluster.resolve(given)?);
+    let client = client(command.cluster.resolve(given)?)?;
     let job = job.find(&client).await?;
     let taken = telling(&client, job, client.take_savepoint(job, &directory)).await?;
     print(&told(job, &taken, command.json))
@@ -132,7 +132,7 @@ fn text(job: JobId, TakenSavepoint { savepoint, path }: &TakenSavepoint) -> Stri
 /// Warns about duplicate output and creates the savepoint after confirmation.
 async fn fall_back(given: Option<Vec<String>>, command: FallBackCommand) -> Result<ExitCode, Error> {
     let FallBackCommand { cluster, job, checkpoint, directory, confirm } = command;
-    let client = client(cluster.resolve(given)?);
+    let client = client(cluster.resolve(given)?)?;
     let job = job.find(&client).await?;
     let plan = client.plan_fall_back(job, CheckpointId(checkpoint)).await?;
     print(&format!("{plan}\n"))?;
@@ -180,7 +180,7 @@ pub(super) struct StopJobCommand {
 /// Suspends or drains a job without losing its progress.
 pub(super) async fn stop(given: Option<Vec<String>>, command: StopJobCommand) -> Result<ExitCode, Error> {
     let StopJobCommand { cluster, job, directory, drain, json } = command;
-    let client = client(cluster.resolve(given)?);
+    let client = client(cluster.resolve(given)?)?;
     let job = job.find(&client).await?;
     if !drain {
         let taken = telling(&client, job, client.suspend_job(job, directory.as_deref())).await?;

@@ -3,19 +3,19 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use tidemill_model::config::DEFAULT_COORDINATOR;
 
 use super::error::Error;
+use super::logins;
 use crate::job_client::Consistency;
 
 /// Environment variable with the coordinators' addresses.
 pub(super) const COORDINATORS_VARIABLE: &str = "TIDEMILL_COORDINATORS";
-/// Client address of a coordinator with default settings.
-const DEFAULT_COORDINATOR: &str = "127.0.0.1:6123";
 
 /// Selects a cluster by address.
 #[derive(Debug, Args)]
 pub(super) struct ClusterArguments {
-    /// Client addresses of the coordinators [default: $TIDEMILL_COORDINATORS, else 127.0.0.1:6123].
+    /// Client addresses of the coordinators [default: $TIDEMILL_COORDINATORS, else the last login, else 127.0.0.1:6123].
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     coordinators: Option<Vec<String>>,
 }
@@ -23,6 +23,24 @@ pub(super) struct ClusterArguments {
 impl ClusterArguments {
     /// Resolves the addresses. Precedence: the command's option, the global option, the environment, the default.
     pub(super) fn resolve(self, before_command: Option<Vec<String>>) -> Result<Vec<String>, Error> {
+        self.resolve_or(before_command, || {
+            Ok(logins::token_for(&[])?.map(|token| token.coordinators).unwrap_or_default())
+        })
+    }
+
+    /// Returns the named addresses, else those of `fallback`, else the default address.
+    pub(super) fn resolve_or(
+        self,
+        before_command: Option<Vec<String>>,
+        fallback: impl FnOnce() -> Result<Vec<String>, Error>,
+    ) -> Result<Vec<String>, Error> {
+        let named = self.named(before_command)?;
+        let known = if named.is_empty() { fallback()? } else { named };
+        Ok(if known.is_empty() { vec![DEFAULT_COORDINATOR.to_owned()] } else { known })
+    }
+
+    /// Returns the addresses from the flag or the environment variable, which may be none.
+    pub(super) fn named(self, before_command: Option<Vec<String>>) -> Result<Vec<String>, Error> {
         let variable = std::env::var(COORDINATORS_VARIABLE).ok();
         choose_coordinators(self.coordinators.or(before_command), variable.as_deref())
     }
@@ -37,9 +55,7 @@ pub(super) fn choose_coordinators(given: Option<Vec<String>>, variable: Option<&
     let from_variable = || variable.map(|list| list.split(',').map(str::to_owned).collect());
     let list: Vec<String> = given.or_else(from_variable).unwrap_or_default();
     let list: Vec<String> = list.iter().map(|address| address.trim().to_owned()).filter(|a| !a.is_empty()).collect();
-    if list.is_empty() {
-        return Ok(vec![DEFAULT_COORDINATOR.to_owned()]);
-    }
+
     match list.iter().find(|address| !is_address(address)) {
         Some(address) => Err(Error::Address { address: address.clone() }),
         None => Ok(list),

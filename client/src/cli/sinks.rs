@@ -43,7 +43,7 @@ pub(super) struct PendingCommand {
 
 pub(super) async fn run(given: Option<Vec<String>>, command: SinksCommand) -> Result<ExitCode, Error> {
     let SinksCommand::Pending(PendingCommand { cluster, job, json }) = command;
-    let client = client(cluster.resolve(given)?);
+    let client = client(cluster.resolve(given)?)?;
     let pending = client.pending_sinks(job.find(&client).await?).await?;
     print(&if json { format!("{}\n", value(&pending)) } else { text(&pending) })
 }

@@ -149,8 +149,8 @@ fn addresses_come_from_the_option_the_environment_or_the_default() {
     let given = |text: &str| Some(vec![text.to_owned()]);
     assert_eq!(choose_coordinators(given("a:1"), Some("b:2")).unwrap(), ["a:1"]);
     assert_eq!(choose_coordinators(None, Some("b:2, c:3,")).unwrap(), ["b:2", "c:3"]);
-    assert_eq!(choose_coordinators(None, Some("")).unwrap(), ["127.0.0.1:6123"]);
-    assert_eq!(choose_coordinators(None, None).unwrap(), ["127.0.0.1:6123"]);
+    assert!(choose_coordinators(None, Some("")).unwrap().is_empty());
+    assert!(choose_coordinators(None, None).unwrap().is_empty());
     for wrong in ["a", "a:", ":1", "a:70000", "http://a"] {
         assert!(matches!(choose_coordinators(given(wrong), None), Err(Error::Address { .. })), "{wrong}");
     }
@@ -219,10 +219,14 @@ fn exit_codes_tell_failure_usage_and_absence_apart() {
 async fn the_status_of_a_cluster_includes_a_leader_that_was_not_given() {
     let standins = Standins::start(3, Leadership::Leader(2)).await;
     let addresses = standins.addresses();
-    let answers = ask(addresses[..2].to_vec()).await;
+    let answers = ask(&crate::job_client::JobClient::new(addresses[..2].to_vec())).await;
     assert_eq!(answers.iter().map(|(address, _)| address).collect::<Vec<_>>(), addresses.iter().collect::<Vec<_>>());
     assert_eq!(format!("{:?}", verdict(&answers)), format!("{:?}", std::process::ExitCode::SUCCESS));
-    assert_eq!(ask(addresses[2..].to_vec()).await.len(), 1, "with a leader no other coordinator is asked");
+    assert_eq!(
+        ask(&crate::job_client::JobClient::new(addresses[2..].to_vec())).await.len(),
+        1,
+        "with a leader no other coordinator is asked"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -17,7 +17,7 @@ use crate::job_client::{
 };
 use crate::way_on;
 
-pub(super) use crate::visible::{visible, visible_lines};
+pub(super) use tidemill_model::visible::{visible, visible_lines};
 
 const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
@@ -75,7 +75,11 @@ pub(super) fn members(members: &[MemberStatus]) -> String {
 
 pub(super) fn job(job: &JobDetails, now: Timestamp) -> String {
     let mut text = format!("Job {} {:?}\n", job.id, job.name);
-    let mut field = |name: &str, value: String| writeln!(text, "{name:<12}{value}").expect("a String takes all text");
+    // Further lines of a value are indented, so that a panic message cannot imitate a field.
+    let mut field = |name: &str, value: String| {
+        let value = value.replace('\n', &format!("\n{:12}", ""));
+        writeln!(text, "{name:<12}{value}").expect("a String takes all text");
+    };
     field("Status", job.status.to_string());
     if let Some(failure) = status_failure(&job.status) {
         field("Failure", failure.to_string());

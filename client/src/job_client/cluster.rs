@@ -55,6 +55,7 @@ impl JobClient {
                         search.refused(&address, Refusal::NotLeader { leader })?;
                     }
                     Err(Error::NotInitialized) => search.refused(&address, Refusal::NotInitialized)?,
+                    Err(Error::Refused(message)) => search.refused(&address, Refusal::Denied(message))?,
                     Err(error) => search.refused(&address, Refusal::Unreachable(error.to_string()))?,
                 }
             }
@@ -85,7 +86,7 @@ impl JobClient {
     }
 
     /// Queries one coordinator's status, without retries.
-    pub(super) async fn status_of(&self, address: &str) -> Result<ClusterStatus, Error> {
+    pub(crate) async fn status_of(&self, address: &str) -> Result<ClusterStatus, Error> {
         let call = |mut stub: Stub| async move { stub.cluster_status(pb::ClusterStatusRequest::default()).await };
         match self.try_one(Audience::Leader, address, Some(ANSWER_TIMEOUT), &call).await {
             Ok(answer) => ClusterStatus::try_from(answer.into_inner()).map_err(|error| self.malformed(&error)),

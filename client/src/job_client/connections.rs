@@ -1,11 +1,15 @@
 //! Lazy channels to coordinators, and classification of failed calls.
 
 use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::version::NameVersion;
 use tidemill_proto::{convert, pb};
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
@@ -21,8 +25,45 @@ const CHANNELS_MAX: usize = 64;
 /// Fits the largest response: the details of a job with thousands of sub-tasks.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// gRPC client for a coordinator.
-pub(crate) type Stub = pb::client_client::ClientClient<InterceptedService<Channel, NameVersion>>;
+pub(crate) type Transport = InterceptedService<Channel, Metadata>;
+
+/// A client of one coordinator. It dereferences to the `Client` service.
+pub(crate) struct Stub {
+    client: ClientClient<Transport>,
+    /// For the port's other services.
+    #[cfg(feature = "cli")]
+    pub(super) transport: Transport,
+}
+
+impl Deref for Stub {
+    type Target = ClientClient<Transport>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.client
+    }
+}
+
+impl DerefMut for Stub {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.client
+    }
+}
+
+/// Adds the protocol version and the token to each call.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Metadata {
+    /// `None` without a token.
+    bearer: Option<AsciiMetadataValue>,
+}
+
+impl Interceptor for Metadata {
+    fn call(&mut self, mut request: tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status> {
+        if let Some(bearer) = &self.bearer {
+            request.metadata_mut().insert("authorization", bearer.clone());
+        }
+        NameVersion.call(request)
+    }
+}
 
 /// Classification of a failed call.
 #[derive(Debug)]
@@ -37,34 +78,56 @@ pub(crate) enum Verdict {
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     channels: Mutex<BTreeMap<String, Channel>>,
+    metadata: Metadata,
+    /// `None` dials without TLS.
+    #[cfg(feature = "tls")]
+    guard: Option<tidemill_security::Guard>,
 }
 
 impl Connections {
+    #[cfg(feature = "tls")]
+    pub(crate) fn with_token(token: &tidemill_security::Token) -> Self {
+        let mut bearer = AsciiMetadataValue::try_from(token.bearer().as_bytes()).expect("a token is printable ASCII");
+        bearer.set_sensitive(true);
+        let guard = tidemill_security::Guard::client(tidemill_security::Tls::without_certificate(token.trust.clone()));
+        Self { channels: Mutex::default(), metadata: Metadata { bearer: Some(bearer) }, guard: Some(guard) }
+    }
+
     /// Returns a stub for `address`, which connects on the first call.
     pub(crate) fn stub(&self, address: &str) -> Result<Stub, Refusal> {
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(channel) = channels.get(address) {
-            return Ok(stub_over(channel.clone()));
+            return Ok(self.stub_over(channel.clone()));
         }
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|_| Refusal::Unreachable("the address is not host:port".to_owned()))?;
-        let channel = endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
-            .keep_alive_while_idle(true)
-            .connect_lazy();
+        let endpoint =
+            endpoint.http2_keep_alive_interval(KEEP_ALIVE).keep_alive_timeout(KEEP_ALIVE).keep_alive_while_idle(true);
+        let channel = self.channel(endpoint);
         if channels.len() < CHANNELS_MAX {
             channels.insert(address.to_owned(), channel.clone());
         }
-        Ok(stub_over(channel))
+        Ok(self.stub_over(channel))
     }
-}
 
-fn stub_over(channel: Channel) -> Stub {
-    let channel = InterceptedService::new(channel, NameVersion);
-    Stub::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
+    fn channel(&self, endpoint: Endpoint) -> Channel {
+        #[cfg(feature = "tls")]
+        if let Some(guard) = &self.guard {
+            return guard.channel(&endpoint);
+        }
+        endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true).connect_lazy()
+    }
+
+    fn stub_over(&self, channel: Channel) -> Stub {
+        let transport = InterceptedService::new(channel, self.metadata.clone());
+        Stub {
+            #[cfg(feature = "cli")]
+            transport: transport.clone(),
+            client: ClientClient::new(transport)
+                .max_decoding_message_size(MESSAGE_BYTES_MAX)
+                .max_encoding_message_size(MESSAGE_BYTES_MAX),
+        }
+    }
 }
 
 /// Classifies a failed call. A status without Tidemill's error detail comes from the transport.
@@ -103,6 +166,9 @@ fn judge_transport(coordinator: &str, status: &tonic::Status) -> Verdict {
                       it is no client port of a Tidemill coordinator"
                     .to_owned(),
         }),
+        tonic::Code::Unauthenticated => {
+            Verdict::Next(Refusal::Denied(format!("ask coordinator {coordinator}: {message}")))
+        }
         tonic::Code::Ok
         | tonic::Code::Cancelled
         | tonic::Code::Unknown
@@ -114,8 +180,7 @@ fn judge_transport(coordinator: &str, status: &tonic::Status) -> Verdict {
         | tonic::Code::Aborted
         | tonic::Code::Internal
         | tonic::Code::Unavailable
-        | tonic::Code::DataLoss
-        | tonic::Code::Unauthenticated => Verdict::Next(Refusal::Unreachable(reason(status))),
+        | tonic::Code::DataLoss => Verdict::Next(Refusal::Unreachable(reason(status))),
     }
 }
 

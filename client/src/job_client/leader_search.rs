@@ -38,6 +38,8 @@ pub(crate) enum Refusal {
     /// The coordinator lacks the resource, but others may have it.
     NotFound(String),
     Unreachable(String),
+    /// The coordinator does not know the caller. Another may: a server trusts its own user only on its own machine.
+    Denied(String),
 }
 
 /// Next action of a search.
@@ -100,7 +102,10 @@ impl LeaderSearch {
         if self.all_said(|refusal| matches!(refusal, Refusal::NotInitialized)) {
             return Err(Error::NotInitialized);
         }
-        if self.all_said(|refusal| matches!(refusal, Refusal::NotFound(_))) {
+        let denied = |refusal: &Refusal| matches!(refusal, Refusal::Denied(_));
+        let shut_out = self.all_said(|refusal| denied(refusal) || matches!(refusal, Refusal::Unreachable(_)))
+            && !self.all_said(|refusal| !denied(refusal));
+        if shut_out || self.all_said(|refusal| matches!(refusal, Refusal::NotFound(_))) {
             return Err(self.give_up());
         }
         Ok(())
@@ -111,6 +116,7 @@ impl LeaderSearch {
         let mut no_leader = None;
         let mut unreachable = None;
         let mut not_found = None;
+        let mut denied = None;
         let mut not_initialized = false;
         for (address, refusal) in &self.refusals {
             match refusal {
@@ -120,6 +126,7 @@ impl LeaderSearch {
                 }
                 Refusal::NoLeader(reason) => no_leader = Some(format!("{address}: {reason}")),
                 Refusal::NotInitialized => not_initialized = true,
+                Refusal::Denied(message) => denied = Some(message.clone()),
                 Refusal::NotFound(message) => not_found = Some(message.clone()),
                 Refusal::Unreachable(reason) => unreachable = Some(format!("{address}: {reason}")),
             }
@@ -131,7 +138,7 @@ impl LeaderSearch {
             (None, None, true) => Error::NotInitialized,
             (None, None, false) => {
                 let last = unreachable.unwrap_or_else(|| "no addresses were given".to_owned());
-                Error::AllUnreachable { coordinators, last }
+                denied.map_or(Error::AllUnreachable { coordinators, last }, Error::Refused)
             }
         }
     }

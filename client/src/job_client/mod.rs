@@ -18,6 +18,8 @@ mod pending_sinks;
 mod reads;
 mod savepoint;
 mod savepoint_copy;
+#[cfg(feature = "cli")]
+mod security;
 mod task_managers;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -30,6 +32,8 @@ use std::time::Duration;
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobSpec;
 use tidemill_proto::{convert, pb};
+#[cfg(feature = "tls")]
+pub use tidemill_security::Token;
 
 pub use self::backup::BackupSummary;
 pub use self::checkpoint_overview::{
@@ -47,6 +51,8 @@ pub use self::reads::{Consistency, Freshness, Read};
 #[cfg(feature = "cli")]
 pub(crate) use self::savepoint::WHY_NO_CHECKPOINTS;
 pub use self::savepoint::{JobSavepoint, SavepointError, TakenSavepoint, savepoint_folder};
+#[cfg(feature = "cli")]
+pub(crate) use self::security::{JoinTokens, SecurityStatus, UserChange};
 pub use self::task_managers::DrainingSet;
 pub use self::types::{AttemptDetails, ClusterStatus, JobDetails, JobSummary, NodeStatus, Takeover, TaskManagerStatus};
 use crate::clock;
@@ -100,6 +106,13 @@ impl JobClient {
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
+    }
+
+    /// Connects with TLS, as the token's user. Without the feature `tls`, use the address of `tidemill proxy` instead.
+    #[cfg(feature = "tls")]
+    #[must_use]
+    pub fn with_token(self, token: &Token) -> Self {
+        Self { connections: Connections::with_token(token), ..self }
     }
 
     /// Returns the coordinators' addresses.
@@ -276,7 +289,11 @@ impl JobClient {
                         Ok(None)
                     }
                     Verdict::Next(
-                        Refusal::NoLeader(_) | Refusal::NotInitialized | Refusal::NotFound(_) | Refusal::Unreachable(_),
+                        Refusal::NoLeader(_)
+                        | Refusal::NotInitialized
+                        | Refusal::NotFound(_)
+                        | Refusal::Unreachable(_)
+                        | Refusal::Denied(_),
                     ) => {
                         self.remember_leader(None);
                         Ok(None)

@@ -161,9 +161,10 @@ impl OnceClient {
         A: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
         let stub = self.connections.stub(&self.address).map_err(|refusal| match refusal {
-            Refusal::Unreachable(reason) | Refusal::NoLeader(reason) | Refusal::NotFound(reason) => {
-                CallError::NotDone(reason)
-            }
+            Refusal::Unreachable(reason)
+            | Refusal::NoLeader(reason)
+            | Refusal::NotFound(reason)
+            | Refusal::Denied(reason) => CallError::NotDone(reason),
             Refusal::NotLeader { .. } | Refusal::NotInitialized => CallError::NotDone("not leading".to_owned()),
         })?;
         match tokio::time::timeout(self.timeout, call(stub)).await {
@@ -181,6 +182,9 @@ fn malformed(error: &convert::Error) -> CallError {
 fn judge(status: &tonic::Status) -> CallError {
     let message = status.message().to_owned();
     let Some(detail) = convert::error_detail(status) else {
+        if status.code() == tonic::Code::Unauthenticated {
+            return CallError::Refused(message);
+        }
         // Without a connection nothing was sent.
         return if never_connected(status) { CallError::NotDone(message) } else { CallError::Unknown(message) };
     };

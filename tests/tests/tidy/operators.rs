@@ -9,6 +9,7 @@ const NO_OPERATORS: &[(&str, &str)] = &[
     ("Environment::from_args", "every row's job begins with it"),
     ("Environment::with_arguments", "it differs from `from_args` in nothing that a job sees"),
     ("Environment::args", "every row's job is told by it what it is"),
+    ("Environment::secret", "it is no operator; the security tests read a secret across a failover"),
     ("Environment::parallelism", "it changes nothing"),
     ("Environment::set_runtime_mode", "it says what `execution.runtime-mode` does, which is a column"),
     ("Environment::execute", "every row's job ends with it"),

@@ -9,6 +9,15 @@ use crate::job_client;
 /// Failure of a local cluster operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    /// The keys cannot be created.
+    #[error(transparent)]
+    Security(#[from] tidemill_security::Error),
+    /// TLS was requested for an existing cluster that was started without it.
+    #[error("start cluster in {} with TLS: it exists without; start it without --tls, then run `tidemill cluster secure`", dir.display())]
+    WithoutTls {
+        /// The cluster's folder.
+        dir: PathBuf,
+    },
     /// A system call failed.
     #[error("{action} {}: {source}", path.display())]
     Io {

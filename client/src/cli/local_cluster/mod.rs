@@ -35,6 +35,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(20);
 
+const KEYS_FOLDER: &str = "security";
+
 /// Parameters for starting a local cluster.
 #[derive(Debug, Clone)]
 pub struct LocalClusterSpec {
@@ -70,6 +72,26 @@ impl LocalClusterSpec {
             programs: Programs::find()?,
             kill_on_drop: false,
         })
+    }
+
+    /// Creates keys in the folder `security`, and makes the processes use TLS.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the folder is not writable, or holds a cluster without TLS.
+    pub fn with_tls(mut self) -> Result<Self, Error> {
+        fs::create_dir_all(&self.dir).map_err(Error::io("create", &self.dir))?;
+        // Relative to the cluster's folder, which is the processes' working directory.
+        let setting = format!("security.join-file={KEYS_FOLDER}");
+        match Layout::load(&self.dir)? {
+            Some(layout) if layout.settings.contains(&setting) => {}
+            Some(_) => return Err(Error::WithoutTls { dir: self.dir }),
+            None => {
+                tidemill_security::prepare::prepare(&self.dir.join(KEYS_FOLDER), &[])?;
+                self.settings.push(setting);
+            }
+        }
+        Ok(self)
     }
 }
 

@@ -1,0 +1,161 @@
+//! `tidemill user`, `login`, `logout` and `job give`.
+
+use std::io::{BufRead, IsTerminal, Read};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+use tidemill_model::security::Role;
+use tidemill_security::{Token, files};
+
+use super::connect::{PATIENCE, target_client};
+use super::error::Error;
+use super::job_name::JobName;
+use super::output::print;
+use super::shared_arguments::{ClusterArguments, TargetArguments};
+use super::{logins, text};
+use crate::job_client::{JobClient, UserChange};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum UserCommand {
+    /// Add a user, and print the token for `tidemill login`. The token is not shown again.
+    Add {
+        #[command(flatten)]
+        target: TargetArguments,
+        /// The user's name.
+        name: String,
+        /// A viewer sees the cluster; a submitter also runs and controls own jobs; an admin may do everything.
+        #[arg(long, value_name = "viewer|submitter|admin")]
+        role: Role,
+    },
+    /// Replace a user's token, and print the new one. Jobs and secrets stay.
+    Reset {
+        #[command(flatten)]
+        target: TargetArguments,
+        /// The user's name.
+        name: String,
+        /// The new role [default: unchanged].
+        #[arg(long, value_name = "viewer|submitter|admin")]
+        role: Option<Role>,
+    },
+    /// Remove a user and the user's secrets. The user's jobs keep running.
+    Remove {
+        #[command(flatten)]
+        target: TargetArguments,
+        /// The user's name.
+        name: String,
+    },
+    /// List the users with their roles and jobs.
+    List {
+        #[command(flatten)]
+        target: TargetArguments,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum JobCommand {
+    /// Make another user the owner of a job.
+    Give {
+        #[command(flatten)]
+        target: TargetArguments,
+        /// The job's name, its id, or the beginning of its id.
+        job: JobName,
+        /// The new owner.
+        user: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct LoginCommand {
+    #[command(flatten)]
+    cluster: ClusterArguments,
+    /// A file with the token [default: standard input].
+    file: Option<PathBuf>,
+}
+
+pub(super) async fn run(given: Option<Vec<String>>, command: UserCommand) -> Result<ExitCode, Error> {
+    let client = |target: TargetArguments| target_client(target, given).map(|client| client.with_timeout(PATIENCE));
+    print(&match command {
+        UserCommand::Add { target, name, role } => {
+            client(target)?.put_user(name, UserChange::Add(role)).await?.reveal() + "\n"
+        }
+        UserCommand::Reset { target, name, role } => {
+            client(target)?.put_user(name, UserChange::Reset(role)).await?.reveal() + "\n"
+        }
+        UserCommand::Remove { target, name } => {
+            client(target)?.remove_user(name.clone()).await?;
+            format!("removed user {name}\n")
+        }
+        UserCommand::List { target, json: true } => {
+            format!("{:#}\n", json!({ "users": client(target)?.users().await? }))
+        }
+        UserCommand::List { target, json: false } => {
+            let users = client(target)?.users().await?.into_iter();
+            text::table(
+                &["USER", "ROLE", "JOBS"],
+                users.map(|user| vec![user.name, user.role, user.jobs.len().to_string()]),
+            )
+        }
+    })
+}
+
+pub(super) async fn job(given: Option<Vec<String>>, command: JobCommand) -> Result<ExitCode, Error> {
+    let JobCommand::Give { target, job, user } = command;
+    let client = target_client(target, given)?.with_timeout(PATIENCE);
+    let job = job.find(&client).await?;
+    client.give_job(job, user.clone()).await?;
+    print(&format!("job {job} belongs to {user}\n"))
+}
+
+/// Tries the token, and stores it with the cluster's current addresses and CAs.
+pub(super) async fn login(given: Option<Vec<String>>, command: LoginCommand) -> Result<ExitCode, Error> {
+    let token = read_token(command.file)?;
+    let mut coordinators = command.cluster.resolve_or(given, || Ok(token.coordinators.clone()))?;
+    let status =
+        JobClient::new(coordinators.clone()).with_timeout(PATIENCE).with_token(&token).security_status().await?;
+    coordinators.extend(status.coordinators.iter().cloned());
+    coordinators.sort();
+    coordinators.dedup();
+    let mut tokens = logins::load()?;
+    tokens.retain(|stored| !logins::serves(stored, &coordinators));
+    let line = format!("logged in to {} as {} ({})\n", coordinators.join(","), status.caller, status.role);
+    tokens.insert(0, Token { coordinators, trust: status.secured()?.clone(), secret: token.secret });
+    logins::save(&tokens)?;
+    print(&line)
+}
+
+fn read_token(file: Option<PathBuf>) -> Result<Token, Error> {
+    if let Some(file) = file {
+        if Token::parse(&file.to_string_lossy()).is_ok() {
+            return Err(Error::Usage(
+                "log in: other users can see arguments; give the token in a file or on standard input",
+            ));
+        }
+        return Ok(Token::read(&file)?);
+    }
+    let mut input = std::io::stdin().lock().take(1 << 20);
+    let mut bytes: Vec<u8> = Vec::new();
+    let read = if std::io::stdin().is_terminal() {
+        eprint!("token: ");
+        input.read_until(b'\n', &mut bytes)
+    } else {
+        input.read_to_end(&mut bytes)
+    };
+    read.map_err(Error::Input)?;
+    Ok(Token::parse(&files::ascii(&bytes))?)
+}
+
+pub(super) fn logout(given: Option<Vec<String>>, cluster: ClusterArguments) -> Result<ExitCode, Error> {
+    let coordinators = cluster.resolve(given)?;
+    let (ended, kept): (Vec<Token>, Vec<Token>) =
+        logins::load()?.into_iter().partition(|token| logins::serves(token, &coordinators));
+    if ended.is_empty() {
+        return print(&format!("there is no login to {}\n", coordinators.join(",")));
+    }
+    logins::save(&kept)?;
+    print(&format!("logged out of {}\n", coordinators.join(",")))
+}

@@ -1,0 +1,164 @@
+//! Requests about keys, users and secrets, for the command line.
+
+use std::time::Duration;
+
+use tidemill_model::id::JobId;
+use tidemill_model::security::{Role, Trust};
+use tidemill_proto::pb::security_client::SecurityClient;
+use tidemill_proto::{convert, pb};
+use tidemill_security::{Token, digest, random};
+
+use super::connections::{Stub, Transport};
+use super::leader_search::Audience;
+use super::{Error, JobClient};
+
+/// The leader's view of the cluster's security. `security.proto` describes the fields.
+#[derive(Debug, Clone)]
+pub(crate) struct SecurityStatus {
+    /// `None` until the cluster is secured.
+    pub(crate) trust: Option<Trust>,
+    pub(crate) closed: bool,
+    pub(crate) generation: u32,
+    pub(crate) rotating: bool,
+    pub(crate) waiting_for: Vec<String>,
+    pub(crate) plain_uses: Vec<String>,
+    pub(crate) sharing_user: Vec<String>,
+    pub(crate) enrolled: Vec<String>,
+    pub(crate) coordinators: Vec<String>,
+    pub(crate) caller: String,
+    pub(crate) role: String,
+}
+
+impl SecurityStatus {
+    pub(crate) fn secured(&self) -> Result<&Trust, Error> {
+        let unsecured = "use the cluster's CA: the cluster is not secured; run `tidemill cluster secure`";
+        self.trust.as_ref().ok_or_else(|| Error::Refused(unsecured.to_owned()))
+    }
+}
+
+#[derive(serde::Serialize)]
+pub(crate) struct JoinTokens {
+    pub(crate) coordinator: String,
+    pub(crate) taskmanager: String,
+}
+
+#[derive(Debug, serde::Serialize)]
+pub(crate) struct UserSummary {
+    pub(crate) name: String,
+    pub(crate) role: String,
+    pub(crate) jobs: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum UserChange {
+    Add(Role),
+    /// `None` keeps the role.
+    Reset(Option<Role>),
+}
+
+impl JobClient {
+    async fn ask_security<R: Clone, T, A>(
+        &self,
+        request: R,
+        call: impl Fn(SecurityClient<Transport>, R) -> A,
+    ) -> Result<T, Error>
+    where
+        A: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+    {
+        let call = |stub: Stub| call(SecurityClient::new(stub.transport), request.clone());
+        Ok(self.ask(Audience::Leader, None, call).await?.into_inner())
+    }
+
+    pub(crate) async fn security_status(&self) -> Result<SecurityStatus, Error> {
+        let status =
+            self.ask_security(pb::Nothing {}, async |mut stub, request| stub.get_security(request).await).await?;
+        Ok(SecurityStatus {
+            trust: status.trust.map(Into::into),
+            closed: status.closed,
+            generation: status.generation,
+            rotating: status.rotating,
+            waiting_for: status.waiting_for,
+            plain_uses: status.plain_uses,
+            sharing_user: status.sharing_user,
+            enrolled: status.enrolled,
+            coordinators: status.coordinators,
+            caller: status.caller,
+            role: status.role,
+        })
+    }
+
+    pub(crate) async fn secure(&self, close: bool, force: bool) -> Result<(), Error> {
+        self.ask_security(pb::SecureRequest { close, force }, async |mut stub, request| stub.secure(request).await)
+            .await
+            .map(drop)
+    }
+
+    pub(crate) async fn rotate_authority(&self, generation: u32) -> Result<(), Error> {
+        let request = pb::RotateAuthorityRequest { generation };
+        self.ask_security(request, async |mut stub, request| stub.rotate_authority(request).await).await.map(drop)
+    }
+
+    pub(crate) async fn join_tokens(&self, rotate: bool) -> Result<JoinTokens, Error> {
+        let request = pb::GetJoinTokensRequest { rotate };
+        let tokens = self.ask_security(request, async |mut stub, request| stub.get_join_tokens(request).await).await?;
+        Ok(JoinTokens { coordinator: tokens.coordinator, taskmanager: tokens.task_manager })
+    }
+
+    pub(crate) async fn revoke(&self, name: String) -> Result<(), Error> {
+        self.ask_security(pb::Named { name }, async |mut stub, request| stub.revoke(request).await).await.map(drop)
+    }
+
+    /// Creates a user's token. The cluster receives only its digest.
+    pub(crate) async fn put_user(&self, name: String, change: UserChange) -> Result<Token, Error> {
+        let status = self.security_status().await?;
+        let secret: [u8; 32] = random();
+        let token =
+            Token { trust: status.secured()?.clone(), coordinators: status.coordinators, secret: secret.into() };
+        let (role, replace) = match change {
+            UserChange::Add(role) => (Some(role), false),
+            UserChange::Reset(role) => (role, true),
+        };
+        let token_digest = convert::digest_bytes(digest(&secret));
+        let request = pb::PutUserRequest { name, role: role.map(|role| role.to_string()), token_digest, replace };
+        self.ask_security(request, async |mut stub, request| stub.put_user(request).await).await?;
+        Ok(token)
+    }
+
+    pub(crate) async fn remove_user(&self, name: String) -> Result<(), Error> {
+        self.ask_security(pb::Named { name }, async |mut stub, request| stub.remove_user(request).await).await.map(drop)
+    }
+
+    pub(crate) async fn users(&self) -> Result<Vec<UserSummary>, Error> {
+        let users =
+            self.ask_security(pb::Nothing {}, async |mut stub, request| stub.list_users(request).await).await?.users;
+        Ok(users.into_iter().map(|user| UserSummary { name: user.name, role: user.role, jobs: user.jobs }).collect())
+    }
+
+    pub(crate) async fn give_job(&self, job: JobId, user: String) -> Result<(), Error> {
+        let request = pb::GiveJobRequest { job_id: convert::uuid_bytes(job.0), user };
+        self.ask_security(request, async |mut stub, request| stub.give_job(request).await).await.map(drop)
+    }
+
+    pub(crate) async fn put_secret(&self, name: String, value: String) -> Result<(), Error> {
+        let request = pb::PutSecretRequest { name, value: value.into() };
+        self.ask_security(request, async |mut stub, request| stub.put_secret(request).await).await.map(drop)
+    }
+
+    pub(crate) async fn remove_secret(&self, name: String) -> Result<(), Error> {
+        self.ask_security(pb::Named { name }, async |mut stub, request| stub.remove_secret(request).await)
+            .await
+            .map(drop)
+    }
+
+    pub(crate) async fn secrets(&self) -> Result<Vec<String>, Error> {
+        Ok(self.ask_security(pb::Nothing {}, async |mut stub, request| stub.list_secrets(request).await).await?.names)
+    }
+
+    /// Returns JSON lines, and the reasons why some may be missing.
+    pub(crate) async fn audit(&self, since: Duration) -> Result<(Vec<String>, Vec<String>), Error> {
+        let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
+        let request = pb::ReadAuditRequest { since_ms, own_only: false };
+        let answer = self.ask_security(request, async |mut stub, request| stub.read_audit(request).await).await?;
+        Ok((answer.lines, answer.gaps))
+    }
+}

@@ -1,0 +1,125 @@
+//! Handles to passwords and keys. Unlike arguments, their values are not recorded with the job.
+
+use std::io::Read;
+use std::path::PathBuf;
+
+use tidemill_model::security::{SECRET_BYTES_MAX, SecretValue};
+
+use crate::role::Role;
+
+/// A handle to a password or key, from [`Environment::secret`](crate::Environment::secret) or [`Secret::file`].
+///
+/// Move the handle into a function, and call [`reveal`](Self::reveal) where that function runs. `Debug` hides the value.
+#[derive(Debug, Clone)]
+pub struct Secret(Source);
+
+#[derive(Debug, Clone)]
+enum Source {
+    Stored { name: String, value: Result<SecretValue, &'static str> },
+    Variable(String),
+    File(PathBuf),
+}
+
+/// A secret is missing or unusable.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("read secret {name}: {reason}")]
+pub struct SecretError {
+    name: String,
+    reason: String,
+}
+
+impl Secret {
+    /// Refers to a file on each task manager, such as a mounted Kubernetes secret. A final line break is ignored.
+    pub fn file(path: impl Into<PathBuf>) -> Self {
+        Self(Source::File(path.into()))
+    }
+
+    pub(crate) fn named(name: &str, role: &Role) -> Self {
+        let value = match role {
+            Role::Embedded => {
+                let suffix = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_").to_ascii_uppercase();
+                return Self(Source::Variable(format!("TIDEMILL_SECRET_{suffix}")));
+            }
+            Role::Executor(Some(executor)) => {
+                executor.secret(name).cloned().ok_or("the job's owner has none of this name; run `tidemill secret set`")
+            }
+            Role::Executor(None) | Role::Client { .. } | Role::Plan => {
+                Err("only executors can read it; call reveal() inside a function of the job, not in main")
+            }
+        };
+        Self(Source::Stored { name: name.to_owned(), value })
+    }
+
+    /// Returns the value.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the secret does not exist here, or is not UTF-8 text of at most 64 KiB.
+    pub fn reveal(&self) -> Result<String, SecretError> {
+        let (name, value) = match &self.0 {
+            Source::Stored { name, value } => {
+                (name.clone(), value.clone().map_err(str::to_owned).and_then(|value| text(value.0)))
+            }
+            Source::Variable(name) => {
+                let unset = |_| "without a cluster, this environment variable must hold it; set it".to_owned();
+                (name.clone(), std::env::var(name).map_err(unset))
+            }
+            Source::File(path) => {
+                let file =
+                    std::fs::File::open(path).map_err(|error| format!("{error}; check the path and permissions"));
+                (path.display().to_string(), file.and_then(read_value))
+            }
+        };
+        value.map_err(|reason| SecretError { name, reason })
+    }
+}
+
+/// Reads a value as editors and `echo` write it, ignoring a byte order mark and one final line break.
+pub(crate) fn read_value(input: impl Read) -> Result<String, String> {
+    let mut bytes: Vec<u8> = Vec::new();
+    input.take(SECRET_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    if bytes.len() > SECRET_BYTES_MAX {
+        return Err(format!("it exceeds {SECRET_BYTES_MAX} bytes; check that this is the right file"));
+    }
+    let whole = text(bytes)?;
+    let value = whole.strip_prefix('\u{feff}').unwrap_or(&whole);
+    match value.strip_suffix("\r\n").or(value.strip_suffix('\n')).unwrap_or(value) {
+        "" => Err("it is empty; check where the value comes from".to_owned()),
+        value => Ok(value.to_owned()),
+    }
+}
+
+fn text(bytes: Vec<u8>) -> Result<String, String> {
+    let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+    text.ok_or_else(|| "it is not UTF-8 text; save it as UTF-8, or encode binary data as Base64".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn revealed(bytes: &[u8]) -> Result<String, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, bytes).unwrap();
+        Secret::file(file.path()).reveal().map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_file_gives_the_same_value_however_it_was_saved_or_names_the_cause() {
+        for saved in [" pä ", " pä \n", "\u{feff} pä \r\n"] {
+            assert_eq!(revealed(saved.as_bytes()).unwrap(), " pä ");
+        }
+        let cases: [(&[u8], &str); 4] =
+            [(b"\n", "empty"), (b"p\0w\0", "not UTF-8"), (b"p\xe4", "not UTF-8"), (&[b'a'; 70_000], "exceeds")];
+        for (saved, cause) in cases {
+            assert!(revealed(saved).unwrap_err().contains(cause), "{cause}");
+        }
+    }
+
+    #[test]
+    fn outside_an_executor_the_error_says_where_the_value_must_come_from() {
+        let error = |role: Role| Secret::named("db-password", &role).reveal().unwrap_err().to_string();
+        assert!(error(Role::Embedded).contains("TIDEMILL_SECRET_DB_PASSWORD"));
+        assert!(error(Role::Plan).contains("only executors"));
+    }
+}
