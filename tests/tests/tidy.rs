@@ -2,6 +2,8 @@
 //!
 //! Each rule is a function from text to violations. A test shows that each rule detects a violation.
 
+#[path = "tidy/access.rs"]
+mod access;
 #[path = "tidy/code.rs"]
 mod code;
 #[path = "tidy/guarantees.rs"]
@@ -147,6 +149,17 @@ fn files_are_short() {
 #[test]
 fn nothing_is_left_for_later() {
     report(&on_sources(unfinished));
+}
+
+#[test]
+fn every_method_and_route_has_a_role() {
+    let files = fs::read_dir(root().join("proto/proto/tidemill")).expect("the folder exists");
+    let protos = read_all(files.map(|file| file.expect("a readable folder").path()).collect());
+    let methods = protos.iter().flat_map(|(_, text)| access::methods(text));
+    let is_test = |path: &str| path.split('/').any(|part| part == "tests");
+    let routes = on_sources(|path, text| if is_test(path) { Vec::new() } else { access::routes(text) });
+    let listed: Vec<&str> = tidemill_security::access::TABLE.iter().map(|(path, _)| *path).collect();
+    report(&access::mismatches(&methods.chain(routes).collect(), &listed));
 }
 
 #[test]

@@ -10,6 +10,9 @@
 //! - `differs` builds a different graph in the executor.
 //! - `moody N` sends records that fail to serialize if N is odd, or to deserialize if N is 2 modulo 4.
 //! - `groups` runs forever, with source and sums in one slot sharing group and the maps in another.
+//! - `secret NAME [ONCE-FILE]` prints a secret backwards, or the error. A NAME with a slash is a file. ONCE-FILE makes
+//!   the first attempt abort.
+//! - `named TEXT GATE` uses TEXT as every name, and as its panic message once the file GATE exists.
 //! - `leak` allocates without bound.
 //! - `large KEYS OUTPUT` runs forever with one kilobyte of state per key.
 //! - `orders INPUT PACE OUTPUT RELEASE VERSION DISORDER` counts and windows orders, throttled until the file RELEASE
@@ -22,7 +25,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
-use tidemill::{Collector, Environment, KeyedContext, KeyedProcessFunction, StateRegistry, UserError, ValueState};
+use tidemill::{
+    Collector, Environment, KeyedContext, KeyedProcessFunction, Secret, StateRegistry, UserError, ValueState,
+};
 use tidemill_tests::{moody, orders};
 
 /// Number of records that wait for a gate. Must exceed the parallelism.
@@ -63,6 +68,8 @@ fn main() -> Result<()> {
         "twice" => twice(&env, number(1)?),
         "differs" => differs(&env),
         "groups" => groups(&env),
+        "secret" => secret(&env, argument(1)?, arguments.get(2).map(PathBuf::from)),
+        "named" => named(&env, argument(1)?, argument(2)?.into()),
         "leak" => leak(&env),
         "large" => large(&env, number(1)?, argument(2)?.into()),
         "orders" => {
@@ -98,6 +105,27 @@ fn sequence(
         .write_as_csv(output, "\n", " ");
     let result = env.execute("sequence")?;
     println!("numbers={}", result.counter("numbers").unwrap_or_default());
+    Ok(())
+}
+
+fn secret(env: &Environment, name: &str, once: Option<PathBuf>) -> Result<()> {
+    let secret = if name.contains('/') { Secret::file(name) } else { env.secret(name) };
+    let read = move |_: u64| -> String {
+        once.iter().for_each(|once| abort_once(true, once));
+        secret.reveal().map_or_else(|error| error.to_string(), |value| value.chars().rev().collect())
+    };
+    let values = env.generate_sequence(0..8, None).map(read).collect();
+    let mut values = env.execute("secret")?.collected(&values)?;
+    values.dedup();
+    println!("{}", values.join("\n"));
+    Ok(())
+}
+
+fn named(env: &Environment, text: &str, gate: PathBuf) -> Result<()> {
+    let message = text.to_owned();
+    let fail = move |_: u64| assert!(!gate.exists(), "{message}");
+    env.generate_sequence(0..1_000_000, Some(100)).map(fail).name(text).discard();
+    env.execute(text)?;
     Ok(())
 }
 
