@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 .PHONY: help chaos chaos-mutants demo install uninstall test test-failpoints matrix verify verify-unsafe fix sim sim-soak mutants bench bench-checkpoints bench-control bench-disk \
-  soak-elections microbench golden setup build-release connectors bench-kafka
+  fuzz soak-elections microbench golden setup build-release connectors bench-kafka
 
 # Build output folder. Set it to share one folder between checkouts.
 override CARGO_TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
@@ -65,6 +65,10 @@ test: setup ## Run unit, integration, cluster and documentation tests.
 test-failpoints: setup ## Run cluster tests that inject crashes, panics and errors at fail points.
 	$(ENVIRONMENT)
 	$(RUN_FAILPOINT_TESTS)
+
+fuzz: setup ## Run libFuzzer on each parser; SECONDS=60, FILTER='csv frames' selects a subset.
+	$(ENVIRONMENT)
+	scripts/fuzz.sh $(or $(SECONDS),60) $(FILTER)
 
 matrix: setup ## Compare every operator in every setting with a reference; FILTER='join failure' selects a subset.
 	$(ENVIRONMENT)
