@@ -51,8 +51,8 @@ impl Bench {
             for repetition in 0..if is_repeated { self.repetitions } else { 1 } {
                 for &form in workload.forms {
                     let run = match form {
-                        Form::Cluster | Form::Single if repetition > 0 => continue,
-                        Form::Cluster => self.on_a_cluster(workload).await?,
+                        Form::Cluster | Form::TlsCluster | Form::Single if repetition > 0 => continue,
+                        Form::Cluster | Form::TlsCluster => self.on_a_cluster(workload, form).await?,
                         Form::Loop | Form::Timely | Form::Single | Form::Embedded | Form::PeriodicWatermarks => {
                             self.alone(workload, form)?
                         }
@@ -83,7 +83,9 @@ impl Bench {
         for name in &self.workloads {
             let workload = Workload { events, ..Workload::named(name, self.small)? };
             let mut runs = Vec::new();
-            for &form in workload.forms.iter().filter(|form| !matches!(form, Form::Single | Form::Cluster)) {
+            for &form in
+                workload.forms.iter().filter(|form| !matches!(form, Form::Single | Form::Cluster | Form::TlsCluster))
+            {
                 self.keep(&mut runs, self.alone(workload, form)?)?;
             }
             ensure!(runs.len() > 1 && runs[0].count > Some(0), "{name} has no results to compare");
@@ -184,10 +186,10 @@ impl Bench {
     }
 
     /// Runs the workload at parallelism 2 on three coordinators and two task managers with one slot each.
-    async fn on_a_cluster(&self, workload: Workload<'_>) -> Result<Run> {
+    async fn on_a_cluster(&self, workload: Workload<'_>, form: Form) -> Result<Run> {
         let dir = self.dir.join("cluster");
         remove(&dir)?;
-        let mut cluster = LocalCluster::start(LocalClusterSpec {
+        let spec = LocalClusterSpec {
             dir,
             coordinators: Some(3),
             task_managers: Some(2),
@@ -195,8 +197,8 @@ impl Bench {
             settings: Vec::new(),
             programs: Programs::find()?,
             kill_on_drop: true,
-        })
-        .await?;
+        };
+        let mut cluster = LocalCluster::start(if form == Form::TlsCluster { spec.with_tls()? } else { spec }).await?;
         if self.workloads.first().is_some_and(|first| first == workload.name) {
             for name in cluster.layout().names() {
                 let memory = cluster.pid(name).map_or(0, run::resident_kilobytes);
@@ -206,7 +208,7 @@ impl Bench {
         let cpu = ClusterCpu::of(&cluster);
         let mut command = self.command(workload, Form::Cluster)?;
         command.arg("--coordinators").arg(cluster.addresses().join(","));
-        let run = Run::on_cluster(command, &cpu);
+        let run = Run::on_cluster(form.engine(), command, &cpu);
         cluster.stop().await?;
         run
     }

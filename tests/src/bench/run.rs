@@ -39,10 +39,10 @@ impl Run {
     }
 
     /// Runs a client and measures the cluster's task managers and executors.
-    pub(super) fn on_cluster(command: Command, cpu: &ClusterCpu) -> Result<Self> {
+    pub(super) fn on_cluster(form: &'static str, command: Command, cpu: &ClusterCpu) -> Result<Self> {
         let before = cpu.seconds();
         let (text, memory_mb) = cpu.watch_memory(|| output(command))?;
-        let mut run = Self::parse("cluster", &text)?;
+        let mut run = Self::parse(form, &text)?;
         run.cpu_seconds = cpu.seconds() - before;
         run.memory_mb = memory_mb;
         Ok(run)

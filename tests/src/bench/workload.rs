@@ -15,6 +15,8 @@ pub(super) enum Form {
     /// Embedded, with watermarks at the default interval only.
     PeriodicWatermarks,
     Cluster,
+    /// Like `Cluster`, with TLS between the processes.
+    TlsCluster,
 }
 
 impl Form {
@@ -25,6 +27,7 @@ impl Form {
             Self::Single | Self::Embedded => "embedded",
             Self::PeriodicWatermarks => "embedded without early watermarks",
             Self::Cluster => "cluster",
+            Self::TlsCluster => "cluster with TLS",
         }
     }
 }
@@ -40,11 +43,12 @@ pub(super) struct Workload<'a> {
 
 impl<'a> Workload<'a> {
     pub(super) fn named(name: &'a str, small: bool) -> Result<Self> {
-        use Form::{Cluster, Embedded, Loop, PeriodicWatermarks, Single, Timely};
+        use Form::{Cluster, Embedded, Loop, PeriodicWatermarks, Single, Timely, TlsCluster};
         let forms: &[Form] = match name {
             _ if !WORKLOADS.split(',').any(|known| known == name) => bail!("workload {name:?} is none of {WORKLOADS}"),
             "w1" => &[Single, Embedded, Cluster],
-            "w2" | "w12" => &[Loop, Timely, Embedded, Single, Cluster],
+            "w2" => &[Loop, Timely, Embedded, Single, Cluster, TlsCluster],
+            "w12" => &[Loop, Timely, Embedded, Single, Cluster],
             "w5" => &[Loop, Embedded, Single, Cluster],
             "w6" => &[Embedded, Cluster],
             _ if name.starts_with('q') => &[Loop, Embedded],
@@ -72,7 +76,7 @@ impl<'a> Workload<'a> {
         arguments.extend_from_slice(match form {
             Form::Loop | Form::Timely => &[],
             Form::Single => &["-p", "1"],
-            Form::Embedded | Form::Cluster => &["-p", "2"],
+            Form::Embedded | Form::Cluster | Form::TlsCluster => &["-p", "2"],
             Form::PeriodicWatermarks => &["-p", "2", "--watermark-ms", "200"],
         });
         match (self.name.starts_with('q'), form) {

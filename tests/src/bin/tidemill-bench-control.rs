@@ -30,6 +30,9 @@ struct Arguments {
     /// Duration of the `soak` part, which counts elections.
     #[arg(long, default_value_t = 600)]
     seconds: u64,
+    /// Use TLS between the servers, and write the audit trail.
+    #[arg(long)]
+    tls: bool,
     /// `key=value` options for all servers, such as coordinator.raft.election-timeout-max=300ms.
     #[arg(short = 'D', value_name = "KEY=VALUE")]
     settings: Vec<String>,
@@ -37,8 +40,8 @@ struct Arguments {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let Arguments { dir, bin_dir, repetitions, parts, jobs, seconds, settings } = Arguments::parse();
-    let summary = ControlBench { dir, bin_dir, repetitions, parts, settings, jobs, seconds }.run().await?;
+    let Arguments { dir, bin_dir, repetitions, parts, jobs, seconds, tls, settings } = Arguments::parse();
+    let summary = ControlBench { dir, bin_dir, repetitions, parts, settings, jobs, seconds, tls }.run().await?;
     println!("bench-control: {summary}");
     Ok(())
 }

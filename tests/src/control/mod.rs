@@ -44,6 +44,8 @@ pub struct ControlBench {
     pub jobs: u32,
     /// Duration of the soak part.
     pub seconds: u64,
+    /// Whether the servers use TLS among themselves.
+    pub tls: bool,
 }
 
 impl ControlBench {
@@ -78,7 +80,7 @@ impl ControlBench {
         let task_managers = Some(task_managers);
         let slots = Some(2);
         let spec = LocalClusterSpec { dir, coordinators, task_managers, slots, settings, programs, kill_on_drop: true };
-        Ok(LocalCluster::start(spec).await?)
+        Ok(LocalCluster::start(if self.tls { spec.with_tls()? } else { spec }).await?)
     }
 
     /// Creates an empty folder, deleting previous contents.
