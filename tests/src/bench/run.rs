@@ -118,9 +118,9 @@ impl ClusterCpu {
         Self { task_managers: names.filter_map(|name| cluster.pid(name)).collect() }
     }
 
-    /// Returns the CPU time of the task managers and their reaped executors.
+    /// Returns the CPU time of the task managers and their executors. An executor may outlive its job's client.
     pub(super) fn seconds(&self) -> f64 {
-        let ticks: u64 = self.task_managers.iter().map(|pid| cpu_ticks(*pid)).sum();
+        let ticks: u64 = self.task_managers.iter().map(|pid| family_ticks(*pid)).sum();
         ticks as f64 / rustix::param::clock_ticks_per_second() as f64
     }
 
@@ -144,6 +144,18 @@ impl ClusterCpu {
         ended.store(true, Ordering::Relaxed);
         watcher.join().ok().context("the watcher panicked")?;
         Ok((result?, peak.load(Ordering::Relaxed) as f64 / 1000.0))
+    }
+}
+
+/// Returns the user and system time of a process and its children, reaped or not.
+fn family_ticks(pid: u32) -> u64 {
+    loop {
+        let unreaped = children(pid);
+        let ticks = cpu_ticks(pid) + unreaped.iter().copied().map(cpu_ticks).sum::<u64>();
+        // A child that was reaped in between would be missing from the sum.
+        if children(pid) == unreaped {
+            return ticks;
+        }
     }
 }
 
