@@ -13,7 +13,7 @@ pub struct Options {
     pub keys: u64,
     /// `--within`: the greatest distance between partners of the interval join, in milliseconds.
     pub within: u64,
-    /// `--watermark-ms`: the time between Tidemill's watermarks by the clock; `None`: the default.
+    /// `--watermark-ms`: the time between Tidemill's watermarks by the clock; `None`: early watermarks.
     pub watermark_ms: Option<u64>,
     /// `--seconds`: the time for which latency is measured.
     pub seconds: u64,

@@ -159,10 +159,10 @@ fn event_time_goes_on_within_one_file_and_from_file_to_file_where_they_are_said_
 }
 
 #[test]
-fn a_fast_stream_gets_early_watermarks_unless_the_strategy_sets_an_interval() {
+fn a_fast_stream_gets_early_watermarks_only_on_request() {
     let default = WatermarkStrategy::monotonous(|time: &i64| *time);
-    let by_clock = default.clone().with_interval(Duration::from_millis(200));
-    for (strategy, expected) in [(default, vec![7_998]), (by_clock, vec![])] {
+    let early = default.clone().with_early_watermarks();
+    for (strategy, expected) in [(early, vec![7_998]), (default, vec![])] {
         let mut job = tidemill::testing::TestJob::with_arguments(["-p", "1"]).unwrap();
         let (input, times) = job.input::<i64>();
         let output = job.output(times.assign_timestamps_and_watermarks(strategy));

@@ -78,11 +78,11 @@ fn half(env: &Environment, options: &Options, side: u64) -> DataStream<impl Pipe
 }
 
 fn timed<P: Pipe<Out = u64>>(options: &Options, numbers: DataStream<P>) -> DataStream<impl Pipe<Out = u64> + use<P>> {
-    let mut strategy = WatermarkStrategy::monotonous(|number: &u64| events::time(*number).cast_signed());
-    if let Some(interval) = options.watermark_ms {
-        strategy = strategy.with_interval(Duration::from_millis(interval));
-    }
-    numbers.assign_timestamps_and_watermarks(strategy)
+    let strategy = WatermarkStrategy::monotonous(|number: &u64| events::time(*number).cast_signed());
+    numbers.assign_timestamps_and_watermarks(match options.watermark_ms {
+        Some(interval) => strategy.with_interval(Duration::from_millis(interval)),
+        None => strategy.with_early_watermarks(),
+    })
 }
 
 fn digest(env: &Environment, sums: DataStream<impl Pipe<Out = (u64, Sums)>>) {

@@ -14,8 +14,7 @@ use super::{DataStream, types};
 /// A strategy for assigning event times and generating watermarks.
 ///
 /// Times are milliseconds since the epoch. A watermark declares that no more records at or before its time will arrive.
-/// Records that violate this are late. By default, a watermark is emitted every 200 ms while records arrive, and
-/// [earlier](Self::with_interval) in a fast stream.
+/// Records that violate this are late. By default, a watermark is emitted every 200 ms while records arrive.
 ///
 /// A custom generator may emit a watermark with any record. The end of input emits the latest record's watermark,
 /// then the maximum watermark. Batch mode emits only these two, so no record is late.
@@ -155,9 +154,6 @@ impl<F, G> WatermarkStrategy<F, G> {
     /// Sets the processing-time interval between watermarks, in whole milliseconds. The default is 200 ms and the
     /// minimum is 1 ms.
     ///
-    /// Without this call, the built-in strategies also send early watermarks in fast streams: every 8,000 records at
-    /// parallelism 2, until a record exceeds the out-of-orderness bound. With this call, only the interval counts.
-    ///
     /// Windows and joins retain all records that arrive between two watermarks, so a short interval saves memory and
     /// time. Records beyond the bound are then more likely to be late.
     ///
@@ -179,7 +175,20 @@ impl<F, G> WatermarkStrategy<F, G> {
     /// ```
     #[must_use]
     pub fn with_interval(self, interval: Duration) -> Self {
-        Self { clock: WatermarkClock { interval, allows_early: false, ..self.clock }, ..self }
+        Self { clock: WatermarkClock { interval, ..self.clock }, ..self }
+    }
+
+    /// Makes the built-in strategies also send watermarks by a count of records: every 8,000 at parallelism 2.
+    ///
+    /// In a fast replay, windows and joins then retain far fewer records. A record within the out-of-orderness bound is
+    /// never late. Records beyond it are more likely to be late, so the first such record ends the early watermarks.
+    ///
+    /// ```
+    /// let times = tidemill::WatermarkStrategy::monotonous(|time: &i64| *time).with_early_watermarks();
+    /// ```
+    #[must_use]
+    pub fn with_early_watermarks(self) -> Self {
+        Self { clock: WatermarkClock { allows_early: true, ..self.clock }, ..self }
     }
 
     /// Declares that the source's splits are in time order, like daily logs named by date. Event time then advances

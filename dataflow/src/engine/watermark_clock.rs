@@ -21,7 +21,7 @@ pub struct WatermarkClock {
 impl Default for WatermarkClock {
     /// Has the interval of Flink's `pipeline.auto-watermark-interval`.
     fn default() -> Self {
-        Self { interval: Duration::from_millis(200), allows_early: true, idle_after: None }
+        Self { interval: Duration::from_millis(200), allows_early: false, idle_after: None }
     }
 }
 

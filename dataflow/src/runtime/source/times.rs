@@ -140,7 +140,11 @@ mod tests {
     #[test]
     fn a_split_gets_fewer_early_watermarks_in_a_wider_job() {
         let generator = BoundedOutOfOrderness::new(Duration::ZERO);
-        let times = WithTimes::new(|time: &Timestamp| *time, generator, WatermarkClock::default());
+        let times = WithTimes::new(
+            |time: &Timestamp| *time,
+            generator,
+            WatermarkClock { allows_early: true, ..WatermarkClock::default() },
+        );
         for (parallelism, expected) in [(1, 8), (2, 8), (4, 2), (u32::MAX, 0)] {
             let mut split = times.begin(parallelism);
             assert_eq!((0..64_000).filter_map(|time| split.on_record(&time, time).1).count(), expected);

@@ -90,12 +90,14 @@ pub(super) const ROWS: &[Row] = &[
             "WatermarkStrategy::bounded_out_of_orderness",
             "WatermarkStrategy::with_idleness",
             "WatermarkStrategy::with_interval",
+            "WatermarkStrategy::with_early_watermarks",
             "WatermarkStrategy::with_alignment",
         ],
         run: |job| {
             let source = |name: &str| {
                 let times = WatermarkStrategy::bounded_out_of_orderness(ms(DISORDER_MS.unsigned_abs()), time);
-                let times = times.with_interval(ms(5)).with_idleness(ms(60_000)).with_alignment("events", ms(2_000));
+                let times = times.with_interval(ms(5)).with_early_watermarks();
+                let times = times.with_idleness(ms(60_000)).with_alignment("events", ms(2_000));
                 let source = Events { halt: job.halt(name, job.env.parallelism()) };
                 job.env.from_source_with_watermarks(source, times).uid(name)
             };
