@@ -128,9 +128,12 @@ impl<E> SubjectWriter<E> {
     #[cold]
     fn find_id(&self) -> Result<u32, UserError> {
         let Self { registry, subject, schema, .. } = self;
-        let mut answer = registry.ask(&["subjects", subject], Some(schema))?;
+        let look_up = || registry.ask(&["subjects", subject], Some(schema));
+        let mut answer = look_up()?;
         if answer.is_none() && registry.registers {
-            answer = registry.ask(&["subjects", subject, "versions"], Some(schema))?;
+            // Sub-tasks register at the same time, and a registry may refuse all but the first.
+            let registered = registry.ask(&["subjects", subject, "versions"], Some(schema));
+            answer = registered.or_else(|error| look_up()?.map(Some).ok_or(error))?;
         }
         answer.and_then(|answer| answer["id"].as_u64()?.try_into().ok()).ok_or_else(|| {
             permanent(format!(

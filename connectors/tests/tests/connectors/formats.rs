@@ -83,6 +83,9 @@ fn a_topic_with_two_schemas_is_read_and_an_outage_of_the_registry_skips_nothing(
     records.sort_by_key(|record| record.id);
     assert_eq!((records, bad), (vec![New { id: 1, kind: None }, new], Some(2)));
 
+    let racing = registering.avro_writer("race-value", OLD).unwrap();
+    std::thread::scope(|scope| (0..8).for_each(|_| drop(scope.spawn(|| encode(racing.clone()).unwrap()))));
+
     let misled = Registry::new(format!("{url}/wrong")).avro_reader::<New>().decode(&first);
     assert!(matches!(misled, Err(DecodeError::Failed(_))), "{misled:?}");
     drop(server);
