@@ -188,21 +188,23 @@ impl<'a> Writing<'a> {
                 (form, ContentIndex::File(FileIndex { value, pieces: self.pieces(&part.id, pieces).await? }))
             }
             Content::InFlight(bytes) => (Form::Wire, ContentIndex::Value(self.bytes(bytes).await?)),
-            Content::Keyed(frozen) if let Some(stored) = frozen.stored().filter(|_| self.occasion.keeps_files()) => {
-                self.store.get_or_insert_with(|| LaterFiles::clone(&stored.files));
-                if let Some(pages) = stored.pages {
-                    let content = ContentIndex::Stored(pages);
-                    self.states.push(StateIndex {
-                        id: part.id.pages(),
-                        types: Vec::new(),
-                        shape: None,
-                        form: Form::Wire,
-                        content,
-                    });
+            Content::Keyed(frozen) => match frozen.stored().filter(|_| self.occasion.keeps_files()) {
+                Some(stored) => {
+                    self.store.get_or_insert_with(|| LaterFiles::clone(&stored.files));
+                    if let Some(pages) = stored.pages {
+                        let content = ContentIndex::Stored(pages);
+                        self.states.push(StateIndex {
+                            id: part.id.pages(),
+                            types: Vec::new(),
+                            shape: None,
+                            form: Form::Wire,
+                            content,
+                        });
+                    }
+                    (Form::Wire, ContentIndex::Stored(stored.number))
                 }
-                (Form::Wire, ContentIndex::Stored(stored.number))
-            }
-            Content::Keyed(frozen) => (form, ContentIndex::Keyed(self.keyed(&part.id, frozen.as_ref()).await?)),
+                None => (form, ContentIndex::Keyed(self.keyed(&part.id, frozen.as_ref()).await?)),
+            },
         };
         let StatePart { id, types, shape, .. } = part;
         self.states.push(StateIndex { id: id.clone(), types: types.clone(), shape: shape.clone(), form, content });
