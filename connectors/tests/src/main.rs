@@ -1,5 +1,7 @@
 //! The jobs that the tests run in other processes. The first argument chooses the job.
 
+mod trap;
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -44,6 +46,9 @@ fn main() -> Result<(), UserError> {
     let rows = || numbers(&env).map(|number| Number { number }).uid("rows");
     let sink = match env.args().iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["kafka", brokers, to] => numbers(&env).sink_with_marks(by_digit(brokers, to)),
+        ["kafka-trapped", brokers, to, folder] => {
+            numbers(&env).sink_with_marks(trap::Trap { sink: by_digit(brokers, to), folder: folder.into() })
+        }
         ["kafka-at-least-once", brokers, to] => numbers(&env).sink_to(by_digit(brokers, to).at_least_once()),
         ["kafka-readers", brokers, from, to] => {
             let reader = |number| (number, format!("{} {:?}", std::process::id(), std::thread::current().id()));

@@ -28,7 +28,7 @@ fn pid(process: &Value) -> i32 {
     process["pid"].as_i64().unwrap().try_into().unwrap()
 }
 
-fn signal(pid: i32, signal: Signal) {
+pub(crate) fn signal(pid: i32, signal: Signal) {
     kill_process(Pid::from_raw(pid).unwrap(), signal).unwrap();
 }
 
@@ -114,7 +114,7 @@ impl Cluster {
         self.kill(index.unwrap());
     }
 
-    fn await_restart(&mut self, cause: impl FnOnce(&mut Self)) {
+    pub(crate) fn await_restart(&mut self, cause: impl FnOnce(&mut Self)) {
         let before = self.status()["restarts"].as_u64();
         cause(self);
         until("the job restarts", || self.status()["restarts"].as_u64() > before);

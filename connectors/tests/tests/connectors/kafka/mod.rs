@@ -3,6 +3,7 @@
 mod kills;
 mod sink;
 mod source;
+mod traps;
 
 use std::sync::LazyLock;
 use std::time::Duration;

@@ -1,0 +1,69 @@
+//! A sink that crashes or freezes its executor at a chosen step. A test arms a step by creating a file of its name.
+
+use std::fs;
+use std::os::unix::process::parent_id;
+use std::path::PathBuf;
+use std::process::{self, Command};
+use std::time::Duration;
+
+use tidemill::{MarkedSink, UserError};
+
+/// Several checkpoint intervals, so that further pieces wait behind the current piece.
+const PILE_UP: Duration = Duration::from_secs(2);
+
+#[derive(Clone)]
+pub(crate) struct Trap<S> {
+    pub(crate) sink: S,
+    pub(crate) folder: PathBuf,
+}
+
+impl<S> Trap<S> {
+    /// Returns `true` once for each time that the step was armed.
+    fn springs(&self, step: &str) -> bool {
+        fs::remove_file(self.folder.join(step)).is_ok()
+    }
+
+    fn crash_at(&self, step: &str) {
+        if self.springs(step) {
+            process::abort();
+        }
+    }
+}
+
+impl<T, S: MarkedSink<T>> MarkedSink<T> for Trap<S> {
+    fn stage(&mut self, record: T, time: i64, staged: &mut Vec<u8>) -> Result<(), UserError> {
+        self.crash_at("while-staging");
+        self.sink.stage(record, time, staged)
+    }
+
+    fn mark(&mut self, writer: &str) -> Result<Option<u64>, UserError> {
+        self.crash_at("while-recovering");
+        self.sink.mark(writer)
+    }
+
+    fn take_over(&mut self, writer: &str) -> Result<(), UserError> {
+        self.sink.take_over(writer)
+    }
+
+    fn write(&mut self, staged: &[u8], mark: u64) -> Result<(), UserError> {
+        self.crash_at("before-commit");
+        if self.springs("between-pieces") {
+            std::thread::park_timeout(PILE_UP);
+            self.sink.write(staged, mark)?;
+            process::abort();
+        }
+        let freezes = self.springs("freeze");
+        if freezes {
+            // The task manager stops too, or it would kill this executor.
+            let processes = format!("{} {}", parent_id(), process::id());
+            fs::write(self.folder.join("frozen"), &processes)?;
+            Command::new("sh").args(["-c", &format!("kill -STOP {processes}")]).status()?;
+        }
+        let written = self.sink.write(staged, mark);
+        if freezes {
+            fs::write(self.folder.join("resumed"), format!("{written:?}"))?;
+        }
+        self.crash_at("after-commit");
+        written
+    }
+}

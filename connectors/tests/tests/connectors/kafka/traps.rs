@@ -1,0 +1,42 @@
+//! Crashes at each step of an exactly-once write, and an executor that resumes after it was replaced.
+
+use std::fs;
+
+use rustix::process::Signal;
+use tidemill_test_servers::until;
+
+use super::{BROKER, Tail};
+use crate::cluster::{Cluster, signal};
+use crate::ordeal::assert_each_once_in_order_by_digit;
+
+#[test]
+fn no_crash_between_the_steps_of_a_write_and_no_resumed_executor_loses_or_repeats_a_record() {
+    let mut tail = Tail::of_new_topic(&BROKER, "trapped", 3);
+    let mut cluster = Cluster::start(1);
+    let folder = cluster.folder.path("");
+    cluster.run(2, None, &["kafka-trapped", &BROKER.address, "trapped", &folder]);
+    cluster.await_checkpoint();
+    // This step springs during a later crash's recovery.
+    let recovering = cluster.folder.write("while-recovering", "");
+    for step in ["while-staging", "before-commit", "between-pieces", "after-commit", "freeze"] {
+        cluster.await_restart(|cluster| {
+            let armed = cluster.folder.write(step, "");
+            until(step, || !fs::exists(&armed).unwrap());
+        });
+        cluster.await_checkpoint();
+    }
+    assert!(!fs::exists(recovering).unwrap());
+
+    let text = |name: &str| fs::read_to_string(cluster.folder.path(name)).unwrap_or_default();
+    let frozen: Vec<i32> = text("frozen").split(' ').map(|pid| pid.parse().unwrap()).collect();
+    signal(frozen[1], Signal::CONT);
+    until("the replaced executor tries its write", || !text("resumed").is_empty());
+    assert!(text("resumed").starts_with("Err"), "{}", text("resumed"));
+    signal(frozen[0], Signal::CONT);
+
+    cluster.await_checkpoint();
+    cluster.stop();
+    let numbers: Vec<u64> = tail.values();
+    assert!(numbers.len() > 1000);
+    assert_each_once_in_order_by_digit(&numbers);
+}
