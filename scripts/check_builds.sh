@@ -25,6 +25,7 @@ tidemill = { path = "$root/client" }
 [features]
 cli = ["tidemill/cli"]
 s3 = ["tidemill/s3"]
+tls = ["tidemill/tls"]
 rocksdb = ["tidemill/rocksdb"]
 
 # Match the main workspace's profile to reuse its build outputs.
