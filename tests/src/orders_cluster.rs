@@ -20,8 +20,8 @@ const SETTINGS: &[&str] = &[
     "restart-strategy.fixed-delay.delay=10 ms",
 ];
 
-/// Default pace, slow enough that the input outlasts a test.
-const PACE: &str = "5000";
+/// Default pace in microseconds per line, slow enough that the input outlasts a test.
+pub const PACE: &str = "5000";
 
 const FILES: u64 = 8;
 

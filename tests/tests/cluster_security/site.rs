@@ -14,6 +14,7 @@ use tidemill::job_client::{JobClient, JobDetails, Token};
 use tidemill_model::id::JobId;
 use tidemill_tests::cluster::{sorted_lines, until};
 use tidemill_tests::orders;
+use tidemill_tests::orders_cluster::PACE;
 
 pub(crate) const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");
 
@@ -30,7 +31,8 @@ const CALM: [&str; 6] = [
     "-Dcoordinator.reconcile-timeout=20 s",
 ];
 
-const ORDERS: u64 = 60_000;
+/// Input for five minutes at `PACE`, so that the job ends only when a test releases it.
+const ORDERS: u64 = 120_000;
 
 static HOSTS: AtomicU8 = AtomicU8::new(1);
 
@@ -222,7 +224,7 @@ impl Site {
         let words = format!(
             "run --detached -p 2 -Dexecution.runtime-mode=streaming -Dexecution.checkpointing.interval=300ms \
              -Dexecution.checkpointing.dir={} -Dexecution.checkpointing.tolerable-failed-checkpoints=1000 \
-             {options}{program} -- orders in 100 out release first 0",
+             {options}{program} -- orders in {PACE} out release first 0",
             checkpoints.display()
         );
         self.run(user, &words)?;
