@@ -360,3 +360,21 @@ fn interval_joins_agree_with_a_plain_program_at_every_parallelism() {
     }
     assert!(all > 1000, "{all} pairs are a test");
 }
+
+#[test]
+fn narrow_joins_of_long_batches_agree_with_a_plain_program() {
+    for (seed, bounds) in (0..).zip([(0, 0), (-1, 1), (-16, 16), (17, 17), (-40, -3), (-250, 250), (0, 251)]) {
+        let mut numbers = Numbers(seed);
+        // Without watermarks, a batch spans several slices of time.
+        let [left, right] = [1, 30].map(|disorder| -> Vec<Event> {
+            let times = (0..).zip(-1_500..1_500);
+            times.map(|(value, now)| event(numbers.below(40), now / 2 - numbers.time(disorder), value)).collect()
+        });
+        let env = varied(seed);
+        let joined = keyed(timed(&env, &left)).interval_join(keyed(timed(&env, &right)), bounds.0, bounds.1);
+        let pairs = joined.process(|left, right| (left.value, right.value)).collect();
+        let mut pairs = env.execute("interval join").unwrap().collected(&pairs).unwrap();
+        pairs.sort_unstable();
+        assert!(pairs.len() > 100 && pairs == close_pairs(&left, &right, bounds, &Default::default()), "{bounds:?}");
+    }
+}

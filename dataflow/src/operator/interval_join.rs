@@ -4,6 +4,7 @@ use std::any::type_name;
 use std::borrow::Borrow;
 use std::convert::Infallible;
 use std::rc::Rc;
+use std::vec::Drain;
 
 use tidemill_model::execution::Failure;
 use tidemill_model::job::RuntimeMode;
@@ -21,7 +22,7 @@ use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame_on};
 use crate::record::{Batch, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::task::{Task, TaskSetup};
-use crate::state::{JoinSlices, KeyedTable, Table};
+use crate::state::{JoinSlices, KeyedTable, Neighbourhood, PREFETCH_DISTANCE, Table};
 use crate::user_error::UserError;
 
 /// The name of the state in snapshots.
@@ -213,51 +214,68 @@ where
     F: FnMut(&L, &R) -> O,
     N: Push<O>,
 {
-    /// Emits the pairs of a record that is not late, and retains it.
+    /// Joins and retains a run of records, from `start` in the batch. The first record must not be late.
     #[inline(always)]
-    fn join(&mut self, hash: KeyHash, guess: u32, record: Either<L, R>, time: Timestamp) -> Result<(), Stopped> {
+    fn join_run(
+        &mut self,
+        records: &mut Drain<'_, Either<L, R>>,
+        (hashes, times): (&[KeyHash], &[Timestamp]),
+        start: usize,
+    ) -> Result<(), Stopped> {
         let IntervalJoin { selector, bounds, function, .. } = &mut self.join;
         let JoinState { table, timers, slices, runtime, operator } = &mut self.state;
-        let reach = match record {
-            Either::Left(_) => bounds.of_left(time),
-            Either::Right(_) => bounds.of_right(time),
-        };
-        let is_retained = reach.last > runtime.watermark;
-        let key = blame_on(operator, &record, || S::into_key(selector.select(&record)));
-        let probe = (&record, time, reach);
-        // The table has the earlier records, so its pairs come first.
-        let mut in_table = None;
-        if !slices.covers(time.min(reach.first)) {
-            let group = table.group(hash);
-            let slot = group.find_guessed(hash, guess, |other| *other == key);
-            if let Some(slot) = slot {
-                emit_pairs(probe, group.entry(slot).1, function, operator, &mut self.next)?;
+        let Neighbourhood { records: count, needs_table, earlier, mut own, later } =
+            slices.start_run(&times[start..], runtime.watermark);
+        let needs_timers = own.is_none();
+        for (index, record) in (start..start + count).zip(records) {
+            let hash = hashes[index];
+            let time = times[index];
+            if let Some(&ahead) = hashes.get(index + PREFETCH_DISTANCE) {
+                [earlier.or(later), own.as_deref()].into_iter().flatten().for_each(|slice| slice.prefetch_index(ahead));
             }
-            in_table = (is_retained && !slices.covers(time)).then_some((group, slot));
-        }
-        let place = slices.visit(
-            (hash, &key),
-            (time, reach),
-            #[inline(always)]
-            |buffers| emit_pairs(probe, buffers, function, operator, &mut self.next),
-        )?;
-        let buffers = match in_table {
-            Some((group, slot)) => {
-                let (_, buffers) = match slot {
-                    Some(slot) => group.entry(slot),
-                    None => group.add(hash, key, Buffers::new()),
-                };
-                if buffers.next_expiry(*bounds).is_none_or(|next| reach.last < next) {
-                    timers.set(reach.last, hash);
+            let reach = match record {
+                Either::Left(_) => bounds.of_left(time),
+                Either::Right(_) => bounds.of_right(time),
+            };
+            let key = blame_on(operator, &record, || S::into_key(selector.select(&record)));
+            let is_key = |other: &S::Key| *other == key;
+            let probe = (&record, time, reach);
+            // Earlier records are searched first, so pairs are emitted in order of time.
+            let mut home = None;
+            if needs_table {
+                let guess = table.look_ahead(hashes, index);
+                let group = table.group(hash);
+                let slot = group.find_guessed(hash, guess, is_key);
+                if let Some(slot) = slot {
+                    emit_pairs(probe, group.entry(slot).1, function, operator, &mut self.next)?;
                 }
-                buffers
+                home = (reach.last > runtime.watermark).then_some((group, slot));
             }
-            None if is_retained => slices.admit((hash, key), time, place),
-            None => return Ok(()),
-        };
-        match record {
-            Either::Left(left) => buffers.left.insert(time, left),
-            Either::Right(right) => buffers.right.insert(time, right),
+            if let Some(buffers) = earlier.and_then(|slice| slice.get(hash, is_key)) {
+                emit_pairs(probe, buffers, function, operator, &mut self.next)?;
+            }
+            if let Some(slice) = own.as_deref_mut() {
+                let slot = slice.find(hash, is_key);
+                if let Some(slot) = slot {
+                    emit_pairs(probe, slice.entry(slot).1, function, operator, &mut self.next)?;
+                }
+                home = Some((slice, slot));
+            }
+            if let Some(buffers) = later.and_then(|slice| slice.get(hash, is_key)) {
+                emit_pairs(probe, buffers, function, operator, &mut self.next)?;
+            }
+            let buffers = match home {
+                Some((home, Some(slot))) => home.entry(slot).1,
+                Some((home, None)) => home.add_with(hash, key, Buffers::new).1,
+                None => continue,
+            };
+            if needs_timers && buffers.next_expiry(*bounds).is_none_or(|next| reach.last < next) {
+                timers.set(reach.last, hash);
+            }
+            match record {
+                Either::Left(left) => buffers.left.insert(time, left),
+                Either::Right(right) => buffers.right.insert(time, right),
+            }
         }
         Ok(())
     }
@@ -295,15 +313,17 @@ where
             blame_on(&self.state.operator, record, hash)
         }));
         self.state.table.prepare(&hashes);
-        for (index, record) in batch.records.drain(..).enumerate() {
-            let guess = self.state.table.look_ahead(&hashes, index);
+        let mut records = batch.records.drain(..);
+        while records.len() > 0 {
+            let index = hashes.len() - records.len();
             let time = batch.times.get(index).copied().unwrap_or(NO_TIME);
             if time > self.state.runtime.watermark {
-                self.join(hashes[index], guess, record, time)?;
-            } else {
+                self.join_run(&mut records, (&hashes, &batch.times), index)?;
+            } else if let Some(record) = records.next() {
                 self.on_late(record, time)?;
             }
         }
+        drop(records);
         batch.clear();
         self.hashes = hashes;
         while let Some(slice) = self.state.slices.pop_excess() {

@@ -3,17 +3,15 @@
 //! Such records live for milliseconds. A slice stays in the CPU cache and expires as a whole, without timers or removals.
 //! Slices are part of no snapshot: the join moves their records to its keyed table first.
 
-use tidemill_model::key::KeyHash;
-
 use super::table::Table;
-use crate::engine::interval_join::{Bounds, Buffers, Reach};
+use crate::engine::interval_join::{Bounds, Buffers};
 use crate::record::{END_OF_TIME, Timestamp};
 
 /// The widest bound of a narrow join, in milliseconds.
-const NARROW_MS: u64 = 250;
+const NARROW_MS: i64 = 250;
 
 /// The shortest slice, in milliseconds.
-const SLICE_MS_MIN: u64 = 64;
+const SLICE_MS_MIN: i64 = 64;
 
 /// The most records in all slices, which bounds the pause before a snapshot.
 const RECORDS_MAX: usize = 128 * 1024;
@@ -28,12 +26,16 @@ struct Slice<K, L, R> {
     table: Table<K, Buffers<L, R>>,
 }
 
-/// The result of searching a slice for a key.
-#[derive(Clone, Copy)]
-pub(crate) struct Place {
-    index: usize,
-    /// `None`: the slice lacks the key.
-    slot: Option<usize>,
+/// The slices that can have partners for a run of records.
+pub(crate) struct Neighbourhood<'a, K, L, R> {
+    /// The number of records in the run, at least one.
+    pub(crate) records: usize,
+    /// Whether the keyed table can have partners, too. They are earlier than those in slices.
+    pub(crate) needs_table: bool,
+    pub(crate) earlier: Option<&'a Table<K, Buffers<L, R>>>,
+    /// The slice that retains the run. `None`: the keyed table retains it.
+    pub(crate) own: Option<&'a mut Table<K, Buffers<L, R>>>,
+    pub(crate) later: Option<&'a Table<K, Buffers<L, R>>>,
 }
 
 /// Invariant: the slices have the join's records after `boundary`, and the keyed table has the others.
@@ -41,8 +43,11 @@ pub(crate) struct Place {
 /// A slice may contain expired records. Only late records could be their partners.
 pub(crate) struct JoinSlices<K, L, R> {
     bounds: Bounds,
+    /// The greatest distance between partners.
+    widest: i64,
     /// The binary logarithm of a slice's length. The partners of a record lie in at most two slices.
     shift: u32,
+    /// The last time of a slice.
     boundary: Timestamp,
     /// Ordered by number.
     slices: Vec<Slice<K, L, R>>,
@@ -51,68 +56,51 @@ pub(crate) struct JoinSlices<K, L, R> {
     expected_keys: usize,
 }
 
-impl<K: Eq, L, R> JoinSlices<K, L, R> {
-    /// Creates slices for the records after `boundary`. They take no records unless the bounds are narrow.
-    pub(crate) fn new(bounds: Bounds, boundary: Timestamp) -> Self {
-        let widest = bounds.lower.unsigned_abs().max(bounds.upper.unsigned_abs());
-        let boundary = if widest <= NARROW_MS { boundary } else { END_OF_TIME };
-        let shift = (4 * widest.min(NARROW_MS)).max(SLICE_MS_MIN).next_power_of_two().ilog2();
-        Self { bounds, shift, boundary, slices: Vec::new(), records: 0, expected_keys: 0 }
+impl<K, L, R> JoinSlices<K, L, R> {
+    /// Creates slices for later records than `latest`. They take no records unless the bounds are narrow.
+    pub(crate) fn new(bounds: Bounds, latest: Timestamp) -> Self {
+        let widest = bounds.lower.saturating_abs().max(bounds.upper.saturating_abs());
+        let latest = if widest <= NARROW_MS { latest } else { END_OF_TIME };
+        let widest = widest.min(NARROW_MS);
+        let shift = (4 * widest).max(SLICE_MS_MIN).unsigned_abs().next_power_of_two().ilog2();
+        let boundary = latest | ((1 << shift) - 1);
+        Self { bounds, widest, shift, boundary, slices: Vec::new(), records: 0, expected_keys: 0 }
     }
 
-    /// Returns whether records of this time belong in the slices.
-    #[inline(always)]
-    pub(crate) fn covers(&self, time: Timestamp) -> bool {
-        time > self.boundary
-    }
-
-    /// Passes a key's buffers within a record's reach to `each`, in order of time. Returns the record's own place;
-    /// `None` if its slice was not searched.
-    ///
-    /// # Errors
-    /// The first error from `each`.
-    #[inline(always)]
-    pub(crate) fn visit<E>(
-        &mut self,
-        (hash, key): (KeyHash, &K),
-        (time, reach): (Timestamp, Reach),
-        mut each: impl FnMut(&Buffers<L, R>) -> Result<(), E>,
-    ) -> Result<Option<Place>, E> {
-        if !self.covers(reach.last) {
-            return Ok(None);
+    /// Starts a run: the leading `times` that are after the watermark and share their neighbourhood. The first time
+    /// must be after the watermark. The caller adds the run's records to their slice.
+    #[inline]
+    pub(crate) fn start_run(&mut self, times: &[Timestamp], watermark: Timestamp) -> Neighbourhood<'_, K, L, R> {
+        let length = |first: Timestamp, last: Timestamp| {
+            let range = first.max(watermark + 1)..=last;
+            times.iter().take_while(|time| range.contains(time)).count()
+        };
+        if self.boundary == END_OF_TIME {
+            let records = length(Timestamp::MIN, END_OF_TIME);
+            return Neighbourhood { records, needs_table: true, earlier: None, own: None, later: None };
         }
-        let mut place = None;
-        for number in reach.first >> self.shift..(reach.last >> self.shift) + 1 {
-            let Ok(index) = self.position(number) else { continue };
-            let table = &mut self.slices[index].table;
-            let slot = table.find(hash, |other| other == key);
-            if let Some(slot) = slot {
-                each(table.entry(slot).1)?;
-            }
-            if number == time >> self.shift {
-                place = Some(Place { index, slot });
-            }
+        let time = times[0];
+        let number = time >> self.shift;
+        let start = number << self.shift;
+        let last = self.last_time(number);
+        let (records, neighbour) = if time < start + self.widest {
+            (length(start, start + self.widest - 1), number - 1)
+        } else if time > last - self.widest {
+            (length(last - self.widest + 1, last), number + 1)
+        } else {
+            (length(start + self.widest, last - self.widest), number)
+        };
+        let needs_table = number.min(neighbour) <= self.boundary >> self.shift;
+        let index = self.position(number).unwrap_or_else(|index| index);
+        let has_slice = time > self.boundary;
+        if has_slice {
+            self.count(index, number, records);
         }
-        Ok(place)
-    }
-
-    /// Counts a record of a [covered](Self::covers) time, and returns the buffers for it. `place` is the result of the
-    /// record's [`visit`](Self::visit).
-    #[inline(always)]
-    pub(crate) fn admit(
-        &mut self,
-        (hash, key): (KeyHash, K),
-        time: Timestamp,
-        place: Option<Place>,
-    ) -> &mut Buffers<L, R> {
-        let Place { index, slot } = place.unwrap_or_else(|| self.open(time >> self.shift, hash, &key));
-        let Slice { records, table, .. } = &mut self.slices[index];
-        *records += 1;
-        self.records += 1;
-        match slot {
-            Some(slot) => table.entry(slot).1,
-            None => table.add(hash, key, Buffers::new()).1,
-        }
+        let (before, rest) = self.slices.split_at_mut(index);
+        let (own, after) = rest.split_at_mut(usize::from(has_slice));
+        let [earlier, later] = [before.last(), after.first()]
+            .map(|slice| slice.filter(|slice| slice.number == neighbour).map(|slice| &slice.table));
+        Neighbourhood { records, needs_table, earlier, own: own.first_mut().map(|slice| &mut slice.table), later }
     }
 
     /// Returns the index of a slice, or else the index at which it belongs.
@@ -126,26 +114,25 @@ impl<K: Eq, L, R> JoinSlices<K, L, R> {
         self.slices.binary_search_by_key(&number, |slice| slice.number)
     }
 
-    /// Creates a slice if necessary, and searches it for a key.
-    #[inline(never)]
-    fn open(&mut self, number: i64, hash: KeyHash, key: &K) -> Place {
-        let index = self.position(number).unwrap_or_else(|index| {
+    /// Counts new records of the slice that belongs at `index`, and creates it if necessary.
+    fn count(&mut self, index: usize, number: i64, records: usize) {
+        if self.slices.get(index).is_none_or(|slice| slice.number != number) {
             let before = self.position(number - 1).map_or(0, |before| self.slices[before].table.len());
             let table = Table::with_room(before.max(std::mem::take(&mut self.expected_keys)));
             self.slices.insert(index, Slice { number, records: 0, table });
-            index
-        });
-        Place { index, slot: self.slices[index].table.find(hash, |other| other == key) }
+        }
+        self.slices[index].records += records;
+        self.records += records;
     }
 
-    fn last_time(&self, slice: &Slice<K, L, R>) -> Timestamp {
-        slice.number << self.shift | ((1 << self.shift) - 1)
+    fn last_time(&self, number: i64) -> Timestamp {
+        number << self.shift | ((1 << self.shift) - 1)
     }
 
     /// Discards the slices whose records have all expired.
     pub(crate) fn expire(&mut self, watermark: Timestamp) {
         let expiry = |time| self.bounds.of_left(time).last.max(self.bounds.of_right(time).last);
-        let expired = self.slices.partition_point(|slice| expiry(self.last_time(slice)) <= watermark);
+        let expired = self.slices.partition_point(|slice| expiry(self.last_time(slice.number)) <= watermark);
         for slice in self.slices.drain(..expired) {
             self.records -= slice.records;
             self.expected_keys = slice.table.len();
@@ -154,7 +141,7 @@ impl<K: Eq, L, R> JoinSlices<K, L, R> {
 
     /// Removes the oldest slice, whose times then belong to the keyed table. `None`: there is no slice.
     pub(crate) fn pop_oldest(&mut self) -> Option<Table<K, Buffers<L, R>>> {
-        self.boundary = self.boundary.max(self.last_time(self.slices.first()?));
+        self.boundary = self.boundary.max(self.last_time(self.slices.first()?.number));
         let slice = self.slices.remove(0);
         self.records -= slice.records;
         Some(slice.table)
@@ -175,13 +162,33 @@ mod tests {
 
     fn filled(times: impl IntoIterator<Item = Timestamp>) -> JoinSlices<(), (), ()> {
         let mut slices = JoinSlices::new(Bounds { lower: -3, upper: 10 }, Timestamp::MIN);
-        times.into_iter().for_each(|time| slices.admit((KeyHash(1), ()), time, None).left.insert(time, ()));
+        for time in times {
+            assert!(covers(&mut slices, time));
+        }
         slices
+    }
+
+    /// Counts a record, and returns whether a slice retains it.
+    fn covers(slices: &mut JoinSlices<(), (), ()>, time: Timestamp) -> bool {
+        slices.start_run(&[time], Timestamp::MIN).own.is_some()
+    }
+
+    #[test]
+    fn a_run_ends_at_a_late_record_and_where_its_partners_slices_change() {
+        let mut slices = filled([0, 64, 128]);
+        let mut run = |times: &[Timestamp], watermark| {
+            let Neighbourhood { records, earlier, later, .. } = slices.start_run(times, watermark);
+            (records, earlier.is_some(), later.is_some())
+        };
+        assert_eq!(run(&[73, 64, 74], 0), (2, true, false));
+        assert_eq!(run(&[74, 117, 118], 0), (2, false, false));
+        assert_eq!(run(&[127, 118, 128], 0), (2, false, true));
+        assert_eq!(run(&[90, 81, 80, 90], 80), (2, false, false));
     }
 
     #[test]
     fn a_slice_expires_with_the_last_partner_of_its_last_time() {
-        let mut slices = filled([i64::MAX, -1, 0, 63, 64, i64::MIN + 1]);
+        let mut slices = filled([i64::MAX, -1, 0, 63, 64, i64::MIN + 64]);
         for (watermark, records) in [(8, 5), (9, 4), (72, 4), (73, 2), (i64::MAX - 1, 1), (i64::MAX, 0)] {
             slices.expire(watermark);
             assert_eq!(slices.records, records, "at {watermark}");
@@ -192,14 +199,14 @@ mod tests {
     fn too_many_records_push_out_the_oldest_slice() {
         let mut slices = filled(std::iter::repeat_n(64, RECORDS_MAX).chain([0]));
         assert_eq!(std::iter::from_fn(|| slices.pop_excess()).count(), 1);
-        assert!(!slices.covers(63) && slices.covers(64));
+        assert!(!covers(&mut slices, 63) && covers(&mut slices, 64));
     }
 
     #[test]
     fn sparse_streams_and_wide_joins_use_no_slices() {
         let mut slices = filled((0..).step_by(1_000).take(SLICES_MAX + 1));
         assert_eq!(std::iter::from_fn(|| slices.pop_excess()).count(), SLICES_MAX + 1);
-        assert!(!slices.covers(END_OF_TIME));
-        assert!(!JoinSlices::<(), (), ()>::new(Bounds { lower: i64::MIN, upper: 0 }, 0).covers(END_OF_TIME));
+        assert!(!covers(&mut slices, END_OF_TIME));
+        assert!(!covers(&mut JoinSlices::new(Bounds { lower: i64::MIN, upper: 0 }, 0), END_OF_TIME));
     }
 }

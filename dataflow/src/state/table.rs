@@ -147,6 +147,12 @@ impl<K, V> Table<K, V> {
     /// Inserts a key, which must not be present.
     #[inline(always)]
     pub(crate) fn add(&mut self, hash: KeyHash, key: K, value: V) -> (&K, &mut V) {
+        self.add_with(hash, key, || value)
+    }
+
+    /// Like [`add`](Self::add), but builds the value in its slot, which saves a copy. `make` must not panic.
+    #[inline(always)]
+    pub(crate) fn add_with(&mut self, hash: KeyHash, key: K, make: impl FnOnce() -> V) -> (&K, &mut V) {
         let hash = kept(hash);
         let slot = match self.free.pop() {
             Some(slot) => {
@@ -164,7 +170,7 @@ impl<K, V> Table<K, V> {
         };
         self.index.insert(hash.get(), slot);
         // The slot is empty. Dropping its contents would read it, and wait for the cache line.
-        std::mem::forget(self.slots[slot as usize].replace(Entry { hash, key, value }));
+        std::mem::forget(self.slots[slot as usize].replace(Entry { hash, key, value: make() }));
         self.entry(slot as usize)
     }
 
