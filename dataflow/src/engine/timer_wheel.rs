@@ -10,8 +10,40 @@ const LEVEL_BITS: u32 = 6;
 const BUCKETS: usize = 1 << LEVEL_BITS;
 const LEVELS: usize = u64::BITS.div_ceil(LEVEL_BITS) as usize;
 
-/// An emptied bucket retains room for this many timers.
-const RETAINED: usize = 512;
+/// The most timers in one allocation.
+const CHUNK: usize = 512;
+
+/// A time in ticks, and a key's hash.
+type Timer = (u64, KeyHash);
+
+/// Timers in the order of their setting.
+///
+/// A large bucket consists of chunks. It grows without copying, and frees memory while its timers move to lower levels.
+#[derive(Debug, Clone, Default)]
+struct Bucket {
+    full: Vec<Vec<Timer>>,
+    /// The newest timers. Invariant: it is empty only if the bucket is empty.
+    open: Vec<Timer>,
+}
+
+impl Bucket {
+    #[inline(always)]
+    fn push(&mut self, timer: Timer) {
+        if self.open.len() == CHUNK {
+            self.full.push(std::mem::replace(&mut self.open, Vec::with_capacity(CHUNK)));
+        }
+        self.open.push(timer);
+    }
+
+    fn times(&self) -> impl Iterator<Item = u64> {
+        self.full.iter().flatten().chain(&self.open).map(|(time, _)| *time)
+    }
+
+    /// Removes all timers, and retains the memory of one chunk.
+    fn drain(&mut self) -> impl Iterator<Item = Timer> {
+        std::mem::take(&mut self.full).into_iter().flatten().chain(self.open.drain(..))
+    }
+}
 
 /// Hashes of keys, by the time at which they are due.
 ///
@@ -22,12 +54,12 @@ pub(crate) struct TimerWheel {
     now: u64,
     /// For each level, a bit for each bucket with timers.
     occupied: [u64; LEVELS],
-    buckets: Vec<Vec<(u64, KeyHash)>>,
+    buckets: Vec<Bucket>,
 }
 
 impl Default for TimerWheel {
     fn default() -> Self {
-        Self { now: 0, occupied: [0; LEVELS], buckets: vec![Vec::new(); LEVELS * BUCKETS] }
+        Self { now: 0, occupied: [0; LEVELS], buckets: vec![Bucket::default(); LEVELS * BUCKETS] }
     }
 }
 
@@ -46,7 +78,7 @@ impl TimerWheel {
             let digit = self.occupied[level].trailing_zeros() as usize;
             let index = level * BUCKETS + digit;
             let shift = level * LEVEL_BITS as usize;
-            let start = self.buckets[index].first()?.0 >> shift << shift;
+            let start = self.buckets[index].open.first()?.0 >> shift << shift;
             if start > limit {
                 return None;
             }
@@ -55,15 +87,13 @@ impl TimerWheel {
             if level == 0 {
                 self.now = start;
                 due.clear();
-                due.extend(timers.drain(..).map(|(_, hash)| hash));
+                timers.drain().for_each(|(_, hash)| due.push(hash));
             } else {
                 // Moving to the earliest timer skips the levels in which all of them agree.
-                self.now = timers.iter().map(|(time, _)| *time).fold(limit, u64::min);
-                timers.drain(..).for_each(|(time, hash)| self.place(time, hash));
+                self.now = timers.times().fold(limit, u64::min);
+                timers.drain().for_each(|(time, hash)| self.place(time, hash));
             }
-            if timers.capacity() <= RETAINED {
-                self.buckets[index] = timers;
-            }
+            self.buckets[index] = timers;
             if level == 0 {
                 return Some(i64::MIN.wrapping_add_unsigned(start));
             }
@@ -92,6 +122,21 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+
+    #[test]
+    fn buckets_of_many_chunks_keep_their_order_across_levels() {
+        let mut wheel = TimerWheel::default();
+        let count = 3 * CHUNK as u64;
+        for hash in (0..count).map(KeyHash) {
+            [70_000, 70_001, 5_000].into_iter().for_each(|time| wheel.set(time, hash));
+        }
+        let mut due = Vec::new();
+        for time in [5_000, 70_000, 70_001] {
+            assert_eq!(wheel.pop_due(i64::MAX, &mut due), Some(time));
+            assert!(due.iter().copied().eq((0..count).map(KeyHash)));
+        }
+        assert_eq!(wheel.pop_due(i64::MAX, &mut due), None);
+    }
 
     #[test]
     fn timers_are_due_as_in_an_ordered_map_at_every_scale() {
