@@ -62,7 +62,7 @@ impl Form {
     ///
     /// # Errors
     /// An entry cannot be encoded, or could not be decoded again.
-    pub(super) fn encode_entries<K: Key, V: Data>(self, entries: &[(&K, &V)]) -> Result<Vec<u8>, Error> {
+    pub(crate) fn encode_entries<K: Key, V: Data>(self, entries: &[(&K, &V)]) -> Result<Vec<u8>, Error> {
         let carrier = carrier_of(entries)?;
         let bytes = match (self, carrier) {
             (Self::Wire, _) => codec::encode_list::<Vec<(K, V)>>(&entries, carrier, Purpose::Kept),
@@ -78,7 +78,7 @@ impl Form {
     ///
     /// # Errors
     /// The bytes do not encode entries of these types.
-    pub(super) fn decode_entries<K: Key, V: Data>(self, bytes: &[u8]) -> Result<Vec<(K, V)>, Error> {
+    pub(crate) fn decode_entries<K: Key, V: Data>(self, bytes: &[u8]) -> Result<Vec<(K, V)>, Error> {
         let entries = match self {
             Self::Wire => codec::decode_list(bytes),
             Self::Described => read(bytes),

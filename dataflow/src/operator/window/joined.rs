@@ -1,6 +1,7 @@
 //! Windows over two streams, which buffer each stream's records separately.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
+use smallvec::SmallVec;
 use tidemill_model::key::Key;
 
 use super::WindowFunction;
@@ -10,13 +11,28 @@ use crate::function::{Collector, Either, WindowContext};
 use crate::record::{Data, Timestamp};
 use crate::user_error::UserError;
 
-/// A window's records from two streams.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A window's records from two streams. Snapshots store this type's name and its fields.
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Sides<L, R> {
-    /// Records of the first stream.
-    pub left: Vec<L>,
-    /// Records of the second stream.
-    pub right: Vec<R>,
+    left: Side<L>,
+    right: Side<R>,
+}
+
+/// The records of one stream, stored like a `Vec`. Most keys of a join have a single record, which needs no allocation.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(from = "Vec<T>")]
+struct Side<T>(SmallVec<[T; 1]>);
+
+impl<T> From<Vec<T>> for Side<T> {
+    fn from(records: Vec<T>) -> Self {
+        Self(records.into())
+    }
+}
+
+impl<T: Serialize> Serialize for Side<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0.as_slice().serialize(serializer)
+    }
 }
 
 /// Calls a function with all records of both streams in a window.
@@ -54,7 +70,7 @@ where
 
     #[inline]
     fn first(&mut self, record: Either<L, R>, time: Timestamp) -> Sides<L, R> {
-        let mut sides = Sides { left: Vec::new(), right: Vec::new() };
+        let mut sides = Sides { left: Side(SmallVec::new()), right: Side(SmallVec::new()) };
         <Self as WindowFunction<K, Either<L, R>>>::add(self, &mut sides, record, time);
         sides
     }
@@ -62,14 +78,14 @@ where
     #[inline]
     fn add(&mut self, sides: &mut Sides<L, R>, record: Either<L, R>, _time: Timestamp) {
         match record {
-            Either::Left(record) => sides.left.push(record),
-            Either::Right(record) => sides.right.push(record),
+            Either::Left(record) => sides.left.0.push(record),
+            Either::Right(record) => sides.right.0.push(record),
         }
     }
 
     fn merge(&mut self, into: &mut Sides<L, R>, mut from: Sides<L, R>) {
-        into.left.append(&mut from.left);
-        into.right.append(&mut from.right);
+        into.left.0.append(&mut from.left.0);
+        into.right.0.append(&mut from.right.0);
     }
 
     fn fire(
@@ -79,8 +95,34 @@ where
         out: &mut Collector<O>,
     ) -> Result<(), UserError> {
         let sides = contents.get();
-        (self.function)(context.key, &sides.left, &sides.right, &mut self.results);
+        (self.function)(context.key, &sides.left.0, &sides.right.0, &mut self.results);
         self.results.drain(..).for_each(|record| out.emit(record));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::FORMS;
+
+    mod released {
+        #[derive(Clone, serde::Serialize, serde::Deserialize)]
+        pub(super) struct Sides {
+            pub(super) left: Vec<char>,
+            pub(super) right: Vec<u8>,
+        }
+    }
+
+    #[test]
+    fn sides_are_stored_as_in_the_first_release() {
+        let released = released::Sides { left: vec!['a'], right: vec![7, 8, 9] };
+        for form in FORMS {
+            let stored = form.encode_entries(&[(&1u8, &released)]).unwrap();
+            let read: Vec<(u8, Sides<char, u8>)> = form.decode_entries(&stored).unwrap();
+            let [(key, sides)] = &read[..] else { panic!("one entry was stored") };
+            assert_eq!((&sides.left.0[..], &sides.right.0[..]), (&released.left[..], &released.right[..]));
+            assert_eq!(form.encode_entries(&[(key, sides)]).unwrap(), stored);
+        }
     }
 }
