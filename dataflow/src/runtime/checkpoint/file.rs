@@ -126,10 +126,27 @@ impl Range {
 
     /// Writes the buffer out.
     pub(super) async fn spill(&mut self, file: &mut CheckpointFile) -> Result<(), Error> {
-        self.hasher.update(&self.buffer);
-        self.length = self.length();
+        let buffered = std::mem::take(&mut self.buffer);
+        self.write(buffered.into(), file).await
+    }
+
+    /// Appends bytes. Large ones go to the file without a copy.
+    pub(super) async fn append(&mut self, bytes: Bytes, file: &mut CheckpointFile) -> Result<(), Error> {
+        if bytes.len() < WRITE_BYTES {
+            self.buffer.extend_from_slice(&bytes);
+            return self.settle(file).await;
+        }
+        if !self.buffer.is_empty() {
+            self.spill(file).await?;
+        }
+        self.write(bytes, file).await
+    }
+
+    async fn write(&mut self, bytes: Bytes, file: &mut CheckpointFile) -> Result<(), Error> {
+        self.hasher.update(&bytes);
+        self.length += u64::try_from(bytes.len()).unwrap_or(u64::MAX);
         self.spilled = true;
-        file.write(Bytes::from(std::mem::take(&mut self.buffer))).await
+        file.write(bytes).await
     }
 
     /// Ends the range and returns its handle, or `None` if the range is empty.

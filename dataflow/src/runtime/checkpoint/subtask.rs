@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 
+use bytes::Bytes;
 use crc32fast::Hasher;
 use futures::FutureExt;
 use tidemill_model::checkpoint::{CheckpointKind, StateHandle, SubtaskState};
@@ -187,7 +188,7 @@ impl<'a> Writing<'a> {
                 let (form, value) = self.value(&part.id, value.as_ref()).await?;
                 (form, ContentIndex::File(FileIndex { value, pieces: self.pieces(&part.id, pieces).await? }))
             }
-            Content::InFlight(bytes) => (Form::Wire, ContentIndex::Value(self.bytes(bytes).await?)),
+            Content::InFlight(bytes) => (Form::Wire, ContentIndex::Value(self.bytes(bytes.clone()).await?)),
             Content::Keyed(frozen) => match frozen.stored().filter(|_| self.occasion.keeps_files()) {
                 Some(stored) => {
                     self.store.get_or_insert_with(|| LaterFiles::clone(&stored.files));
@@ -214,14 +215,13 @@ impl<'a> Writing<'a> {
     async fn value(&mut self, id: &StateId, value: &dyn FrozenValue) -> Result<(Form, Location), Error> {
         let encoded = value.encode(self.occasion.form());
         let (form, bytes) = encoded.map_err(|source| Error::Record { state: StateName(id.clone()), source })?;
-        Ok((form, self.bytes(&bytes).await?))
+        Ok((form, self.bytes(bytes.into()).await?))
     }
 
-    async fn bytes(&mut self, bytes: &[u8]) -> Result<Location, Error> {
-        let offset = self.range.length();
-        self.range.buffer().extend_from_slice(bytes);
-        self.range.settle(self.file).await?;
-        Ok(new_location(offset, bytes))
+    async fn bytes(&mut self, bytes: Bytes) -> Result<Location, Error> {
+        let location = new_location(self.range.length(), &bytes);
+        self.range.append(bytes, self.file).await?;
+        Ok(location)
     }
 
     async fn pieces(&mut self, id: &StateId, pieces: &[Piece]) -> Result<Vec<Location>, Error> {
@@ -232,7 +232,7 @@ impl<'a> Writing<'a> {
                 // `end` fills in the handle and offset once all ranges are known.
                 locations.push(Location { handle: 0, offset: 0, length: place.length, checksum: place.checksum });
             } else {
-                locations.push(self.bytes(&piece.read().map_err(Error::Piece)?).await?);
+                locations.push(self.bytes(piece.read().map_err(Error::Piece)?).await?);
             }
         }
         Ok(locations)
