@@ -98,6 +98,12 @@ fn a_failed_write_is_repeated_and_a_write_without_an_answer_is_not() {
 }
 
 #[test]
+fn full_pieces_are_restored_whole_and_their_reused_buffers_repeat_nothing() {
+    let ledger = Ledger::new(Destination { faults: (7, 12), ..Destination::default() });
+    assert_eq!(Ledger { record_bytes: 200_000, ..ledger }.run(), [84, 16].repeat(10));
+}
+
+#[test]
 fn gathered_records_survive_in_checkpoints_that_only_refer_to_them() {
     let ledger = Ledger::new(Destination { bad_number: Some(350), ..Destination::default() });
     let gathering = Gathering { bytes: 50_000, age: Duration::MAX };

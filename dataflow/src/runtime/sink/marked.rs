@@ -10,6 +10,7 @@
 mod backlog;
 mod contract;
 mod courier;
+mod overflow;
 mod recovery;
 
 use std::rc::Rc;
@@ -167,9 +168,8 @@ impl Staging {
         }
         let before = self.written_at_seal;
         self.written_at_seal = self.follow(|progress| progress.waiting < 2 || progress.written > before)?.written;
-        let next = Vec::with_capacity(self.staged.len());
-        let staged = std::mem::replace(&mut self.staged, next);
-        self.backlog.seal(staged, self.context.processing_time()).map_err(|message| self.fail(FailureKind::Io, message))
+        let now = self.context.processing_time();
+        self.backlog.seal(&mut self.staged, now).map_err(|message| self.fail(FailureKind::Io, message))
     }
 
     /// Adds the unwritten pieces to the snapshot.

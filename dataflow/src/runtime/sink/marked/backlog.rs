@@ -1,13 +1,11 @@
 //! A sub-task's pieces, from their sealing until the destination has them.
 
 use std::collections::VecDeque;
-use std::fs::{self, File};
-use std::io::{self, Seek, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
-use std::sync::Arc;
 
+use super::PIECE_BYTES;
 use super::contract::Gathering;
+use super::overflow::Overflow;
 use crate::record::Timestamp;
 use crate::runtime::checkpoint::{Piece, PieceBytes};
 
@@ -27,52 +25,36 @@ pub(super) struct Backlog {
     sealed: u64,
     /// The highest mark that was handed out for writing.
     released: u64,
-    folder: PathBuf,
-    /// The file for the current interval's pieces. `None` while they fit into memory.
-    overflow: Option<Arc<File>>,
+    overflow: Overflow,
+    /// The emptied buffers of written pieces. A fast sink would otherwise spend much time on page faults.
+    spares: Vec<Vec<u8>>,
 }
 
 impl Backlog {
     pub(super) fn new(folder: PathBuf) -> Self {
-        Self { entries: VecDeque::new(), sealed: 0, released: 0, folder, overflow: None }
+        Self { entries: VecDeque::new(), sealed: 0, released: 0, overflow: Overflow::new(folder), spares: Vec::new() }
     }
 
-    /// Adds a piece with the next mark.
-    pub(super) fn seal(&mut self, mut staged: Vec<u8>, now: Timestamp) -> Result<(), String> {
+    /// Empties `staged` into a piece with the next mark.
+    pub(super) fn seal(&mut self, staged: &mut Vec<u8>, now: Timestamp) -> Result<(), String> {
         let in_memory = self.pieces().filter(|piece| matches!(piece.bytes, PieceBytes::Memory(_)));
         let bytes = if in_memory.map(Piece::length).sum::<usize>() + staged.len() <= MEMORY_BYTES_MAX {
-            staged.shrink_to_fit();
-            PieceBytes::Memory(staged.into())
+            let next = self.spares.pop().unwrap_or_else(|| Vec::with_capacity(staged.len()));
+            let mut full = std::mem::replace(staged, next);
+            full.shrink_to_fit();
+            PieceBytes::Memory(full.into())
         } else {
-            self.spill(&staged).map_err(|error| {
-                let folder = self.folder.display();
-                format!("stage records in {folder}: {error}; make room there, or take checkpoints more often")
-            })?
+            self.overflow.write(staged)?
         };
+        staged.clear();
         self.sealed += 1;
         self.entries.push_back(Entry { piece: Piece { mark: self.sealed, bytes }, checkpoint: None, sealed_at: now });
         Ok(())
     }
 
-    fn spill(&mut self, staged: &[u8]) -> io::Result<PieceBytes> {
-        let file = match &mut self.overflow {
-            Some(file) => file,
-            none => {
-                fs::create_dir_all(&self.folder)?;
-                let path = self.folder.join(format!("pieces-{}", uuid::Uuid::new_v4()));
-                let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
-                fs::remove_file(path)?;
-                none.insert(Arc::new(file))
-            }
-        };
-        let offset = file.stream_position()?;
-        file.write_all(staged)?;
-        Ok(PieceBytes::Disk { file: Arc::clone(file), offset, length: staged.len() })
-    }
-
     /// Assigns the pieces since the previous barrier to this checkpoint.
     pub(super) fn barrier(&mut self, checkpoint: u64) {
-        self.overflow = None;
+        self.overflow.end_interval();
         for entry in self.entries.iter_mut().rev().take_while(|entry| entry.checkpoint.is_none()) {
             entry.checkpoint = Some(checkpoint);
         }
@@ -102,7 +84,15 @@ impl Backlog {
 
     /// Discards the pieces that the destination has.
     pub(super) fn written(&mut self, mark: u64) {
-        self.entries.drain(..self.entries.partition_point(|entry| entry.piece.mark <= mark));
+        for entry in self.entries.drain(..self.entries.partition_point(|entry| entry.piece.mark <= mark)) {
+            if let PieceBytes::Memory(bytes) = entry.piece.bytes
+                && bytes.len() >= PIECE_BYTES
+                && let Ok(mut buffer) = bytes.try_into_mut()
+            {
+                buffer.clear();
+                self.spares.push(buffer.into());
+            }
+        }
     }
 
     pub(super) fn pieces(&self) -> impl Iterator<Item = &Piece> {
