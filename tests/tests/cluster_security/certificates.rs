@@ -26,7 +26,7 @@ async fn init_creates_the_ca_machines_join_with_its_tokens_and_a_follower_serves
         }
     }
     site.until_complete().await?;
-    site.run("own", &format!("{first} cluster transfer-leader c2"))?;
+    site.change_members("own", &format!("{first} cluster transfer-leader c2")).await?;
     assert_eq!(site.run("own", &format!("{first} run -p 4 JOB -- collect 3"))?, "[0, 1, 4]\n");
     site.add_user("admin", "admin")?;
 
@@ -94,7 +94,7 @@ async fn the_ca_is_rotated_under_a_running_job_across_a_leader_change() -> Resul
     site.leader().await?;
     site.refused("admin", "security rotate-ca --timeout 1s", &format!("waiting for {stopped}"))?;
     assert_eq!(old.get(&site, "w1", "/metrics").await?, 200, "both CAs are trusted");
-    site.run("admin", "cluster transfer-leader")?;
+    site.change_members("admin", "cluster transfer-leader").await?;
     site.start(&stopped, &[REMOTE]).await?;
     site.run("admin", "security rotate-ca")?;
     site.run("admin", "security rotate-ca")?;

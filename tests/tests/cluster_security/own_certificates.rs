@@ -64,7 +64,7 @@ async fn own_certificates_are_read_again_and_a_pair_that_does_not_fit_is_refused
     assert!(wrong.is_err_and(|error| error.to_string().contains("URI:tidemill://CLUSTER/coordinator/c2")));
     start(&mut site, "c2", "c2", &[REMOTE]).await?;
     site.run("admin", &format!("cluster add {}", site.address("c2", "raft")))?;
-    site.run("admin", "cluster transfer-leader c2")?;
+    site.change_members("admin", "cluster transfer-leader c2").await?;
     let addresses = format!("-Dcoordinator.addresses={}", site.address("c1", "client"));
     start(&mut site, "w1", "w1", &[REMOTE, &addresses]).await?;
     assert!(connect(&mut site, "c1", "http")?.contains(&site.text("browser.pem")));

@@ -170,6 +170,13 @@ impl Site {
         Ok(())
     }
 
+    /// Runs a membership change once the leader has finished its previous change. A joiner votes before that.
+    pub(crate) async fn change_members(&self, user: &str, words: &str) -> Result<()> {
+        let is_busy = |error: &anyhow::Error| format!("{error:#}").contains("another change is under way");
+        let decided = || async { Some(self.run(user, words)).filter(|outcome| !outcome.as_ref().is_err_and(is_busy)) };
+        until("the leader takes a change", decided).await?.map(drop)
+    }
+
     pub(crate) fn add_user(&self, user: &str, role: &str) -> Result<()> {
         self.write("token", self.run("admin", &format!("user add {user} --role {role}"))?)?;
         self.run(user, "login token").map(drop)

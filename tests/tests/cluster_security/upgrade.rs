@@ -55,7 +55,7 @@ async fn the_processes_of_the_first_release_are_replaced_and_secured_during_a_jo
     site.programs = old;
     site.start("c3", &["--insecure"]).await?;
     site.until_checkpoint(job).await?;
-    site.run("admin", "cluster transfer-leader c1")?;
+    site.change_members("admin", "cluster transfer-leader c1").await?;
     site.refused("admin", &format!("cluster secure --coordinators {}", site.address("c1", "client")), "from c3")?;
     site.programs = new;
     site.start("c3", &OPEN).await?;
@@ -95,7 +95,7 @@ async fn closing_lists_plain_connections_and_force_ends_them_without_losing_reco
     site.refused("admin", "security join-token coordinator", "plain connection")?;
     site.add_user("admin", "admin")?;
     // Task managers of this release enroll with their next session.
-    site.run("admin", "cluster transfer-leader")?;
+    site.change_members("admin", "cluster transfer-leader").await?;
     let mut watcher = site.command("stranger", &format!("wait {job}"));
     let mut watcher = crate::site::Process(watcher.stderr(std::process::Stdio::null()).spawn()?);
     for plain in ["receives plain records", "uses the port for clients"] {
