@@ -51,6 +51,25 @@ unsafe impl Allocator for HugePages {
             None => unsafe { Global.deallocate(block, layout) },
         }
     }
+
+    /// Also returns the old block's pages to the kernel. Its slab lasts until all its tables have grown, which would
+    /// raise the peak of memory by half.
+    unsafe fn grow(&self, block: NonNull<u8>, old: Layout, new: Layout) -> Result<NonNull<[u8]>, AllocError> {
+        let grown = self.allocate(new)?;
+        let first_page = block.addr().get().next_multiple_of(PAGE_BYTES) - block.addr().get();
+        // SAFETY: the caller passes a live block with its layout, and `new` is no smaller. The advice covers only whole
+        // pages within the block, and precedes its release.
+        unsafe {
+            block.copy_to_nonoverlapping(grown.cast(), old.size());
+            if block_bytes(old).is_some() {
+                let length = old.size().saturating_sub(first_page) / PAGE_BYTES * PAGE_BYTES;
+                // A failure only retains the pages.
+                let _ = madvise(block.as_ptr().wrapping_add(first_page).cast(), length, Advice::LinuxDontNeed);
+            }
+            self.deallocate(block, old);
+        }
+        Ok(grown)
+    }
 }
 
 /// Returns the size of the layout's block in a slab; `None` if it belongs to the global allocator.
@@ -170,6 +189,17 @@ mod tests {
             }
         }
         assert!(live.iter().all(|(mark, block)| block[..] == vec![*mark; block.len()]));
+    }
+
+    #[test]
+    fn a_block_that_grows_keeps_its_contents_and_spares_its_neighbours() {
+        for size in [100, BLOCK_BYTES_MIN + 3, 5 * PAGE_BYTES / 2, 4 * PAGE_BYTES] {
+            let mut blocks: Vec<VecIn<u8, HugePages>> =
+                (0..8).map(|_| VecIn::with_capacity_in(size, HugePages)).collect();
+            blocks.iter_mut().for_each(|block| block.resize(size, 7));
+            blocks.iter_mut().step_by(2).for_each(|block| block.reserve_exact(size));
+            assert!(blocks.iter().all(|block| block[..] == vec![7; size]), "{size}");
+        }
     }
 
     #[test]
