@@ -326,6 +326,11 @@ impl<K: Key, A: Data> Pane<K, A> {
     }
 
     #[inline(always)]
+    pub(crate) fn prefetch_index(&self, hash: KeyHash) {
+        self.groups.table(hash).prefetch_index(hash);
+    }
+
+    #[inline(always)]
     pub(crate) fn table_mut(&mut self, hash: KeyHash) -> &mut Table<K, A> {
         self.groups.table_mut(hash)
     }

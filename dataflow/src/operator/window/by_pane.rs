@@ -195,7 +195,7 @@ where
         }
         if let Some(place) = panes.only_pane(&batch.times) {
             // The common case for an ordered stream.
-            self.fill_pane(&mut panes.tables, place, batch);
+            self.fill_pane(&mut panes.tables, place, batch, hashes);
             panes.tables.split_large();
             return Ok(());
         }
@@ -221,16 +221,26 @@ where
 
     /// Adds a batch whose records are all in one pane.
     #[inline(never)]
-    fn fill_pane(&mut self, tables: &mut PaneTables<S::Key, F::Contents>, place: usize, batch: &mut Batch<T>) {
+    fn fill_pane(
+        &mut self,
+        tables: &mut PaneTables<S::Key, F::Contents>,
+        place: usize,
+        batch: &mut Batch<T>,
+        hashes: &mut Vec<KeyHash>,
+    ) {
         if let Some((table, hints)) = tables.get_mut(place).and_then(|pane| pane.only_table()) {
             return self.fill_small_pane(table, hints, batch);
         }
+        self.hash_all(batch, hashes);
         let mut records = batch.records.drain(..);
-        let mut hashes = [KeyHash(0); PREFETCH_BLOCK];
-        for times in batch.times.chunks(PREFETCH_BLOCK) {
-            hashes.iter_mut().zip(records.as_slice()).for_each(|(hash, record)| *hash = self.hash(record));
-            let (pane, guesses) = tables.start_block(place, &hashes[..times.len()]);
+        let mut ahead = hashes.get(PREFETCH_BLOCK..).unwrap_or_default().iter();
+        for (hashes, times) in hashes.chunks(PREFETCH_BLOCK).zip(batch.times.chunks(PREFETCH_BLOCK)) {
+            let (pane, guesses) = tables.start_block(place, hashes);
             for (((&hash, &time), &guess), record) in hashes.iter().zip(times).zip(guesses).zip(&mut records) {
+                // The next block's buckets arrive while this block is added.
+                if let Some(&later) = ahead.next() {
+                    pane.prefetch_index(later);
+                }
                 self.add_to_table(pane.table_mut(hash), hash, guess, record, time);
             }
         }
