@@ -12,6 +12,7 @@ use tidemill_model::key::KeyHash;
 use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
 
 use super::frozen::{FrozenTable, first_version};
+use super::prefetch::PREFETCH_BLOCK;
 use super::table::Table;
 
 /// Shared tables up to this size are copied immediately, which costs as much as a few overlay changes.
@@ -264,6 +265,14 @@ impl<K, V> Groups<K, V> {
     #[inline(always)]
     pub(super) fn table(&self, hash: KeyHash) -> &Table<K, V> {
         self.groups[self.index(hash)].table(hash)
+    }
+
+    /// Prefetches the bucket of the hash one block after `index`. It then arrives while the current block is processed.
+    #[inline(always)]
+    pub(super) fn prefetch_next_block(&self, hashes: &[KeyHash], index: usize) {
+        if let Some(&later) = hashes.get(index + PREFETCH_BLOCK) {
+            self.table(later).prefetch_index(later);
+        }
     }
 
     /// Returns all base and overlay tables, for measuring memory. Their entries may overlap.

@@ -11,7 +11,7 @@ use tidemill_model::key_group::KeyGroupRange;
 use super::frozen::entries_of;
 use super::groups::Groups;
 use super::look_ahead::LookAhead;
-use super::prefetch::CACHED_BYTES;
+use super::prefetch::{CACHED_BYTES, DISTANT_BYTES};
 use super::table::{NO_GUESS, Table};
 use super::table_cache::TableCache;
 use super::{FrozenState, Section};
@@ -22,8 +22,8 @@ use crate::user_error::UserError;
 pub(crate) struct KeyedTable<K, V> {
     groups: Groups<K, V>,
     ahead: LookAhead,
-    /// Whether the tables exceeded the CPU cache at the start of the batch.
-    prefetches: bool,
+    /// The size of the entries at the start of the batch, which decides how much to prefetch.
+    bytes: usize,
     /// The group and slot at which [`retain_some`](Self::retain_some) resumes.
     cursor: (usize, usize),
     /// `None`: all entries are in memory. Otherwise `groups` holds the active entries, and the cache must be notified
@@ -37,7 +37,7 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         Self {
             groups: Groups::of(range, max_parallelism),
             ahead: LookAhead::new(),
-            prefetches: false,
+            bytes: 0,
             cursor: (0, 0),
             cache: None,
         }
@@ -86,14 +86,17 @@ impl<K: Key, V: Data> KeyedTable<K, V> {
         }
         // Key groups are about equally large.
         let keys = self.groups.keys_in(0) * self.groups.count();
-        self.prefetches = keys * Table::<K, V>::slot_bytes() > CACHED_BYTES;
+        self.bytes = keys * Table::<K, V>::slot_bytes();
     }
 
     /// Prefetches later keys of the batch, and returns a slot guess for the key at `index`.
     #[inline(always)]
     pub(crate) fn look_ahead(&mut self, hashes: &[KeyHash], index: usize) -> u32 {
-        if !self.prefetches {
+        if self.bytes <= CACHED_BYTES {
             return NO_GUESS;
+        }
+        if self.bytes > DISTANT_BYTES {
+            self.groups.prefetch_next_block(hashes, index);
         }
         self.ahead.guess(
             hashes,

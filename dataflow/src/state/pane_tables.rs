@@ -326,8 +326,8 @@ impl<K: Key, A: Data> Pane<K, A> {
     }
 
     #[inline(always)]
-    pub(crate) fn prefetch_index(&self, hash: KeyHash) {
-        self.groups.table(hash).prefetch_index(hash);
+    pub(crate) fn prefetch_next_block(&self, hashes: &[KeyHash], index: usize) {
+        self.groups.prefetch_next_block(hashes, index);
     }
 
     #[inline(always)]

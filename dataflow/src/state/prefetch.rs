@@ -9,6 +9,9 @@ pub(crate) const PREFETCH_BLOCK: usize = 64;
 /// Size of entries that fit in the L2 cache. Below this size, prefetching costs more than it saves.
 pub(super) const CACHED_BYTES: usize = 512 * 1024;
 
+/// Size of entries from which buckets are also prefetched a block ahead. Smaller tables stay in the L3 cache.
+pub(super) const DISTANT_BYTES: usize = 4 * 1024 * 1024;
+
 /// Prefetches the first and the last cache line of `place`, which need not be valid.
 #[inline(always)]
 pub(crate) fn prefetch<T>(place: *const T) {

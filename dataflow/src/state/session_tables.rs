@@ -42,6 +42,7 @@ impl<K: Key, A: Data> SessionTables<K, A> {
     /// Returns the table of `hashes[index]` and a guess for its slot, and prefetches for the hashes that follow.
     #[inline(always)]
     pub(crate) fn table_at(&mut self, hashes: &[KeyHash], index: usize) -> (&mut Table<K, OpenSessions<A>>, u32) {
+        self.groups.prefetch_next_block(hashes, index);
         let guess = self.ahead.guess(
             hashes,
             index,

@@ -232,15 +232,11 @@ where
             return self.fill_small_pane(table, hints, batch);
         }
         self.hash_all(batch, hashes);
-        let mut records = batch.records.drain(..);
-        let mut ahead = hashes.get(PREFETCH_BLOCK..).unwrap_or_default().iter();
-        for (hashes, times) in hashes.chunks(PREFETCH_BLOCK).zip(batch.times.chunks(PREFETCH_BLOCK)) {
-            let (pane, guesses) = tables.start_block(place, hashes);
-            for (((&hash, &time), &guess), record) in hashes.iter().zip(times).zip(guesses).zip(&mut records) {
-                // The next block's buckets arrive while this block is added.
-                if let Some(&later) = ahead.next() {
-                    pane.prefetch_index(later);
-                }
+        let mut records = batch.records.drain(..).enumerate();
+        for (block, times) in hashes.chunks(PREFETCH_BLOCK).zip(batch.times.chunks(PREFETCH_BLOCK)) {
+            let (pane, guesses) = tables.start_block(place, block);
+            for (((&hash, &time), &guess), (index, record)) in block.iter().zip(times).zip(guesses).zip(&mut records) {
+                pane.prefetch_next_block(hashes, index);
                 self.add_to_table(pane.table_mut(hash), hash, guess, record, time);
             }
         }
