@@ -215,7 +215,7 @@ impl<'a> Writing<'a> {
     async fn value(&mut self, id: &StateId, value: &dyn FrozenValue) -> Result<(Form, Location), Error> {
         let encoded = value.encode(self.occasion.form());
         let (form, bytes) = encoded.map_err(|source| Error::Record { state: StateName(id.clone()), source })?;
-        Ok((form, self.bytes(bytes.into()).await?))
+        Ok((form, self.bytes(bytes).await?))
     }
 
     async fn bytes(&mut self, bytes: Bytes) -> Result<Location, Error> {
