@@ -94,12 +94,9 @@ async fn what_no_retained_checkpoint_refers_to_is_deleted_and_what_one_does_stay
     ensure!(older > 0, "later checkpoints refer to files of earlier ones: {referred:?}");
     ensure!(early.difference(&wanted).next().is_some(), "some early file is not needed any more");
     wanted.extend(retained.iter().map(|checkpoint| PathBuf::from(description(checkpoint.id))));
-    // An upload that overlaps the cancellation can outlast the leader's deletion; docs/checkpoints.md states this limit.
-    let newest = retained.iter().map(|checkpoint| checkpoint.id).max();
-    let settled = || files(&folder).into_iter().filter(|path| writer(path) <= newest).collect::<BTreeSet<_>>();
-    let all = || async { (settled() == wanted).then_some(()) };
+    let all = || async { (files(&folder) == wanted).then_some(()) };
     if until("exactly what is referred to is there", all).await.is_err() {
-        let found = settled();
+        let found = files(&folder);
         let (left, lost): (Vec<_>, Vec<_>) = (found.difference(&wanted).collect(), wanted.difference(&found).collect());
         anyhow::bail!("left: {left:?}; lost: {lost:?}");
     }
