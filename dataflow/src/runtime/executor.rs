@@ -30,7 +30,7 @@ use crate::runtime::mailbox::{Mail, TaskWaker};
 use crate::runtime::network::Network;
 use crate::runtime::network::wiring::Wiring;
 pub use crate::runtime::progress::ProgressWatch;
-use crate::runtime::spawn::{TaskKind, spawn};
+use crate::runtime::spawn::{TaskKind, spawn_awaited};
 use crate::runtime::task::{TaskEnvironment, TaskResources};
 use crate::runtime::watermark_group::{AlignedSubtask, SharedGroup};
 
@@ -272,12 +272,8 @@ impl Executor {
         let name = format!("{} #{}", vertex.name(), attempt.vertex.subtask);
         let subtask_reporter = Arc::clone(&reporter);
         let flow = Arc::clone(&self.flow);
-        let thread = self.threads.clone();
-        let body = move || {
-            on_behalf_of(attempt, || run_subtask(&flow, environment, resources, &subtask_reporter));
-            drop(thread);
-        };
-        if let Err(error) = spawn(TaskKind::Subtask, &name, body) {
+        let body = move || on_behalf_of(attempt, || run_subtask(&flow, environment, resources, &subtask_reporter));
+        if let Err(error) = spawn_awaited(TaskKind::Subtask, &name, self.threads.clone(), body) {
             let message = format!("start thread {name:?}: {error}; lower the job's parallelism or raise the limit");
             reporter.report(failed(FailureKind::Io, attempt, message), Vec::new());
         }

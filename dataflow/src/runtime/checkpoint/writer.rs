@@ -21,7 +21,7 @@ use super::local::LocalCopies;
 use super::subtask::{self, Base, Occasion};
 use super::{Checkpointing, Error, KeptText, StatePart, waiting_runtime};
 use crate::engine::awaited::Awaited;
-use crate::runtime::spawn::{TaskKind, spawn};
+use crate::runtime::spawn::{TaskKind, spawn_awaited};
 
 /// Capacity of the channel, and of the look-ahead queue. Allows several messages per sub-task of a large process.
 /// Queued messages hold frozen state.
@@ -74,11 +74,8 @@ impl SnapshotWriter {
         let storage = checkpointing.storage.clone();
         let writer = Writer::new(checkpointing, process.clone(), events);
         let aborted = Arc::clone(&writer.aborted);
-        let body = move || {
-            runtime.block_on(writer.run(&messages));
-            drop(threads);
-        };
-        spawn(TaskKind::Control, "snapshot writer", body).map_err(Error::Start)?;
+        let body = move || runtime.block_on(writer.run(&messages));
+        spawn_awaited(TaskKind::Control, "snapshot writer", threads, body).map_err(Error::Start)?;
         Ok(Self { messages: sender, storage, process, aborted })
     }
 
