@@ -12,6 +12,9 @@ use crate::time::Timestamp;
 /// Name of the metadata file of a savepoint or completed checkpoint.
 pub const METADATA: &str = "_metadata";
 
+/// Name of the folder with the final snapshots of finished sub-tasks, inside the job's folder.
+pub const FINAL_SNAPSHOTS: &str = "last";
+
 /// Returns the path of a checkpoint's metadata, relative to the job's folder in the checkpoint storage.
 #[must_use]
 pub fn description(checkpoint: CheckpointId) -> String {

@@ -12,6 +12,7 @@ mod history;
 mod participants;
 mod pending;
 mod savepoint;
+mod sweep;
 mod wish;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -203,13 +204,13 @@ impl CheckpointCoordinator {
     }
 
     /// Discards all pending checkpoints and notifications after the job has ended.
-    pub(super) fn abandon(&mut self) {
+    pub(super) fn abandon(&mut self, replicated: &Checkpoints) {
         for (id, pending) in std::mem::take(&mut self.pending) {
             if pending.is_described() {
                 self.cleaning.undescribe(id);
             }
-            self.cleaning.abandon(pending.files(id));
         }
+        self.cleaning.sweep.begin(replicated);
         self.inherited = None;
         self.notification = None;
     }

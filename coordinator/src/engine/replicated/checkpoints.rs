@@ -153,11 +153,11 @@ impl Checkpoints {
         self.folder_is_garbage || !self.garbage.is_empty()
     }
 
-    /// Tells whether a file belongs to a retained checkpoint or is already listed as garbage.
+    /// Returns the files that belong to a retained checkpoint or are already listed as garbage.
     #[must_use]
-    pub fn knows(&self, path: &str) -> bool {
-        self.garbage.contains_key(path)
-            || self.completed.values().any(|checkpoint| checkpoint.paths().any(|needed| needed == path))
+    pub fn known(&self) -> BTreeSet<&str> {
+        let needed = self.completed.values().flat_map(CompletedCheckpoint::paths);
+        needed.chain(self.garbage.keys().map(String::as_str)).collect()
     }
 
     fn discard(&mut self, checkpoint: &CompletedCheckpoint, since: CheckpointId) {

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use crc32fast::Hasher;
 use tidemill_model::checkpoint::StateHandle;
 use tidemill_model::id::{CheckpointId, ExecutionVertexId};
+use tidemill_model::savepoint::FINAL_SNAPSHOTS;
 use tidemill_storage::{JobStorage, StateWriter};
 
 use super::Error;
@@ -35,7 +36,7 @@ impl CheckpointFile {
 
     /// Prepares the file for a sub-task's final snapshot, which belongs to no checkpoint.
     pub(super) fn last(storage: JobStorage, name: &str) -> Self {
-        Self::of(storage, format!("last/{name}"), 0)
+        Self::of(storage, format!("{FINAL_SNAPSHOTS}/{name}"), 0)
     }
 
     fn of(storage: JobStorage, stem: String, number: u32) -> Self {

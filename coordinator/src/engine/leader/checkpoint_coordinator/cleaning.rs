@@ -7,6 +7,7 @@ use tidemill_model::id::CheckpointId;
 use tidemill_model::savepoint::description;
 use tidemill_model::time::Instant;
 
+use super::sweep::{Sweep, leftovers};
 use super::{CheckpointCoordinator, Wish};
 use crate::engine::replicated::{Checkpoints, CommandBody, Garbage};
 
@@ -34,6 +35,7 @@ pub(super) struct Cleaning {
     retained: BTreeSet<CheckpointId>,
     /// The ended job's folder was deleted once. Only a second deletion, which catches late writes, is recorded.
     emptied: bool,
+    pub(super) sweep: Sweep,
 }
 
 #[derive(Debug, Default)]
@@ -75,11 +77,6 @@ impl Cleaning {
         self.unlisted.insert(description(id), CheckpointId::default());
     }
 
-    /// Marks for deletion the files of a checkpoint that was still pending when the job ended.
-    pub(super) fn abandon(&mut self, paths: impl Iterator<Item = String>) {
-        self.unlisted.extend(paths.map(|path| (path, CheckpointId::default())));
-    }
-
     /// Marks for deletion the metadata of checkpoints that are no longer retained.
     fn look_at_retained(&mut self, replicated: &Checkpoints) {
         if self.retained.iter().eq(replicated.completed.keys()) {
@@ -91,9 +88,9 @@ impl Cleaning {
         self.unlisted.extend(gone.difference(&self.retained).map(|id| (description(*id), latest)));
     }
 
-    /// Tells whether unlisted files await deletion, or a pending metadata write may add one.
+    /// Tells whether unlisted files await deletion, or a pending metadata write or sweep may add one.
     pub(super) fn has_unlisted(&self) -> bool {
-        !self.unlisted.is_empty() || !self.describing.is_empty()
+        !self.unlisted.is_empty() || !self.describing.is_empty() || self.sweep.is_under_way()
     }
 
     /// Ends the current step and resets the backoff.
@@ -113,9 +110,12 @@ impl Cleaning {
         self.step = Step::PausedUntil(now + pause);
     }
 
-    /// Tells whether all aborted checkpoints are older than all retained ones. Only then can their files be
-    /// distinguished from files that may still be needed.
-    fn can_look(&self, replicated: &Checkpoints) -> bool {
+    /// Tells whether a listing is due. In an active job, all aborted checkpoints must be older than all retained ones.
+    /// Only then can their files be distinguished from files that may still be needed.
+    fn can_look(&self, now: Instant, replicated: &Checkpoints) -> bool {
+        if self.sweep != Sweep::JobActive {
+            return self.sweep.is_due(now) && self.describing.is_empty();
+        }
         let oldest = replicated.completed.first_key_value().map(|(&id, _)| id);
         self.aborted.is_some_and(|aborted| oldest.is_some_and(|oldest| oldest > aborted))
     }
@@ -149,7 +149,7 @@ impl CheckpointCoordinator {
             Wish::Delete(Garbage::Folder)
         } else if !paths.is_empty() {
             Wish::Delete(Garbage::Files(paths))
-        } else if self.cleaning.can_look(replicated) {
+        } else if self.cleaning.can_look(now, replicated) {
             Wish::ListFiles
         } else {
             return;
@@ -166,10 +166,17 @@ impl CheckpointCoordinator {
         paths: Vec<String>,
         wishes: &mut Vec<Wish>,
     ) {
+        if self.cleaning.sweep != Sweep::JobActive {
+            let leftovers = leftovers(replicated, paths).into_iter();
+            self.cleaning.unlisted.extend(leftovers.map(|path| (path, CheckpointId::default())));
+            self.cleaning.sweep.listed(now, self.late_writes);
+            return self.cleaning.done();
+        }
         let Some((&oldest, _)) = replicated.completed.first_key_value() else { return self.cleaning.done() };
+        let known = replicated.known();
         let useless = |path: &String| {
             let older = checkpoint_of(path).is_some_and(|id| id < oldest);
-            older && !replicated.knows(path) && !self.copies.need(now, path)
+            older && !known.contains(path.as_str()) && !self.copies.need(now, path)
         };
         let mut useless: Vec<String> = paths.into_iter().filter(useless).collect();
         if useless.len() > DELETED_AT_ONCE {

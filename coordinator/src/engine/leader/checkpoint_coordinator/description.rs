@@ -79,7 +79,7 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// Tells whether files that the replicated state does not list await deletion.
+    /// Tells whether files that the replicated state does not list may await deletion.
     pub(in crate::engine::leader) fn has_unlisted(&self) -> bool {
         self.cleaning.has_unlisted()
     }

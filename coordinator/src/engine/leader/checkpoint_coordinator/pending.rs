@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidemill_model::checkpoint::{CheckpointKind, StateHandle, SubtaskState};
+use tidemill_model::checkpoint::{CheckpointKind, SubtaskState};
 use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionAttemptId, ExecutionVertexId};
 use tidemill_model::time::Instant;
 
@@ -65,13 +65,6 @@ impl PendingCheckpoint {
     /// Tells whether the metadata is written and the completion proposed.
     pub(super) fn is_described(&self) -> bool {
         self.proposed && self.whole.is_none()
-    }
-
-    /// Returns the known files written for this checkpoint.
-    pub(super) fn files(&self, id: CheckpointId) -> impl Iterator<Item = String> + '_ {
-        let own = format!("{id}/");
-        let paths = self.acknowledged.values().flat_map(|state| &state.0).filter_map(StateHandle::path);
-        paths.filter(move |path| path.starts_with(&own)).map(str::to_owned)
     }
 
     pub(super) fn expects(&self, attempt: ExecutionAttemptId) -> bool {

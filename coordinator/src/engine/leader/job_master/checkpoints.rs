@@ -123,10 +123,10 @@ impl JobMaster {
         }
     }
 
-    /// Tells whether an ended job has left files that the replicated state does not list.
+    /// Tells whether an ended job may have left files that the replicated state does not list.
     pub(super) fn has_unlisted(&mut self) -> bool {
         self.checkpoints.as_mut().is_some_and(|checkpoints| {
-            checkpoints.abandon();
+            checkpoints.abandon(&self.job.checkpoints);
             checkpoints.has_unlisted()
         })
     }
@@ -135,7 +135,7 @@ impl JobMaster {
     pub(super) fn drive_garbage(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         let Some(checkpoints) = &mut self.checkpoints else { return };
         let mut wishes = Vec::new();
-        checkpoints.abandon();
+        checkpoints.abandon(&self.job.checkpoints);
         checkpoints.clean(now, &self.job.checkpoints, &mut wishes);
         self.fulfil(wishes, actions);
     }

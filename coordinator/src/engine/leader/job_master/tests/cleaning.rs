@@ -34,8 +34,8 @@ fn files_of_a_checkpoint_that_came_to_nothing_are_found_when_everything_retained
     assert_eq!(heard, "propose notified 3\ndelete 1/_metadata 1/0-0 1/0-1 1/1-0 1/1-1\n");
 }
 
-#[test]
-fn a_cancelled_job_that_keeps_its_checkpoints_is_rid_of_all_other_files() {
+/// Cancels a job that retains checkpoint 2, and deletes its recorded garbage.
+fn cancelled_with_retained_checkpoint() -> Harness {
     let mut spec = checkpointed();
     if let Some(settings) = &mut spec.settings.checkpointing {
         settings.externalized = ExternalizedRetention::RetainOnEnd;
@@ -55,8 +55,50 @@ fn a_cancelled_job_that_keeps_its_checkpoints_is_rid_of_all_other_files() {
     let garbage = harness.master.job().checkpoints.garbage.keys().cloned();
     let gone = Garbage::Files([description(CheckpointId(1))].into_iter().chain(garbage).collect());
     let gone = harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Deleted(gone)));
-    assert_eq!(gone, "propose deleted 1/0-0 1/0-1 1/1-0 1/1-1\nended\n");
+    assert_eq!(gone, "propose deleted 1/0-0 1/0-1 1/1-0 1/1-1\nlist files\n");
     assert_eq!(harness.latest(), Some(2));
+    harness
+}
+
+fn owned(paths: &[&str]) -> Vec<String> {
+    paths.iter().map(|path| (*path).to_owned()).collect()
+}
+
+fn listed(harness: &mut Harness, paths: &[&str]) -> String {
+    harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Listed(owned(paths))))
+}
+
+fn deleted(harness: &mut Harness, paths: &[&str]) -> String {
+    harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Deleted(Garbage::Files(owned(paths)))))
+}
+
+#[test]
+fn a_cancelled_job_that_keeps_its_checkpoints_is_rid_of_all_other_files() {
+    let mut harness = cancelled_with_retained_checkpoint();
+    let staying = ["2/_metadata", "2/0-0", "_metadata", "lost+found/x", "3"];
+    let found = listed(&mut harness, &[&staying[..], &["3/0-0", "3/0-1#1", "last/x"]].concat());
+    assert_eq!(found, "delete 3/0-0 3/0-1#1 last/x\n");
+    assert_eq!(deleted(&mut harness, &["3/0-0", "3/0-1#1", "last/x"]), "", "a stopping process may still write");
+    assert_eq!(harness.tick_after(SECOND * 2), "list files\n");
+    assert_eq!(listed(&mut harness, &[&staying[..], &["3/1-0"]].concat()), "delete 3/1-0\n");
+    assert_eq!(deleted(&mut harness, &["3/1-0"]), "ended\n");
+}
+
+#[test]
+fn a_failed_listing_of_an_ended_jobs_folder_is_repeated() {
+    let mut harness = cancelled_with_retained_checkpoint();
+    assert_eq!(harness.step(JobMasterEvent::StorageAnswered(StorageAnswer::Failed)), "");
+    assert_eq!(harness.tick_after(SECOND), "list files\n");
+    assert_eq!(listed(&mut harness, &["3/0-0"]), "delete 3/0-0\n");
+}
+
+#[test]
+fn a_newer_checkpoint_that_the_cluster_does_not_know_keeps_all_files() {
+    let mut harness = cancelled_with_retained_checkpoint();
+    let there = ["2/_metadata", "2/0-0", "5/0-0", "9/_metadata", "9/0-0"];
+    assert_eq!(listed(&mut harness, &there), "");
+    assert_eq!(harness.tick_after(SECOND * 2), "list files\n");
+    assert_eq!(listed(&mut harness, &there), "ended\n");
 }
 
 #[test]

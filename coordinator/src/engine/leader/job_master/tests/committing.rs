@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidemill_model::checkpoint::CompletedCheckpoint;
 use tidemill_model::execution::{ExecutionState, FailureKind, TerminalState};
 use tidemill_model::job::{JobSpec, JobStatus};
 use tidemill_model::restart::RestartStrategy;
@@ -9,6 +10,7 @@ use tidemill_model::restart::RestartStrategy;
 use super::checkpoints::{ALL, SECOND, checkpointed, last_snapshot};
 use super::{FinalizationKind, FinalizationReport, Harness, JobMasterEvent};
 use crate::engine::fixture::{failure, finished, spec, task_manager};
+use crate::engine::leader::job_master::StorageAnswer;
 use crate::engine::leader::message::JobReport;
 
 /// The pause of the fixture's restart strategy, which allows three restarts.
@@ -69,7 +71,13 @@ fn a_commit_is_given_up_where_a_restart_would_be_and_not_before_five_tries() {
     let reason = "it is not tried again: after 3 restarts (restart-strategy.fixed-delay.attempts)";
     assert!(given_up.starts_with(&format!("propose fail: input/output error: broken; {reason}\n")), "{given_up}");
     assert!(!given_up.contains("abort"), "what it has staged is named by its final checkpoint: {given_up}");
-    assert!(given_up.ends_with("release slots\nended\n"), "nothing is deleted: {given_up}");
+    assert!(given_up.ends_with("release slots\nlist files\n"), "{given_up}");
+    let checkpoints = harness.master.job().checkpoints.completed.values();
+    let files: Vec<String> = checkpoints.flat_map(CompletedCheckpoint::paths).map(str::to_owned).collect();
+    let listing = || JobMasterEvent::StorageAnswered(StorageAnswer::Listed(files.clone()));
+    assert_eq!(harness.step(listing()), "", "nothing is deleted");
+    assert_eq!(harness.tick_after(SECOND * 2), "list files\n");
+    assert_eq!(harness.step(listing()), "ended\n", "nothing is deleted");
     assert!(last.is_some(), "it takes checkpoints");
     assert_eq!((harness.status(), harness.latest()), ("FAILED", last), "another job can publish it");
 }
