@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-const NANOS_PER_SECOND: u128 = 1_000_000_000;
+const MILLIS_PER_SECOND: u128 = 1000;
 
 /// One sub-task's share of a source's total rate.
+///
+/// Records become due at whole milliseconds. Waking for each record of a fast source would occupy a core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pace {
     per_second: u64,
@@ -22,16 +24,16 @@ impl Pace {
     #[must_use]
     pub fn due(self, elapsed: Duration) -> u64 {
         let due =
-            elapsed.as_nanos() * u128::from(self.per_second) / (NANOS_PER_SECOND * u128::from(self.parallelism)) + 1;
+            elapsed.as_millis() * u128::from(self.per_second) / (MILLIS_PER_SECOND * u128::from(self.parallelism)) + 1;
         u64::try_from(due).unwrap_or(u64::MAX)
     }
 
     /// Returns when the zero-based record `number` is due, relative to the start.
     #[must_use]
     pub fn due_at(self, number: u64) -> Duration {
-        let nanos = (u128::from(number) * u128::from(self.parallelism) * NANOS_PER_SECOND)
+        let millis = (u128::from(number) * u128::from(self.parallelism) * MILLIS_PER_SECOND)
             .div_ceil(u128::from(self.per_second));
-        Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
+        Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX))
     }
 }
 
@@ -51,5 +53,16 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_fast_source_wakes_once_per_millisecond_and_keeps_its_rate() {
+        let pace = Pace::new(100_000, 2);
+        let mut emitted = pace.due(Duration::ZERO);
+        for _ in 0..1000 {
+            emitted = pace.due(pace.due_at(emitted));
+        }
+        assert_eq!(emitted, 50_001);
+        assert_eq!(pace.due_at(emitted - 1), Duration::from_secs(1));
     }
 }
