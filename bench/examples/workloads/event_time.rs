@@ -14,67 +14,87 @@ type Sums = (u64, u64);
 
 pub(crate) fn tumbling(env: &Environment, options: &Options) {
     let keys = options.keys;
-    let events = numbers(env, options).map(move |number| events::keyed(number, keys));
+    let events = numbers(env, options).map(move |number| events::keyed(number, keys)).uid("events");
     let windows = events.key_by(|event| event.0).window(Windows::tumbling(WINDOW));
-    digest(env, windows.fold_merging((0, 0), count, merge));
+    digest(env, windows.fold_merging((0, 0), count, merge).uid("sums"));
 }
 
 pub(crate) fn sliding(env: &Environment, options: &Options) {
-    let events = numbers(env, options).map(|number| events::keyed(number, FEW_KEYS));
+    let events = numbers(env, options).map(|number| events::keyed(number, FEW_KEYS)).uid("events");
     let windows = events.key_by(|event| event.0).window(Windows::sliding(WINDOW, Duration::from_millis(SLIDE_MS)));
-    digest(env, windows.fold_merging((0, 0), count, merge));
+    digest(env, windows.fold_merging((0, 0), count, merge).uid("sums"));
 }
 
 pub(crate) fn sessions(env: &Environment, options: &Options) {
     let keys = options.keys;
-    let events = numbers(env, options).map(move |number| events::keyed(number, keys));
+    let events = numbers(env, options).map(move |number| events::keyed(number, keys)).uid("events");
     let windows = events.key_by(|event| event.0).window(Windows::session(Duration::from_millis(GAP_MS)));
-    digest(env, windows.fold_merging((0, 0), count, merge));
+    digest(env, windows.fold_merging((0, 0), count, merge).uid("sums"));
 }
 
 pub(crate) fn string_keys(env: &Environment, options: &Options) {
     numbers(env, options)
         .map(events::named)
+        .uid("events")
         .key_by_ref(|event| &event.0)
         .window(Windows::tumbling(WINDOW))
         .fold((0, 0), count)
-        .sink_to(DigestSink::new(env, |(key, (count, sum)): (String, Sums)| [text_field(&key), count, sum]));
+        .uid("sums")
+        .sink_to(DigestSink::new(env, |(key, (count, sum)): (String, Sums)| [text_field(&key), count, sum]))
+        .uid("digest");
 }
 
 pub(crate) fn top_n(env: &Environment, options: &Options) {
     numbers(env, options)
         .map(|number| events::keyed(number, SOME_KEYS))
+        .uid("events")
         .key_by(|event| event.0)
         .window(Windows::tumbling(WINDOW))
         .sum(|event| &mut event.1)
+        .uid("sums")
         .window_all(Windows::tumbling(WINDOW))
         .fold(Vec::new(), |best: &mut Vec<[u64; 2]>, (key, sum)| {
             best.insert(best.partition_point(|other| *other > [sum, key]), [sum, key]);
             best.truncate(TOP);
         })
+        .uid("best")
         .flat_map(|(_, best)| best)
-        .sink_to(DigestSink::new(env, |ranked: [u64; 2]| ranked));
+        .uid("ranks")
+        .sink_to(DigestSink::new(env, |ranked: [u64; 2]| ranked))
+        .uid("digest");
 }
 
 pub(crate) fn interval_join(env: &Environment, options: &Options) {
     let [left, right] = [0, 1].map(|side| half(env, options, side).key_by(|event| event.0));
     let within = options.within.cast_signed();
-    left.interval_join(right, -within, within).process(pair).sink_to(DigestSink::new(env, |pair: [u64; 3]| pair));
+    left.interval_join(right, -within, within)
+        .process(pair)
+        .uid("pairs")
+        .sink_to(DigestSink::new(env, |pair: [u64; 3]| pair))
+        .uid("digest");
 }
 
 pub(crate) fn window_join(env: &Environment, options: &Options) {
     let [left, right] = [0, 1].map(|side| half(env, options, side).key_by(|event| event.0));
     let windows = Windows::tumbling(Duration::from_millis(JOIN_WINDOW_MS));
-    left.join(right).window(windows).apply(pair).sink_to(DigestSink::new(env, |pair: [u64; 3]| pair));
+    left.join(right)
+        .window(windows)
+        .apply(pair)
+        .uid("pairs")
+        .sink_to(DigestSink::new(env, |pair: [u64; 3]| pair))
+        .uid("digest");
 }
 
 fn numbers(env: &Environment, options: &Options) -> DataStream<impl Pipe<Out = u64> + use<>> {
-    timed(options, env.generate_sequence(0..options.n, None))
+    timed(options, env.generate_sequence(0..options.n, None).uid("numbers")).uid("times")
 }
 
 /// Returns the left (0) or right (1) input of a join.
 fn half(env: &Environment, options: &Options, side: u64) -> DataStream<impl Pipe<Out = (u64, u64)> + use<>> {
-    timed(options, env.generate_sequence(0..options.n / 2, None).map(move |pair| 2 * pair + side)).map(events::paired)
+    let uid = |name: &str| format!("{name}-{side}");
+    let pairs = env.generate_sequence(0..options.n / 2, None).uid(&uid("pairs"));
+    let numbers = pairs.map(move |pair| 2 * pair + side).uid(&uid("numbers"));
+    timed(options, numbers).uid(&uid("times")).map(events::paired).uid(&uid("events"))
 }
 
 fn timed<P: Pipe<Out = u64>>(options: &Options, numbers: DataStream<P>) -> DataStream<impl Pipe<Out = u64> + use<P>> {
@@ -86,7 +106,7 @@ fn timed<P: Pipe<Out = u64>>(options: &Options, numbers: DataStream<P>) -> DataS
 }
 
 fn digest(env: &Environment, sums: DataStream<impl Pipe<Out = (u64, Sums)>>) {
-    sums.sink_to(DigestSink::new(env, |(key, (count, sum)): (u64, Sums)| [key, count, sum]));
+    sums.sink_to(DigestSink::new(env, |(key, (count, sum)): (u64, Sums)| [key, count, sum])).uid("digest");
 }
 
 fn count<K>(sums: &mut Sums, (_, value): (K, u64)) {
