@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Measures the cost of checkpoints:
-# - W2 with exactly-once checkpoints each second and without, in turn, and in RocksDB;
+# - W2 with exactly-once checkpoints each second and without, in turn, and W2 and W3 in RocksDB;
 # - the latencies of W6 with and without, for running sums, windows and sessions: the longest bounds a snapshot's pause;
 # - the bytes that W6 in RocksDB writes per checkpoint;
 # - recovery time after a task manager kill, and savepoints, on a cluster with 100 MB of state.
 #
 # usage: scripts/bench_checkpoints.sh    (`make bench-checkpoints` builds the release binaries first)
-#   REPETITIONS   number of W2 runs, default 5
+#   REPETITIONS   number of runs of W2, and of W6 with a million keys on the heap, default 5
 #   BENCH_DIR     folder for checkpoints, default $CARGO_TARGET_DIR/bench
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -27,6 +27,14 @@ run() { # name, arguments...
     shift
     rm -rf "$folder"
     "$workloads" "$@" -p 2 | sed "s/^/$name /" | tee -a "$results"
+}
+
+# Runs a latency workload without checkpoints and with them.
+latencies() { # name, arguments...
+    local name=$1
+    shift
+    run "w6-none-$name" "$@" --seconds 15
+    run "w6-checkpoints-$name" "$@" --seconds 15 "${checkpoints[@]}"
 }
 
 # Polls checkpoint files while a process runs. Records poll number, checkpoint id, path and size.
@@ -55,14 +63,13 @@ for _ in $(seq "$repetitions"); do
     run w2-rocksdb w2 --n 5000000 "${rocksdb[@]}"
 done
 run w2-rocksdb-half w2 --n 5000000 --keys 1600000 "${rocksdb[@]}"
-for state in windows sessions; do
-    run "w6-none-$state" "w6-$state" --seconds 15
-    run "w6-checkpoints-$state" "w6-$state" --seconds 15 "${checkpoints[@]}"
+run w3-rocksdb w3 --n 3000000 "${rocksdb[@]}"
+for _ in $(seq "$repetitions"); do
+    latencies 1000000 w6
+    latencies windows w6-windows
+    latencies sessions w6-sessions
 done
-for keys in 1000000 10000000; do
-    run "w6-none-$keys" w6 --seconds 15 --keys "$keys"
-    run "w6-checkpoints-$keys" w6 --seconds 15 --keys "$keys" "${checkpoints[@]}"
-done
+latencies 10000000 w6 --keys 10000000
 run w6-rocksdb w6 --seconds 15 "${rocksdb[@]}" &
 watch_sizes $!
 wait $!
@@ -88,6 +95,7 @@ echo "summary: w2 events per CPU second (median of $repetitions) $none without, 
     "in rocksdb $(median w2-rocksdb events_per_s) events per second, $(median w2-rocksdb events_per_cpu_s) per CPU second," \
     "resident $(median w2-rocksdb rss_mb) MB;" \
     "with half of the keys on disk $(median w2-rocksdb-half events_per_cpu_s) per CPU second;" \
+    "w3 in rocksdb $(median w3-rocksdb events_per_cpu_s) per CPU second;" \
     "w6 p99/max ms at 10^6 keys $(latency w6-none-1000000) without," \
     "$(latency w6-checkpoints-1000000) with;" \
     "at 10^7 keys $(latency w6-none-10000000) without," \
