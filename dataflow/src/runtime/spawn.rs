@@ -46,31 +46,35 @@ where
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-    use std::time::Duration;
+    use crossbeam_channel::{Sender, bounded};
 
     use super::*;
 
-    /// A resource that takes long to close.
-    struct Slow(Arc<()>);
+    /// A resource that reports who holds a wait group when it is closed. Only `Debug` shows the count.
+    struct Witness {
+        threads: WaitGroup,
+        seen: Sender<String>,
+    }
 
-    impl Drop for Slow {
+    impl Drop for Witness {
         fn drop(&mut self) {
-            std::thread::sleep(Duration::from_millis(100));
+            let _ = self.seen.send(format!("{:?}", self.threads));
         }
     }
 
     #[test]
-    fn the_wait_ends_after_the_threads_resources_are_closed_even_if_it_panics() {
+    fn a_thread_holds_its_wait_group_while_its_resources_are_closed_even_if_it_panics() {
         for panics in [false, true] {
-            let held = Arc::new(());
-            let slow = Slow(Arc::clone(&held));
-            let threads = WaitGroup::new();
-            let body = move || assert!(!panics, "it holds {:?}", slow.0);
-            let thread = spawn_awaited(TaskKind::Subtask, "slow", threads.clone(), body).expect("a thread");
-            threads.wait();
-            assert_eq!(Arc::strong_count(&held), 1);
+            let (seen, closed) = bounded(1);
+            let witness = Witness { threads: WaitGroup::new(), seen };
+            let alone = format!("{:?}", witness.threads);
+            let threads = witness.threads.clone();
+            let both = format!("{threads:?}");
+            assert_ne!(alone, both);
+            let body = move || assert!(!panics, "it holds {:?}", witness.threads);
+            let thread = spawn_awaited(TaskKind::Subtask, "test", threads, body).expect("a thread");
             assert_eq!(thread.join().is_err(), panics);
+            assert_eq!(closed.recv(), Ok(both));
         }
     }
 }
