@@ -1,7 +1,7 @@
 //! Finds the unrecorded files of an ended job that retains checkpoints.
 //!
-//! Such files belong to checkpoints that were aborted or were still being written at the end. The folder is listed
-//! twice, because a stopping process may still write.
+//! Such files belong to checkpoints that were aborted or were still being written at the end. The leader lists the
+//! folder twice, because a stopping process may still write.
 
 use std::time::Duration;
 
@@ -47,7 +47,8 @@ impl Sweep {
     }
 }
 
-/// Selects the job's own files that no retained checkpoint needs.
+/// Selects the job's own files that no retained checkpoint needs. A folder whose number the job never reserved is the
+/// user's.
 ///
 /// Selects nothing if the folder has the metadata of a newer checkpoint. A cluster that was restored from a backup may
 /// not know that checkpoint, and it may need any file.
@@ -61,7 +62,7 @@ pub(super) fn leftovers(replicated: &Checkpoints, mut paths: Vec<String>) -> Vec
     let known = replicated.known();
     paths.retain(|path| {
         let is_candidate = match checkpoint_of(path) {
-            Some(id) => !replicated.completed.contains_key(&id),
+            Some(id) => id <= replicated.reserved && !replicated.completed.contains_key(&id),
             None => path.split_once('/').is_some_and(|(folder, _)| folder == FINAL_SNAPSHOTS),
         };
         is_candidate && !known.contains(path.as_str())

@@ -75,7 +75,7 @@ fn deleted(harness: &mut Harness, paths: &[&str]) -> String {
 #[test]
 fn a_cancelled_job_that_keeps_its_checkpoints_is_rid_of_all_other_files() {
     let mut harness = cancelled_with_retained_checkpoint();
-    let staying = ["2/_metadata", "2/0-0", "_metadata", "lost+found/x", "3"];
+    let staying = ["2/_metadata", "2/0-0", "_metadata", "lost+found/x", "3", "20261225/notes"];
     let found = listed(&mut harness, &[&staying[..], &["3/0-0", "3/0-1#1", "last/x"]].concat());
     assert_eq!(found, "delete 3/0-0 3/0-1#1 last/x\n");
     assert_eq!(deleted(&mut harness, &["3/0-0", "3/0-1#1", "last/x"]), "", "a stopping process may still write");
