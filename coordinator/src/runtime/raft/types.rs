@@ -14,11 +14,13 @@ openraft::declare_raft_types!(
         NodeId = u64,
         Node = Member,
         Term = u64,
-        LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>,
+        LeaderId = LeaderId,
 );
 
+type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
 pub(crate) type Committed = <openraft::alias::LeaderIdOf<TypeConfig> as RaftLeaderId>::Committed;
-pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
+// Not `VoteOf`: a `From` for an associated type would conflict with every generic `From` in dependent crates.
+pub(crate) type Vote = openraft::impls::Vote<LeaderId>;
 pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(crate) type Entry = openraft::alias::EntryOf<TypeConfig>;
 pub(crate) type Membership = openraft::Membership<u64, Member>;
