@@ -15,6 +15,7 @@ use webpki::KeyUsage;
 
 use crate::{Error, Expected, Member, PrivateKey};
 
+#[allow(deprecated, reason = "ring exchanges no post-quantum keys, but its rival needs cmake")]
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
 
 pub(crate) const HTTP_2: &[u8] = b"h2";
