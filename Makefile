@@ -20,6 +20,7 @@ PROGRAMS := -p tidemill-coordinator -p tidemill-taskmanager -p tidemill --bins \
 # Cluster tests start the binaries, which `cargo test` alone would not build. With `--tests`, cargo
 # chooses the same features for both commands, and compiles dependencies once.
 define RUN_TESTS
+scripts/connector_servers.sh
 cargo build --workspace --bins --examples --tests
 TIDEMILL_BIN_DIR="$(CARGO_TARGET_DIR)/debug" cargo test --workspace --no-fail-fast
 endef
@@ -90,30 +91,18 @@ verify: setup ## Run all checks required before submitting a change; modifies no
 	$(RUN_FAILPOINT_TESTS)
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --lib --no-deps
 
-# The connectors' workspace has its own features, and so its own build folder. -g0 shortens librdkafka's build.
-IN_CONNECTORS := cd connectors; export CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)/connectors" CFLAGS=-g0
-
-connectors: ## Check the connectors and test them against real servers; FILTER=kafka selects tests.
+connectors: setup ## Test the connectors against real servers; FILTER=kafka selects tests.
 	scripts/connector_servers.sh
-	if [ -z "$${TIDEMILL_BIN_DIR:-}" ]; then
-	  scripts/setup.sh
-	  $(ENVIRONMENT)
-	  cargo build $(PROGRAMS)
-	  export TIDEMILL_BIN_DIR="$(CARGO_TARGET_DIR)/debug"
-	fi
-	$(IN_CONNECTORS)
-	cargo fmt --check
-	cargo clippy --workspace --all-targets -- -D warnings
-	cargo test --workspace --no-fail-fast -- --test-threads 3 $(if $(FILTER),--nocapture $(FILTER))
+	$(ENVIRONMENT)
+	cargo build --workspace --bins --examples
+	TIDEMILL_BIN_DIR="$(CARGO_TARGET_DIR)/debug" cargo test --workspace --test connectors -- --test-threads 3 $(if $(FILTER),--nocapture $(FILTER))
 
 example-%: ## Run a connector's example with its own server, such as example-kafka; see docs/connectors.
 	scripts/connector_servers.sh $*
-	$(IN_CONNECTORS)
 	cargo run -p tidemill-$* --example $*
 
 bench-kafka: ## Compare the Kafka connector's throughput and delay with plain rdkafka.
 	scripts/connector_servers.sh kafka
-	$(IN_CONNECTORS)
 	cargo run --release -p tidemill-kafka --example kafka_bench
 
 verify-unsafe: setup ## Run the tests of unsafe code under valgrind.
@@ -199,6 +188,6 @@ BENCH_BINARIES := coordinator taskmanager test-job bench bench-control bench-rec
 
 build-release: setup
 	$(ENVIRONMENT)
-	cargo build --release --workspace --bin tidemill $(BENCH_BINARIES:%=--bin tidemill-%) --examples
+	cargo build --release --bin tidemill $(BENCH_BINARIES:%=--bin tidemill-%) --examples
 
 .ONESHELL:

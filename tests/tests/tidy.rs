@@ -6,6 +6,8 @@
 mod access;
 #[path = "tidy/code.rs"]
 mod code;
+#[path = "tidy/crates.rs"]
+mod crates;
 #[path = "tidy/guarantees.rs"]
 mod guarantees;
 #[path = "tidy/imports.rs"]
@@ -23,73 +25,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use serde_json::Value;
-
 use code::{code_only, words};
-
-/// Each crate and the crates of the workspace that it may depend on.
-const ARROWS: [(&str, &[&str]); 16] = [
-    ("tidemill-model", &[]),
-    ("tidemill-proto", &["tidemill-model"]),
-    ("tidemill-event-log", &["tidemill-model"]),
-    ("tidemill-failpoint", &[]),
-    ("tidemill-metrics", &[]),
-    ("tidemill-security", &["tidemill-model", "tidemill-proto"]),
-    ("tidemill-storage", &["tidemill-model"]),
-    ("tidemill-dataflow", &["tidemill-model", "tidemill-proto", "tidemill-failpoint", "tidemill-storage"]),
-    (
-        "tidemill-coordinator",
-        &[
-            "tidemill-model",
-            "tidemill-proto",
-            "tidemill-event-log",
-            "tidemill-failpoint",
-            "tidemill-metrics",
-            "tidemill-storage",
-            "tidemill-security",
-        ],
-    ),
-    (
-        "tidemill-taskmanager",
-        &[
-            "tidemill-model",
-            "tidemill-proto",
-            "tidemill-event-log",
-            "tidemill-failpoint",
-            "tidemill-metrics",
-            "tidemill-security",
-        ],
-    ),
-    (
-        "tidemill",
-        &[
-            "tidemill-model",
-            "tidemill-proto",
-            "tidemill-dataflow",
-            "tidemill-coordinator",
-            "tidemill-storage",
-            "tidemill-security",
-        ],
-    ),
-    ("tidemill-demo", &["tidemill-model", "tidemill"]),
-    (
-        "tidemill-tests",
-        &[
-            "tidemill-model",
-            "tidemill-proto",
-            "tidemill-event-log",
-            "tidemill-dataflow",
-            "tidemill-coordinator",
-            "tidemill-taskmanager",
-            "tidemill",
-            "tidemill-demo",
-            "tidemill-security",
-        ],
-    ),
-    ("tidemill-jepsen", &["tidemill-model", "tidemill"]),
-    ("tidemill-chaos", &[]),
-    ("tidemill-workloads", &["tidemill"]),
-];
 
 /// Identifiers forbidden in pure code: I/O, clocks, randomness and hash order.
 const IMPURE_WORDS: [&str; 14] = [
@@ -114,22 +50,6 @@ const IMPURE_STD: [&str; 6] = ["fs", "net", "thread", "process", "env", "Instant
 
 /// Line limit. A longer file has more than one subject.
 const MAX_LINES: usize = 600;
-
-/// Crates that a user's job must build without, unless it asks for them.
-const SERVER_ONLY: [&str; 5] = ["rocksdb", "librocksdb-sys", "openraft", "reqwest", "rustls"];
-
-#[test]
-fn dependencies_follow_the_arrows() {
-    let output = cargo(&["metadata", "--format-version", "1", "--no-deps", "--offline"]);
-    let metadata: Value = serde_json::from_str(&output).expect("cargo writes JSON");
-    report(&forbidden_arrows(&metadata));
-}
-
-#[test]
-fn a_users_job_builds_without_the_server_crates() {
-    let tree = cargo(&["tree", "-p", "tidemill", "-e", "normal", "--offline", "--prefix", "none", "--format", "{p}"]);
-    report(&server_crates(&tree));
-}
 
 #[test]
 fn engines_and_the_model_are_pure() {
@@ -175,40 +95,6 @@ fn every_operator_is_in_the_matrix() {
         Command::new(env!("CARGO_BIN_EXE_tidemill-matrix")).arg("--methods").output().expect("start the matrix");
     let tried = String::from_utf8(output.stdout).expect("names of methods");
     report(&operators::untried(&methods, &tried.lines().collect::<Vec<_>>()));
-}
-
-/// Finds dependencies missing from `ARROWS`, and misplaced server features.
-fn forbidden_arrows(metadata: &Value) -> Vec<String> {
-    let mut violations = Vec::new();
-    for package in array(&metadata["packages"]) {
-        let name = package["name"].as_str().unwrap_or_default();
-        let Some((_, allowed)) = ARROWS.iter().find(|(known, _)| *known == name) else {
-            violations.push(format!("{name}: not in the list of crates"));
-            continue;
-        };
-        for dependency in array(&package["dependencies"]).iter().filter(|dependency| !dependency["path"].is_null()) {
-            let target = dependency["name"].as_str().unwrap_or_default();
-            if !allowed.contains(&target) {
-                violations.push(format!("{name} -> {target}: no arrow allows this"));
-            }
-            let raft = array(&dependency["features"]).iter().any(|feature| feature == "raft");
-            if raft && name != "tidemill-tests" {
-                violations.push(format!("{name} -> {target}: the feature `raft` is for server binaries"));
-            }
-        }
-        for feature in ["raft", "mutants"] {
-            if array(&package["features"]["default"]).iter().any(|default| default == feature) {
-                violations.push(format!("{name}: the feature `{feature}` must not be a default"));
-            }
-        }
-    }
-    violations
-}
-
-/// Finds server crates in a dependency tree with one package per line.
-fn server_crates(tree: &str) -> Vec<String> {
-    let packages = tree.lines().filter_map(|line| line.split_whitespace().next());
-    packages.filter(|package| SERVER_ONLY.contains(package)).map(|package| format!("tidemill -> {package}")).collect()
 }
 
 fn is_pure(path: &str) -> bool {
@@ -280,18 +166,8 @@ fn sleeping_tests(path: &str, text: &str) -> Vec<String> {
     sleeps.map(|(number, _)| format!("{path}:{}: a test that sleeps", first_line + number + 1)).collect()
 }
 
-fn array(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace")
-}
-
-fn cargo(arguments: &[&str]) -> String {
-    let output = Command::new(env!("CARGO")).args(arguments).current_dir(root()).output().expect("start cargo");
-    assert!(output.status.success(), "cargo {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("cargo writes UTF-8")
 }
 
 fn on_sources(rule: impl Fn(&str, &str) -> Vec<String>) -> Vec<String> {
@@ -300,25 +176,14 @@ fn on_sources(rule: impl Fn(&str, &str) -> Vec<String>) -> Vec<String> {
     sources.iter().flat_map(|(path, text)| rule(path, text)).collect()
 }
 
-/// Returns the relative path and text of every non-generated Rust file in the workspace.
+/// Returns the relative path and text of every non-generated Rust file.
 fn sources() -> Vec<(String, String)> {
-    let manifest = fs::read_to_string(root().join("Cargo.toml")).expect("the workspace's manifest");
-    let members = manifest.split("members = [").nth(1).and_then(|rest| rest.split(']').next()).expect("the members");
-    let mut files = Vec::new();
-    for member in members.split(',').map(|member| member.trim().trim_matches('"')).filter(|member| !member.is_empty()) {
-        collect(&root().join(member), &mut files);
-    }
-    collect(&root().join("connectors"), &mut files);
-    read_all(files)
+    read_all(files_below(root(), "rs"))
 }
 
-/// Returns the Markdown pages of the root, its direct subfolders and the connectors, with their paths from the root.
+/// Returns the relative path and text of every Markdown page.
 fn pages() -> Vec<(String, String)> {
-    let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    let paths = entries(root()).flat_map(|path| entries(&path)).chain(entries(root()));
-    let paths = paths.chain(entries(&root().join("docs/connectors")));
-    let files: Vec<PathBuf> =
-        paths.filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect();
+    let files = files_below(root(), "md");
     assert!(files.len() > 10, "only {} pages found under {}", files.len(), root().display());
     read_all(files)
 }
@@ -329,16 +194,20 @@ fn read_all(mut files: Vec<PathBuf>) -> Vec<(String, String)> {
     files.iter().map(|path| (relative(path), fs::read_to_string(path).expect("a text file"))).collect()
 }
 
-fn collect(folder: &Path, files: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).expect("a readable folder") {
-        let path = entry.expect("a readable entry").path();
-        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
-        if path.is_dir() && !["generated", "target"].contains(&name.as_str()) && !name.starts_with('.') {
-            collect(&path, files);
-        } else if name.ends_with(".rs") {
-            files.push(path);
-        }
-    }
+/// Returns a folder's entries, without hidden and generated entries.
+fn entries(folder: &Path) -> Vec<PathBuf> {
+    let is_written = |entry: &fs::DirEntry| {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        !["generated", "target"].contains(&name.as_str()) && !name.starts_with('.')
+    };
+    let entries = fs::read_dir(folder).expect("a readable folder").map(|entry| entry.expect("a readable entry"));
+    entries.filter(is_written).map(|entry| entry.path()).collect()
+}
+
+fn files_below(folder: &Path, extension: &str) -> Vec<PathBuf> {
+    let below = |path: PathBuf| if path.is_dir() { files_below(&path, extension) } else { vec![path] };
+    let files = entries(folder).into_iter().flat_map(below);
+    files.filter(|file| file.extension().is_some_and(|own| own == extension)).collect()
 }
 
 fn report(violations: &[String]) {
@@ -347,32 +216,6 @@ fn report(violations: &[String]) {
 
 mod each_rule_finds_a_violation {
     use super::*;
-
-    #[test]
-    fn arrows() {
-        let metadata = serde_json::json!({"packages": [
-            {"name": "tidemill-model", "dependencies": [{"name": "tidemill-proto", "path": "/p", "features": []}]},
-            {"name": "tidemill", "dependencies": [
-                {"name": "tidemill-coordinator", "path": "/c", "features": ["raft"]},
-                {"name": "serde", "features": []},
-            ]},
-            {"name": "tidemill-coordinator", "dependencies": [], "features": {"default": ["raft", "mutants"]}},
-            {"name": "stranger", "dependencies": []},
-        ]});
-        let expected = [
-            "tidemill-model -> tidemill-proto: no arrow allows this",
-            "tidemill -> tidemill-coordinator: the feature `raft` is for server binaries",
-            "tidemill-coordinator: the feature `raft` must not be a default",
-            "tidemill-coordinator: the feature `mutants` must not be a default",
-            "stranger: not in the list of crates",
-        ];
-        assert_eq!(forbidden_arrows(&metadata), expected);
-    }
-
-    #[test]
-    fn server_crates_in_a_job() {
-        assert_eq!(server_crates("tidemill v0.1.0 (/w)\nrocksdb v0.25.0\nbytes v1.0.0\n"), ["tidemill -> rocksdb"]);
-    }
 
     #[test]
     fn purity() {
