@@ -1,0 +1,176 @@
+//! Tests of the checkpoint files that an embedded job leaves behind.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use tempfile::TempDir;
+use tidemill::{Environment, Error};
+
+/// Way in which the test job ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum End {
+    AfterAllNumbers,
+    ByPanic,
+}
+
+/// Runs a job that counts many keys, with a checkpoint every few milliseconds.
+fn run(folder: &Path, end: End, settings: &[&str]) -> Result<(), Error> {
+    let directory = format!("execution.checkpointing.dir=file://{}", folder.display());
+    let usual = ["execution.runtime-mode=streaming", "execution.checkpointing.interval=5 ms"];
+    let settings = settings.iter().copied().chain(usual).chain([directory.as_str()]);
+    let env = Environment::with_arguments(settings.flat_map(|setting| ["-D", setting]))?;
+    let folder = folder.to_owned();
+    let mut described = BTreeSet::new();
+    let numbers = match end {
+        End::AfterAllNumbers => 40_000,
+        // The input must outlast the checkpoints, however slow they are.
+        End::ByPanic => u64::MAX,
+    };
+    env.generate_sequence(0..numbers, Some(100_000))
+        .uid("numbers")
+        .map(|number| (number % 5_000, 1_u64))
+        .uid("ones")
+        .key_by(|(key, _)| *key)
+        .sum(|(_, count)| count)
+        .uid("counts")
+        .for_each(move |(key, _)| {
+            if key == 0 && end == End::ByPanic {
+                // Each checkpoint completes after its metadata is written and before the next checkpoint's metadata is
+                // written.
+                described.extend(files(&folder).into_iter().filter(|file| file.ends_with("_metadata")));
+                assert!(described.len() < 3, "enough");
+            }
+        })
+        .uid("looks");
+    env.execute("checkpointed").map(drop)
+}
+
+/// Lists the fully written checkpoint files.
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let below = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let files = below(folder.to_owned()).flat_map(below).flat_map(below);
+    files.filter(|file| !file.to_string_lossy().contains('#')).collect()
+}
+
+#[test]
+fn a_job_that_has_finished_leaves_no_file_of_a_checkpoint() {
+    let folder = TempDir::new().unwrap();
+    run(
+        folder.path(),
+        End::AfterAllNumbers,
+        &["execution.checkpointing.externalized-checkpoint-retention=retain-on-cancellation"],
+    )
+    .unwrap();
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn a_job_that_has_failed_leaves_its_newest_checkpoint_unless_none_is_wanted() {
+    let retain = "execution.checkpointing.externalized-checkpoint-retention";
+    let [always, unless_cancelled] = ["retain", "delete"].map(|what| format!("{retain}={what}-on-cancellation"));
+    for kept in [&[][..], &[always.as_str()], &[unless_cancelled.as_str()]] {
+        let folder = TempDir::new().unwrap();
+        run(folder.path(), End::ByPanic, kept).unwrap_err();
+        assert!(!files(folder.path()).is_empty(), "{kept:?}");
+    }
+    let folder = TempDir::new().unwrap();
+    let nothing = format!("{retain}=no-externalized-checkpoints");
+    run(folder.path(), End::ByPanic, &["execution.checkpointing.num-retained=3", &nothing]).unwrap_err();
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn a_folder_that_cannot_be_used_is_told_at_submission() {
+    let folder = TempDir::new().unwrap();
+    fs::write(folder.path().join("file"), "").unwrap();
+    let error = run(&folder.path().join("file/checkpoints"), End::AfterAllNumbers, &[]).unwrap_err().to_string();
+    assert!(
+        error.contains("submit job") && error.contains("file/checkpoints") && error.contains("make the folder"),
+        "{error}"
+    );
+}
+
+#[test]
+fn operators_without_a_uid_are_listed_with_one_to_paste() {
+    let folder = TempDir::new().unwrap();
+    let directory = format!("execution.checkpointing.dir={}", folder.path().display());
+    let settings = ["execution.runtime-mode=streaming", "execution.checkpointing.interval=1 s", &directory];
+    let env = Environment::with_arguments(settings.into_iter().flat_map(|setting| ["-D", setting])).unwrap();
+    let numbers = env.generate_sequence(0..10, None).map(|number| number + 1).uid("map").map(|number| number + 1);
+    numbers.map(|number| number + 1).discard();
+    let error = env.execute("unnamed").unwrap_err().to_string();
+    let lines: Vec<&str> = error.lines().skip(1).map(str::trim).collect();
+    let wanted = [
+        ".uid(\"source-sequence\") after Source: sequence",
+        ".uid(\"map-2\") after Map",
+        ".uid(\"map-3\") after Map",
+        ".uid(\"sink-discard\") after Sink: discard",
+    ];
+    assert_eq!(lines, wanted, "{error}");
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+}
+
+/// Counts numbers by key into a staged file. Panics after the first checkpoint, unless `mended`.
+fn count(folder: &Path, mended: bool, settings: &[&str]) -> Result<(), Error> {
+    let directory = format!("execution.checkpointing.dir={}", folder.join("checkpoints").display());
+    let usual = ["execution.runtime-mode=streaming", "execution.checkpointing.interval=5 ms", &directory];
+    let settings = settings.iter().copied().chain(usual).flat_map(|setting| ["-D", setting]);
+    let env = Environment::with_arguments(settings)?;
+    let checkpoints = folder.join("checkpoints");
+    // Files of a second checkpoint imply that the first is complete.
+    let second = |file: &PathBuf| file.parent().is_some_and(|folder| !folder.ends_with("1"));
+    env.generate_sequence(0..3000, Some(2000))
+        .uid("numbers")
+        .map(move |number| {
+            assert!(mended || number < 1000 || !files(&checkpoints).iter().any(second), "a bad record");
+            number % 500
+        })
+        .uid("keys")
+        .key_by(|key| *key)
+        .count()
+        .uid("counts")
+        .map(|(key, count)| format!("{key} {count}"))
+        .uid("lines")
+        .write_as_text(folder.join("counts"))
+        .uid("file");
+    env.execute("counts").map(drop)
+}
+
+/// Extracts the recovery setting that the failure message suggests.
+fn way_on(failure: &Error) -> String {
+    let failure = failure.to_string();
+    let (_, way_on) = failure.split_once("start that with `-D ").unwrap();
+    way_on.trim_end_matches('`').to_owned()
+}
+
+/// Asserts that each number was counted exactly once.
+fn check_counts(folder: &Path) {
+    let parts = fs::read_dir(folder.join("counts")).unwrap().map(|part| part.unwrap().path());
+    let text: String = parts.map(|part| fs::read_to_string(part).unwrap()).collect();
+    let mut lines: Vec<&str> = text.lines().collect();
+    lines.sort_unstable();
+    let mut expected: Vec<String> =
+        (1..=6).flat_map(|count| (0..500).map(move |key| format!("{key} {count}"))).collect();
+    expected.sort_unstable();
+    assert_eq!(lines, expected);
+}
+
+#[test]
+fn a_mended_program_goes_on_from_what_a_bad_record_has_left() {
+    let folder = TempDir::new().unwrap();
+    let failure = count(folder.path(), false, &["parallelism.default=2"]).unwrap_err();
+    count(folder.path(), true, &["parallelism.default=2", &way_on(&failure)]).unwrap();
+    check_counts(folder.path());
+}
+
+#[test]
+fn keys_stay_in_the_key_groups_of_the_savepoint() {
+    let folder = TempDir::new().unwrap();
+    let failure = count(folder.path(), false, &["parallelism.default=2", "pipeline.max-parallelism=200"]).unwrap_err();
+    let from = way_on(&failure);
+    let refused = count(folder.path(), true, &["pipeline.max-parallelism=100", &from]).unwrap_err().to_string();
+    assert!(refused.contains("had 200 key groups and has 100 now"), "{refused}");
+    count(folder.path(), true, &["parallelism.default=3", &from]).unwrap();
+    check_counts(folder.path());
+}

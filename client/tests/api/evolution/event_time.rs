@@ -1,0 +1,83 @@
+//! Tests that late records stay late after a savepoint, unless the program opts out.
+
+use std::time::Duration;
+
+use tidemill::testing::TestStream;
+use tidemill::{DataStream, Pipe, Windows};
+
+use super::{Job, places};
+
+type Sale = (char, u64);
+
+fn sums(sales: TestStream<Sale>) -> DataStream<impl Pipe<Out = Sale> + use<>> {
+    let windows = Windows::tumbling(Duration::from_secs(10));
+    sales.key_by(|sale| sale.0).window(windows).sum(|sale| &mut sale.1).uid("sums")
+}
+
+/// Fires one window for each of two keys, and leaves a second window open for key `a`.
+fn begin(job: &mut Job<Sale, Sale>) {
+    job.push([(1_000, ('a', 1)), (1_000, ('b', 1)), (15_000, ('a', 2))]);
+    job.watermark(14_999);
+    assert_eq!(job.records(), [('a', 1), ('b', 1)]);
+}
+
+#[test]
+fn a_window_that_has_fired_does_not_fire_again_for_what_is_late() {
+    for places in places() {
+        let mut job = places.before(sums);
+        begin(&mut job);
+        places.save(job);
+        let mut job = places.after(&[], sums);
+        job.push([(5_000, ('a', 100)), (5_000, ('b', 100)), (16_000, ('b', 3))]);
+        job.watermark(i64::MAX - 1);
+        assert_eq!(job.records(), [('a', 2), ('b', 3)]);
+    }
+}
+
+#[test]
+fn event_time_begins_anew_for_every_key_if_that_is_wanted() {
+    for places in places() {
+        let mut job = places.before(sums);
+        begin(&mut job);
+        places.save(job);
+        let mut job = places.after(&["execution.state-recovery.ignore-watermarks=true"], sums);
+        job.push([(5_000, ('a', 100)), (5_000, ('b', 100)), (16_000, ('b', 3))]);
+        job.watermark(i64::MAX - 1);
+        assert_eq!(job.records(), [('a', 2), ('a', 100), ('b', 3), ('b', 100)]);
+    }
+}
+
+#[test]
+fn a_window_that_is_kept_after_its_end_adds_to_what_it_had() {
+    fn sums(sales: TestStream<Sale>) -> DataStream<impl Pipe<Out = Sale> + use<>> {
+        let windows = sales.key_by(|sale| sale.0).window(Windows::tumbling(Duration::from_secs(10)));
+        windows.allowed_lateness(Duration::from_secs(60)).sum(|sale| &mut sale.1).uid("sums")
+    }
+    for places in places() {
+        let mut job = places.before(sums);
+        begin(&mut job);
+        places.save(job);
+        let mut job = places.after(&[], sums);
+        job.push([(5_000, ('a', 100)), (5_000, ('b', 100))]);
+        assert_eq!(job.records(), [('a', 101), ('b', 101)]);
+    }
+}
+
+#[test]
+fn joins_go_on_from_the_watermark_of_both_inputs() {
+    for places in places() {
+        let join = |sales: TestStream<Sale>| {
+            let sales = sales.share();
+            let left = sales.stream().key_by(|sale| sale.0);
+            let right = sales.stream().key_by(|sale| sale.0);
+            left.interval_join(right, 0, 10).process(|left, right| (left.0, left.1 * 10 + right.1)).uid("pairs")
+        };
+        let mut job = places.before(join);
+        job.push([(1_000, ('a', 1))]);
+        job.watermark(1_005);
+        places.save(job);
+        let mut job = places.after(&[], join);
+        job.push([(1_002, ('a', 2)), (1_008, ('a', 3))]);
+        assert_eq!(job.records(), [('a', 13), ('a', 33)]);
+    }
+}

@@ -1,0 +1,120 @@
+//! Tests of restoring a savepoint after a program changes its windows, time to live or kind of state.
+
+mod event_time;
+mod paths;
+mod states;
+mod windows;
+
+use std::sync::Arc;
+
+use tempfile::TempDir;
+use tidemill::testing::{TestInput, TestJob, TestOutput, TestStream};
+use tidemill::{Data, DataStream, Error, Pipe};
+
+/// State back-ends available in this build.
+const BACKENDS: &[&str] = if cfg!(feature = "rocksdb") { &["heap", "rocksdb"] } else { &["heap"] };
+
+/// Returns the changes of back-end and parallelism to test.
+fn places() -> impl Iterator<Item = Places> {
+    let pairs = BACKENDS.iter().flat_map(|before| BACKENDS.iter().map(move |after| (*before, *after)));
+    pairs.flat_map(|backends| [(1, 1), (1, 3), (3, 2)].map(|parallelism| Places::new(backends, parallelism)))
+}
+
+/// A savepoint folder, with the back-end and parallelism before and after the restore.
+struct Places {
+    folder: TempDir,
+    backends: (&'static str, &'static str),
+    parallelism: (u32, u32),
+}
+
+/// A job whose input the test supplies.
+struct Job<T, U> {
+    job: TestJob,
+    input: TestInput<T>,
+    output: TestOutput<U>,
+}
+
+impl Places {
+    fn new(backends: (&'static str, &'static str), parallelism: (u32, u32)) -> Self {
+        Self { folder: TempDir::new().unwrap(), backends, parallelism }
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.folder.path().join(name).display().to_string()
+    }
+
+    fn job<T: Data, P: Pipe>(
+        (parallelism, backend): (u32, &str),
+        settings: &[String],
+        build: impl FnOnce(TestStream<T>) -> DataStream<P>,
+    ) -> Job<T, P::Out> {
+        let settings = settings.iter().flat_map(|setting| ["-D".to_owned(), setting.clone()]);
+        let own = ["-p".to_owned(), parallelism.to_string(), format!("-Dstate.backend.type={backend}")];
+        let mut job = TestJob::with_arguments(own.into_iter().chain(settings)).unwrap();
+        let (input, stream) = job.input();
+        let output = job.output(build(stream));
+        Job { job, input, output }
+    }
+
+    /// Builds the job that takes the savepoint.
+    fn before<T: Data, P: Pipe>(&self, build: impl FnOnce(TestStream<T>) -> DataStream<P>) -> Job<T, P::Out> {
+        let folder = format!("execution.checkpointing.dir={}", self.path("checkpoints"));
+        let settings = [folder, "execution.checkpointing.interval=1 h".to_owned()];
+        Self::job((self.parallelism.0, self.backends.0), &settings, build)
+    }
+
+    /// Builds the job that restores the savepoint.
+    fn after<T: Data, P: Pipe>(
+        &self,
+        settings: &[&str],
+        build: impl FnOnce(TestStream<T>) -> DataStream<P>,
+    ) -> Job<T, P::Out> {
+        let from = format!("execution.state-recovery.path={}", self.path("savepoint"));
+        let settings: Vec<_> = settings.iter().map(|setting| (*setting).to_owned()).chain([from]).collect();
+        Self::job((self.parallelism.1, self.backends.1), &settings, build)
+    }
+
+    fn save<T, U>(&self, mut job: Job<T, U>) {
+        job.job.save(&self.path("savepoint")).unwrap();
+    }
+}
+
+impl<T: Data, U: Data + Ord> Job<T, U> {
+    fn push(&mut self, records: impl IntoIterator<Item = (i64, T)>) {
+        records.into_iter().for_each(|(time, record)| self.job.push(&self.input, record, time).unwrap());
+    }
+
+    fn watermark(&mut self, time: i64) {
+        self.job.watermark(&self.input, time).unwrap();
+    }
+
+    /// Returns the sorted output.
+    fn records(&self) -> Vec<U> {
+        let mut records = self.output.records();
+        records.sort();
+        records
+    }
+
+    /// Expects the submission to fail and returns the message.
+    fn refused(&mut self) -> String {
+        match self.job.set_processing_time(0) {
+            Err(Error::Submission(error)) => error.to_string(),
+            other => panic!("it is refused: {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_job_has_ended_when_its_test_is_done_with_it() {
+    for backend in BACKENDS {
+        let held = Arc::new(());
+        let inside = Arc::clone(&held);
+        let mut job = Places::job((2, backend), &[], |numbers: TestStream<u64>| {
+            let numbers = numbers.map(move |number| if Arc::strong_count(&inside) > 0 { number } else { 0 });
+            numbers.key_by(|number| *number).sum(|number| number)
+        });
+        job.push([(0, 1)]);
+        drop(job);
+        assert_eq!(Arc::strong_count(&held), 1, "nothing of it runs");
+    }
+}

@@ -1,0 +1,27 @@
+//! Tests of the public API, with jobs in the embedded cluster.
+
+#![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
+
+mod alignment;
+mod async_io;
+mod back_pressure;
+mod bad_input;
+mod checkpoints;
+mod connectors;
+mod endings;
+mod event_time;
+mod evolution;
+mod executor_role;
+mod files;
+mod flows;
+mod last_commits;
+mod operators;
+mod oracle;
+mod own_connectors;
+mod program;
+mod recovery;
+mod sources;
+mod state;
+mod topology;
+mod windows;
+mod writing;

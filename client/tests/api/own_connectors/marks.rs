@@ -1,0 +1,134 @@
+//! `sink_with_marks` against a destination in memory that fails on cue.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tempfile::TempDir;
+use tidemill::{Gathering, MarkedSink, UserError};
+
+use super::numbers::{COUNT, Numbers};
+use super::{with_checkpoints, without_checkpoints};
+
+#[derive(Default)]
+struct Destination {
+    /// Each name's number of take-overs, and its mark.
+    writers: BTreeMap<String, (u32, Option<u64>)>,
+    transactions: Vec<Vec<u64>>,
+    calls: u32,
+    /// The call of `write` that fails without effect, and the call whose answer is lost.
+    faults: (u32, u32),
+    /// The number whose staging fails once.
+    bad_number: Option<u64>,
+}
+
+#[derive(Clone, Default)]
+struct Ledger {
+    destination: Arc<Mutex<Destination>>,
+    owns: (String, u32),
+    record_bytes: usize,
+    gathering: Gathering,
+}
+
+impl Ledger {
+    fn new(destination: Destination) -> Self {
+        Self { destination: Arc::new(Mutex::new(destination)), record_bytes: 100, ..Self::default() }
+    }
+
+    /// Checks that each number was written once and in order. Returns the sizes of the transactions.
+    fn check(&self) -> Vec<usize> {
+        let transactions = &self.destination.lock().unwrap().transactions;
+        assert_eq!(transactions.concat(), (0..COUNT).collect::<Vec<_>>());
+        transactions.iter().map(Vec::len).collect()
+    }
+
+    fn run(&self) -> Vec<usize> {
+        let folder = TempDir::new().unwrap();
+        let env = with_checkpoints(&folder);
+        env.from_source(Numbers::default()).uid("numbers").sink_with_marks(self.clone()).uid("ledger");
+        env.execute("marks").unwrap();
+        self.check()
+    }
+}
+
+impl MarkedSink<u64> for Ledger {
+    fn stage(&mut self, number: u64, _time: i64, staged: &mut Vec<u8>) -> Result<(), UserError> {
+        if self.destination.lock().unwrap().bad_number.take_if(|bad| *bad == number).is_some() {
+            return Err("bad luck".into());
+        }
+        staged.extend_from_slice(&number.to_le_bytes());
+        staged.extend_from_slice(&vec![0; self.record_bytes - 8]);
+        Ok(())
+    }
+
+    fn mark(&mut self, writer: &str) -> Result<Option<u64>, UserError> {
+        Ok(self.destination.lock().unwrap().writers[writer].1)
+    }
+
+    fn take_over(&mut self, writer: &str) -> Result<(), UserError> {
+        let mut destination = self.destination.lock().unwrap();
+        let (owner, _) = destination.writers.entry(writer.to_owned()).or_default();
+        *owner += 1;
+        self.owns = (writer.to_owned(), *owner);
+        Ok(())
+    }
+
+    fn write(&mut self, staged: &[u8], mark: u64) -> Result<(), UserError> {
+        let mut destination = self.destination.lock().unwrap();
+        destination.calls += 1;
+        if destination.calls == destination.faults.0 || destination.writers[&self.owns.0].0 != self.owns.1 {
+            return Err("refused".into());
+        }
+        let numbers = staged.chunks(self.record_bytes).map(|record| u64::from_le_bytes(*record.first_chunk().unwrap()));
+        destination.transactions.push(numbers.collect());
+        destination.writers.insert(self.owns.0.clone(), (self.owns.1, Some(mark)));
+        if destination.calls == destination.faults.1 { Err("no answer".into()) } else { Ok(()) }
+    }
+
+    fn gathering(&self) -> Gathering {
+        self.gathering
+    }
+}
+
+#[test]
+fn a_failed_write_is_repeated_and_a_write_without_an_answer_is_not() {
+    for faults in [(2, 6), (2, 3), (10, 11)] {
+        assert_eq!(Ledger::new(Destination { faults, ..Destination::default() }).run(), [100; 10]);
+    }
+}
+
+#[test]
+fn full_pieces_are_restored_whole_and_their_reused_buffers_repeat_nothing() {
+    let ledger = Ledger::new(Destination { faults: (7, 12), ..Destination::default() });
+    assert_eq!(Ledger { record_bytes: 200_000, ..ledger }.run(), [84, 16].repeat(10));
+}
+
+#[test]
+fn gathered_records_survive_in_checkpoints_that_only_refer_to_them() {
+    let ledger = Ledger::new(Destination { bad_number: Some(350), ..Destination::default() });
+    let gathering = Gathering { bytes: 50_000, age: Duration::MAX };
+    assert_eq!(Ledger { gathering, ..ledger }.run(), [300, 500, 200]);
+}
+
+#[test]
+fn old_records_are_written_however_few_they_are() {
+    let gathering = Gathering { bytes: usize::MAX, age: Duration::from_millis(1) };
+    assert!(Ledger { gathering, ..Ledger::new(Destination::default()) }.run().len() > 2);
+}
+
+#[test]
+fn a_batch_job_stages_more_than_its_memory_holds_and_writes_at_its_end() {
+    let ledger = Ledger { record_bytes: 128 * 1024, ..Ledger::new(Destination::default()) };
+    let env = without_checkpoints();
+    env.generate_sequence(0..COUNT, None).sink_with_marks(ledger.clone());
+    env.execute("marks").unwrap();
+    assert_eq!(ledger.check(), [128, 128, 128, 128, 128, 128, 128, 104]);
+}
+
+#[test]
+fn an_unbounded_job_without_checkpoints_is_refused() {
+    let env = without_checkpoints();
+    env.from_source(Numbers::default()).sink_with_marks(Ledger::default());
+    let error = env.execute("marks").unwrap_err().to_string();
+    assert!(error.contains("would never write; set execution.checkpointing.interval"), "{error}");
+}

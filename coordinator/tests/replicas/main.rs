@@ -1,0 +1,19 @@
+//! Tests of replicated coordinators, in this process and as programs.
+
+#![cfg(feature = "raft")]
+
+mod admin;
+mod bootstrap;
+mod cut;
+mod divergence;
+mod logs;
+mod membership;
+mod metrics;
+mod process;
+mod reads;
+mod recovery;
+mod replication;
+mod services;
+mod storage;
+mod support;
+mod whereabouts;

@@ -1,0 +1,37 @@
+//! Tests of recovery from a survivor's data directory after an interrupted recovery.
+
+use std::fs;
+use std::path::Path;
+
+use crate::support::Cluster;
+use tidemill_coordinator::runtime::server::{Begun, RecoveryPlan};
+
+async fn recover(dir: &Path) -> Begun {
+    let plan = RecoveryPlan::recover(dir).await.expect("a survivor is here");
+    let phrase = plan.phrase.clone();
+    plan.carry_out(&phrase).await.expect("confirmed")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_that_was_interrupted_while_it_moved_the_database_is_repeated() {
+    let (mut cluster, _) = Cluster::start(1).await;
+    let job = cluster.submit().await;
+    cluster.stop_all().await;
+    let dir = cluster.places[0].dir.path().to_owned();
+    let survivor = fs::read(dir.join("IDENTITY")).expect("readable");
+
+    recover(&dir).await;
+    // The identity is written last.
+    fs::write(dir.join("IDENTITY"), &survivor).expect("writable");
+    recover(&dir).await;
+    // The new database is moved into place before the identity is written.
+    fs::write(dir.join("IDENTITY"), &survivor).expect("writable");
+    fs::rename(dir.join("raft"), dir.join("raft.new")).expect("writable");
+    let begun = recover(&dir).await;
+
+    assert!(begun.kept.is_some_and(|kept| kept.exists()), "the survivor's database is kept");
+    cluster.run_all().await;
+    assert_eq!(cluster.init(0).await.expect("it is made"), begun.cluster);
+    let leader = cluster.leader().await;
+    assert!(cluster.has_job(leader, job));
+}

@@ -1,0 +1,74 @@
+//! Tests of coordinators at unexpected addresses: a moved coordinator and a cloned machine.
+
+use crate::support::{Cluster, eventually};
+use tidemill_proto::pb::membership_change::Change;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_coordinator_that_moved_says_both_addresses_and_is_added_with_the_new_one() {
+    let (mut cluster, _) = Cluster::start(3).await;
+    let moving = cluster.follower().await;
+    cluster.stop(moving).await;
+    let name = cluster.places[moving].name.clone();
+    let old = cluster.places[moving].raft_address();
+    let dir = cluster.places[moving].copy();
+    cluster.places[moving] = cluster.places[moving].moved(dir);
+    let new = cluster.places[moving].raft_address();
+    cluster.run(moving).await;
+
+    let said = cluster.alarms(moving).await;
+    assert!(said.contains(&old) && said.contains(&format!("`tidemill cluster add {new}`")), "{said}");
+    let ready = cluster.http(moving, "/ready").await;
+    assert!(ready.contains("503") && ready.contains(&old) && ready.contains(&new), "{ready}");
+
+    cluster.change(Change::Add(new.clone())).await.expect("it is a member and has moved");
+    let members = cluster.members().await;
+    assert_eq!(members.len(), 3);
+    assert!(members[&name].voter && members[&name].raft_address == new, "{members:?}");
+    eventually("no alarm", async || cluster.status(moving).await.ok()?.alarms.is_empty().then_some(())).await;
+    cluster.submit().await;
+    cluster.assert_equal_states().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_a_machine_neither_votes_nor_leads() {
+    let (mut cluster, _) = Cluster::start(3).await;
+    cluster.submit().await;
+    let original = cluster.follower().await;
+    cluster.assert_reached_by_all().await;
+    cluster.stop(original).await;
+    let copy = cluster.places[original].moved(cluster.places[original].copy());
+    cluster.run(original).await;
+    cluster.leader().await;
+    let here = copy.raft_address();
+    let there = cluster.places[original].raft_address();
+    cluster.places.push(copy);
+    let copy = cluster.places.len() - 1;
+    cluster.run(copy).await;
+
+    let said = cluster.alarms(copy).await;
+    assert!(said.contains(&here) && said.contains(&there) && said.contains("copy"), "{said}");
+    let refused = cluster.change(Change::Add(here.clone())).await.expect_err("the original runs");
+    assert!(refused.message().contains("copy") && refused.message().contains(&there), "{refused}");
+
+    let leader = cluster.leader().await;
+    cluster.stop(leader).await;
+    cluster.submit().await;
+    assert_ne!(cluster.leader().await, copy);
+    let stays = (0..3).find(|&index| index != leader).expect("two of three");
+    assert!(cluster.status(stays).await.expect("it answers").alarms.is_empty(), "the others go on");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_coordinator_writes_down_its_new_address_and_the_cluster_grows_there() {
+    let (mut cluster, _) = Cluster::start(1).await;
+    cluster.stop(0).await;
+    cluster.places[0] = cluster.places[0].moved(cluster.places[0].copy());
+    cluster.run(0).await;
+    let name = cluster.places[0].name.clone();
+    let new = cluster.places[0].raft_address();
+    eventually("the new address", async || (cluster.members().await[&name].raft_address == new).then_some(())).await;
+    let second = cluster.run_another().await;
+    let address = cluster.places[second].raft_address();
+    cluster.change(Change::Add(address)).await.expect("it finds the first one");
+    cluster.submit().await;
+}

@@ -1,0 +1,35 @@
+//! Tests that start real servers and jobs.
+
+mod backup;
+#[cfg(feature = "failpoints")]
+mod checkpoint_windows;
+mod checkpoints;
+mod drain;
+mod events;
+mod evolution;
+mod exchange;
+#[cfg(feature = "failpoints")]
+mod failpoints;
+mod failures;
+mod fall_back;
+mod garbage;
+mod getting_started;
+mod jobs;
+mod local_recovery;
+mod logs;
+mod matrix;
+mod membership;
+mod names;
+mod s3;
+mod savepoints;
+mod security;
+#[cfg(feature = "failpoints")]
+mod sinks;
+mod slots;
+mod stop;
+mod storage;
+mod takeover;
+mod workloads;
+
+/// The program with the tests' jobs.
+const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");

@@ -1,0 +1,288 @@
+//! Servers started one by one, as an operator does. Each has a loopback address of its own, like a separate machine.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use anyhow::{Context, Result, ensure};
+use tempfile::TempDir;
+use tidemill::cli::local_cluster::Programs;
+use tidemill::job_client::{JobClient, JobDetails, Token};
+use tidemill_model::id::JobId;
+use tidemill_tests::cluster::{sorted_lines, until};
+use tidemill_tests::orders;
+use tidemill_tests::orders_cluster::PACE;
+
+use crate::JOB;
+
+/// Makes a server treat this test like a caller from another machine.
+pub(crate) const REMOTE: &str = "-Dsecurity.trust-own-user=false";
+
+/// Time-outs that a loaded machine does not reach, so that a restart is a finding.
+const CALM: [&str; 6] = [
+    "-Dcoordinator.raft.heartbeat-interval=200 ms",
+    "-Dcoordinator.raft.election-timeout-min=1 s",
+    "-Dcoordinator.raft.election-timeout-max=2 s",
+    "-Dheartbeat.timeout=10 s",
+    "-Dheartbeat.grace=5 s",
+    "-Dcoordinator.reconcile-timeout=20 s",
+];
+
+/// Input for five minutes at `PACE`, so that the job ends only when a test releases it.
+const ORDERS: u64 = 120_000;
+
+static HOSTS: AtomicU8 = AtomicU8::new(1);
+
+/// A process that ends with the test.
+pub(crate) struct Process(pub(crate) Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        drop(self.0.kill().and_then(|()| self.0.wait()));
+    }
+}
+
+/// Coordinators are named `c1`, `c2`, ..., and task managers `w1`, `w2`, .... Relative paths are in the site's folder.
+pub(crate) struct Site {
+    pub(crate) running: BTreeMap<String, Process>,
+    /// The servers that `start` runs.
+    pub(crate) programs: Programs,
+    hosts: BTreeMap<String, String>,
+    /// By server and port name. A restarted server keeps its ports.
+    ports: BTreeMap<(String, String), u16>,
+    dir: TempDir,
+}
+
+impl Site {
+    pub(crate) fn new() -> Result<Self> {
+        let dir = tempfile::tempdir()?;
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o777))?;
+        let programs = Programs::find()?;
+        Ok(Self { running: BTreeMap::new(), programs, hosts: BTreeMap::new(), ports: BTreeMap::new(), dir })
+    }
+
+    /// Forms a closed cluster from prepared keys, which only tokens can use. `admin` is logged in.
+    pub(crate) async fn secured(coordinators: usize, workers: usize, options: &[&str]) -> Result<Self> {
+        let mut site = Self::new()?;
+        site.run("admin", "security prepare keys")?;
+        site.start("c1", &[&[REMOTE, "-Dsecurity.join-file=keys"], options].concat()).await?;
+        let first = format!("--coordinators {}", site.address("c1", "client"));
+        let token = site.text("keys/admin.token");
+        succeeded(site.command("admin", &format!("cluster init {first}")).env("TIDEMILL_TOKEN", token).output()?)?;
+        site.run("admin", &format!("login keys/admin.token {first}"))?;
+        for (prefix, role, numbers) in [("c", "coordinator", 2..=coordinators), ("w", "taskmanager", 1..=workers)] {
+            site.write(role, site.run("admin", &format!("security join-token {role}"))?)?;
+            let join = format!("-Dsecurity.join-file={role}");
+            for number in numbers {
+                site.start(&format!("{prefix}{number}"), &[&[REMOTE, &join], options].concat()).await?;
+            }
+        }
+        site.until_complete().await?;
+        site.run("admin", &format!("login keys/admin.token {first}"))?;
+        Ok(site)
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    pub(crate) fn text(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
+    pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<()> {
+        Ok(fs::write(self.path(name), content)?)
+    }
+
+    pub(crate) fn host(&mut self, name: &str) -> String {
+        let [.., high, low] = std::process::id().to_be_bytes();
+        let fresh = || format!("127.{}.{low}.{}", high.max(1), HOSTS.fetch_add(1, Ordering::Relaxed));
+        self.hosts.entry(name.to_owned()).or_insert_with(fresh).clone()
+    }
+
+    /// Starts or restarts a server, and waits until it listens.
+    pub(crate) async fn start(&mut self, name: &str, options: &[&str]) -> Result<()> {
+        self.kill(name);
+        let host = self.host(name);
+        let (program, scope, name_key, ports) = if name.starts_with('c') {
+            (&self.programs.coordinator, "coordinator", "name", &["client", "raft", "http"][..])
+        } else {
+            (&self.programs.task_manager, "taskmanager", "resource-id", &["data", "http"][..])
+        };
+        let mut command = Command::new(program);
+        for (key, value) in [(name_key, name), ("dir", name), ("bind-host", &host), ("host", &host)] {
+            command.arg(format!("-D{scope}.{key}={value}"));
+        }
+        for &port in ports {
+            let number = self.ports.get(&(name.to_owned(), port.to_owned())).unwrap_or(&0);
+            command.arg(format!("-D{scope}.{port}.port={number}"));
+        }
+        let log = File::options().create(true).append(true).open(self.path(&format!("{name}.log")))?;
+        command.args(CALM).arg("-Dtaskmanager.numberOfTaskSlots=2").args(options).current_dir(&self.dir).stderr(log);
+        let (process, ready) = first_line(command).await?;
+        ensure!(ready.contains(" ready "), "{name} did not start: {}", self.text(&format!("{name}.log")));
+        for (port, address) in ready.split_whitespace().filter_map(|word| word.split_once('=')) {
+            if let Some((_, number)) = address.rsplit_once(':') {
+                self.ports.insert((name.to_owned(), port.to_owned()), number.parse()?);
+            }
+        }
+        self.running.insert(name.to_owned(), process);
+        Ok(())
+    }
+
+    pub(crate) fn kill(&mut self, name: &str) {
+        self.running.remove(name);
+    }
+
+    pub(crate) fn address(&self, name: &str, port: &str) -> String {
+        format!("{}:{}", self.hosts[name], self.ports[&(name.to_owned(), port.to_owned())])
+    }
+
+    pub(crate) fn coordinators(&self) -> Vec<String> {
+        self.running.keys().filter(|name| name.starts_with('c')).map(|name| self.address(name, "client")).collect()
+    }
+
+    /// Prepares `tidemill` with `user`'s logins. Without a login, it talks to the running coordinators.
+    pub(crate) fn command(&self, user: &str, words: &str) -> Command {
+        let mut command = Command::new(Path::new(JOB).with_file_name("tidemill"));
+        let home = self.path(&format!("home/{user}"));
+        let addresses = if self.token(user).is_ok() { Vec::new() } else { self.coordinators() };
+        command.args(words.split(' ').map(|word| if word == "JOB" { JOB } else { word })).current_dir(&self.dir);
+        command
+            .env("XDG_CONFIG_HOME", home)
+            .env("TIDEMILL_COORDINATORS", addresses.join(","))
+            .env_remove("TIDEMILL_TOKEN");
+        command
+    }
+
+    pub(crate) fn run(&self, user: &str, words: &str) -> Result<String> {
+        succeeded(self.command(user, words).output()?).with_context(|| format!("{user}: tidemill {words}"))
+    }
+
+    /// Expects exit code 1 with `reason`.
+    pub(crate) fn refused(&self, user: &str, words: &str, reason: &str) -> Result<()> {
+        let output = self.command(user, words).output()?;
+        let said = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.code() == Some(1) && said.contains(reason), "{user}: tidemill {words}: {output:?}");
+        Ok(())
+    }
+
+    /// Runs a membership change once the leader has finished its previous change. A joiner votes before that.
+    pub(crate) async fn change_members(&self, user: &str, words: &str) -> Result<()> {
+        let is_busy = |error: &anyhow::Error| format!("{error:#}").contains("another change is under way");
+        let decided = || async { Some(self.run(user, words)).filter(|outcome| !outcome.as_ref().is_err_and(is_busy)) };
+        until("the leader takes a change", decided).await?.map(drop)
+    }
+
+    pub(crate) fn add_user(&self, user: &str, role: &str) -> Result<()> {
+        self.write("token", self.run("admin", &format!("user add {user} --role {role}"))?)?;
+        self.run(user, "login token").map(drop)
+    }
+
+    pub(crate) fn set_secret(&self, user: &str, name: &str, value: &str) -> Result<()> {
+        let mut input = tempfile::NamedTempFile::new()?;
+        std::io::Write::write_all(&mut input, value.as_bytes())?;
+        succeeded(self.command(user, &format!("secret set {name}")).stdin(input.reopen()?).output()?).map(drop)
+    }
+
+    pub(crate) fn token(&self, user: &str) -> Result<Token> {
+        Ok(Token::parse(self.text(&format!("home/{user}/tidemill/logins")).lines().next().unwrap_or_default())?)
+    }
+
+    /// Returns a client with `admin`'s login, if there is one.
+    pub(crate) fn client(&self) -> JobClient {
+        let client = JobClient::new(self.coordinators());
+        if let Ok(token) = self.token("admin") { client.with_token(&token) } else { client }
+    }
+
+    pub(crate) async fn leader(&self) -> Result<String> {
+        Ok(self.client().leader_status().await?.leader().context("a leader")?.name.clone())
+    }
+
+    /// Waits until each running coordinator votes and each running task manager is registered.
+    pub(crate) async fn until_complete(&self) -> Result<()> {
+        until("every server has joined", || async {
+            let status = self.client().leader_status().await.ok()?;
+            let joined = |(name, process): (&String, &Process)| {
+                status.nodes.iter().any(|node| node.name == *name && node.voter)
+                    || status.task_managers.iter().any(|worker| worker.process_id == process.0.id())
+            };
+            self.running.iter().all(joined).then_some(())
+        })
+        .await
+    }
+
+    pub(crate) async fn until_logged(&self, name: &str, text: &str) -> Result<()> {
+        let log = format!("{name}.log");
+        until(&format!("{name} logs {text:?}"), || async { self.text(&log).contains(text).then_some(()) }).await
+    }
+
+    pub(crate) async fn newest_job(&self) -> Result<JobId> {
+        self.client().list_jobs().await?.iter().map(|job| job.id).max().context("a job")
+    }
+
+    /// Starts a slow job with checkpoints, which exchanges records between two task managers.
+    pub(crate) async fn start_orders(&self, user: &str, program: &str, options: &str) -> Result<JobId> {
+        orders::write_input(&self.path("in"), ORDERS, 8)?;
+        let checkpoints = self.path("checkpoints");
+        let words = format!(
+            "run --detached -p 2 -Dexecution.runtime-mode=streaming -Dexecution.checkpointing.interval=300ms \
+             -Dexecution.checkpointing.dir={} -Dexecution.checkpointing.tolerable-failed-checkpoints=1000 \
+             {options}{program} -- orders in {PACE} out release first 0",
+            checkpoints.display()
+        );
+        self.run(user, &words)?;
+        let job = self.newest_job().await?;
+        let attempts = self.until_checkpoint(job).await?.attempts;
+        ensure!(attempts.iter().any(|attempt| attempt.task_manager != attempts[0].task_manager), "the job is spread");
+        Ok(job)
+    }
+
+    /// Waits for two more checkpoints, so that at least one has crossed every connection after this call.
+    pub(crate) async fn until_checkpoint(&self, job: JobId) -> Result<JobDetails> {
+        let client = self.client();
+        let before = client.get_job(job).await?.checkpoints_completed;
+        let went_on = |now: &JobDetails| now.checkpoints_completed >= before + 2 || now.status.is_terminal();
+        let details = until("a checkpoint", || async { client.get_job(job).await.ok().filter(went_on) }).await?;
+        ensure!(!details.status.is_terminal(), "{:?}", details.history);
+        Ok(details)
+    }
+
+    /// Lets the job end, and checks that it has written each result once.
+    pub(crate) async fn finish_orders(&self, job: JobId) -> Result<JobDetails> {
+        self.write("release", "")?;
+        let client = self.client();
+        let ended = || async { client.get_job(job).await.ok().filter(|details| details.status.is_terminal()) };
+        let details = until("the job ends", ended).await?;
+        ensure!(details.status.name() == "FINISHED", "{:?}", details.history);
+        orders::check(&sorted_lines(&self.path("out"))?, ORDERS)?;
+        Ok(details)
+    }
+}
+
+impl Drop for Site {
+    /// The test harness shows this output only after a failure.
+    fn drop(&mut self) {
+        for name in self.hosts.keys() {
+            let log = self.text(&format!("{name}.log"));
+            let troubles: Vec<&str> = log.lines().filter(|line| !line.contains(" INFO ")).collect();
+            troubles[troubles.len().saturating_sub(4)..].iter().for_each(|line| println!("{name}: {line:.350}"));
+        }
+    }
+}
+
+pub(crate) fn succeeded(output: Output) -> Result<String> {
+    ensure!(output.status.success(), "{}: {}", output.status, String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Starts a process and returns its first line, which is empty if the process ends first.
+pub(crate) async fn first_line(mut command: Command) -> Result<(Process, String)> {
+    let mut process = Process(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?);
+    let output = std::io::BufReader::new(process.0.stdout.take().context("a pipe")?);
+    let line = tokio::task::spawn_blocking(|| std::io::BufRead::lines(output).next()).await?;
+    Ok((process, line.transpose()?.unwrap_or_default()))
+}

@@ -1,0 +1,118 @@
+//! Securing a running cluster, one process at a time.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use tidemill::cli::local_cluster::Programs;
+use tidemill_model::execution::FailureKind;
+use tidemill_tests::cluster::until;
+
+use super::probes::Probe;
+use super::site::{REMOTE, Site};
+
+/// Names a folder with the servers and the test job of release 840c7fd.
+const RELEASED: &str = "TIDEMILL_RELEASED_BIN_DIR";
+
+const OPEN: [&str; 2] = ["--insecure", REMOTE];
+
+/// Starts an open cluster, and returns the task managers' address option.
+async fn start_open(site: &mut Site, options: &[&str]) -> Result<String> {
+    site.start("c1", options).await?;
+    site.run("admin", "cluster init")?;
+    for name in ["c2", "c3"] {
+        site.start(name, options).await?;
+        site.run("admin", &format!("cluster add {}", site.address(name, "raft")))?;
+    }
+    let addresses = format!("-Dcoordinator.addresses={}", site.coordinators().join(","));
+    for name in ["w1", "w2"] {
+        site.start(name, &[options, &[&addresses]].concat()).await?;
+    }
+    site.until_complete().await.map(|()| addresses)
+}
+
+#[tokio::test]
+async fn the_processes_of_the_first_release_are_replaced_and_secured_during_a_job_that_loses_nothing() -> Result<()> {
+    let Some(released) = std::env::var_os(RELEASED).map(PathBuf::from) else {
+        println!("SKIPPED: {RELEASED} is not set");
+        return Ok(());
+    };
+    let old = Programs {
+        coordinator: released.join("tidemill-coordinator"),
+        task_manager: released.join("tidemill-taskmanager"),
+    };
+    let mut site = Site::new()?;
+    std::os::unix::fs::symlink(released.join("tidemill-test-job"), site.path("old-job"))?;
+    let new = std::mem::replace(&mut site.programs, old.clone());
+    let addresses = start_open(&mut site, &["--insecure"]).await?;
+    let job = site.start_orders("admin", "old-job", "").await?;
+
+    site.programs = new.clone();
+    for name in ["c1", "c2", "c3"] {
+        site.start(name, &OPEN).await?;
+        site.until_checkpoint(job).await?;
+    }
+    // Until the cluster is secured, a coordinator can go back.
+    site.programs = old;
+    site.start("c3", &["--insecure"]).await?;
+    site.until_checkpoint(job).await?;
+    site.change_members("admin", "cluster transfer-leader c1").await?;
+    site.refused("admin", &format!("cluster secure --coordinators {}", site.address("c1", "client")), "from c3")?;
+    site.programs = new;
+    site.start("c3", &OPEN).await?;
+
+    site.run("admin", "cluster secure")?;
+    site.refused("admin", "cluster secure --close", "tidemill login")?;
+    site.add_user("admin", "admin")?;
+    site.refused("admin", "cluster secure --close", "w2: it has no certificate")?;
+    assert_eq!(site.until_checkpoint(job).await?.restarts, 0, "coordinators restart no job");
+
+    for name in ["w1", "w2"] {
+        site.run("admin", &format!("taskmanager drain --wait {name}"))?;
+        site.start(name, &["--insecure", REMOTE, &addresses]).await?;
+        site.until_complete().await?;
+        site.until_checkpoint(job).await?;
+        // After w1, this job exchanges records between an old and a new task manager.
+        site.run("admin", &format!("run -p 2 old-job -- sequence 1000 100000 sums-{name}"))?;
+    }
+    site.run("stranger", "list")?;
+    until("the cluster closes", || async { site.run("admin", "cluster secure --close").ok() }).await?;
+    site.start("c1", &OPEN).await?;
+    site.refused("stranger", "list", "tidemill login")?;
+
+    let history = site.finish_orders(job).await?.history;
+    let causes: Vec<FailureKind> = history.iter().filter_map(|entry| Some(entry.cause.as_ref()?.kind)).collect();
+    assert_eq!(causes, [FailureKind::Drained; 2]);
+    assert_eq!(site.run("admin", "run -p 4 old-job -- sequence 1000 100000 sums")?, "numbers=1000\n");
+    Ok(())
+}
+
+#[tokio::test]
+async fn closing_lists_plain_connections_and_force_ends_them_without_losing_records() -> Result<()> {
+    let mut site = Site::new()?;
+    start_open(&mut site, &OPEN).await?;
+    let job = site.start_orders("admin", "JOB", "").await?;
+    site.run("admin", "cluster secure")?;
+    site.refused("admin", "security join-token coordinator", "plain connection")?;
+    site.add_user("admin", "admin")?;
+    // Task managers of this release enroll with their next session.
+    site.change_members("admin", "cluster transfer-leader").await?;
+    let mut watcher = site.command("stranger", &format!("wait {job}"));
+    let mut watcher = super::site::Process(watcher.stderr(std::process::Stdio::null()).spawn()?);
+    for plain in ["receives plain records", "uses the port for clients"] {
+        until(plain, || async { site.run("admin", "security status").ok().filter(|text| text.contains(plain)) })
+            .await?;
+        site.refused("admin", "cluster secure --close", plain)?;
+    }
+    site.until_logged("w1", "received a certificate").await?;
+    site.until_logged("w2", "received a certificate").await?;
+    assert_eq!(Probe::default().get(&site, "w1", "/metrics").await?, 200);
+
+    site.run("admin", "cluster secure --close --force")?;
+    until("the job restarts", || async { site.client().get_job(job).await.ok().filter(|job| job.restarts > 0) })
+        .await?;
+    let closed = || async { Probe::default().get(&site, "w1", "/metrics").await.ok().filter(|status| *status == 401) };
+    until("w1 is closed", closed).await?;
+    site.finish_orders(job).await?;
+    assert_eq!(watcher.0.wait()?.code(), Some(1), "the plain client has not seen the job's end");
+    Ok(())
+}
