@@ -73,6 +73,7 @@ pub fn watch_peer(stream: &impl AsFd) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
     use std::net::TcpListener;
 
     use nix::sys::socket::getsockopt;
@@ -93,7 +94,9 @@ mod tests {
                 assert!(before > RETRANSMISSION_PAUSE_MS, "{before} ms");
                 assert_eq!(getsockopt(&stream, RetransmissionPauseMax), Ok(RETRANSMISSION_PAUSE_MS));
             }
-            Err(Errno::ENOPROTOOPT) => eprintln!("SKIPPED: this kernel has no TCP_RTO_MAX_MS (Linux 6.15 and later)"),
+            Err(Errno::ENOPROTOOPT) => {
+                writeln!(std::io::stderr(), "SKIPPED: this kernel has no TCP_RTO_MAX_MS").expect("open")
+            }
             Err(error) => panic!("{error}"),
         }
     }

@@ -12,6 +12,8 @@ use tidemill::job_client::{ClusterStatus, JobClient, JobDetails};
 pub use tidemill_demo::observe::{is_alive, sorted_lines, until};
 use tidemill_model::id::JobId;
 
+use crate::skip::{is_root_or_skip, skip};
+
 /// Relaxed election timing for clusters on an overloaded machine. The default 100 to 200 ms assumes that coordinators
 /// are scheduled promptly. With twenty unoptimised processes per core, leaders would change constantly and submissions
 /// could fail.
@@ -53,13 +55,16 @@ impl TestCluster {
         Self::start_after(tempfile::tempdir()?, &variables, (coordinators, task_managers, slots), settings).await
     }
 
-    /// Starts a cluster in which `who` sees a private, empty `checkpoints` folder, simulating a missing mount. Prints
-    /// the reason and returns `None` if mounting is not permitted.
+    /// Starts a cluster in which `who` sees a private, empty `checkpoints` folder, simulating a missing mount. Reports
+    /// a skipped check and returns `None` if mounting is not permitted.
     ///
     /// # Errors
     ///
     /// A process fails to start.
     pub async fn start_apart(who: ProcessName, task_managers: u32, slots: u32) -> Result<Option<Self>> {
+        if !is_root_or_skip() {
+            return Ok(None);
+        }
         let dir = tempfile::tempdir()?;
         let folder = dir.path().join("checkpoints");
         std::fs::create_dir(&folder)?;
@@ -67,7 +72,7 @@ impl TestCluster {
         let mounted =
             Command::new(apart[0]).args(&apart[1..]).arg("mount -t tmpfs tmpfs \"$0\"").arg(&folder).output()?;
         if !mounted.status.success() {
-            println!("SKIPPED: unshare, mount: {}", String::from_utf8_lossy(&mounted.stderr));
+            skip(&format!("cannot mount: {}", String::from_utf8_lossy(&mounted.stderr)));
             return Ok(None);
         }
         let before = format!(

@@ -11,3 +11,4 @@ pub mod orders;
 pub mod orders_cluster;
 pub mod s3;
 pub mod sim;
+pub mod skip;

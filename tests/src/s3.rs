@@ -46,20 +46,15 @@ impl Drop for S3Server {
 }
 
 impl S3Server {
-    /// Starts the server and creates a bucket. Prints a notice and returns `None` if `moto_server` is not installed.
+    /// Starts the server and creates a bucket.
     ///
     /// # Errors
     ///
     /// The server or proxy fails to start.
-    pub fn start(bucket: &str) -> Result<Option<Self>> {
+    pub fn start(bucket: &str) -> Result<Self> {
         let mut command = Command::new("moto_server");
         command.args(["-H", "127.0.0.1", "-p", "0"]).stdout(Stdio::null()).stderr(Stdio::piped());
-        let Ok(mut process) = command.spawn() else {
-            println!(
-                "SKIPPED: no moto_server is installed (pip install 'moto[server,s3]'), so nothing of S3 was tested"
-            );
-            return Ok(None);
-        };
+        let mut process = command.spawn().context("cannot start moto_server; `make test` installs it")?;
         let mut lines = BufReader::new(process.stderr.take().context("its output")?).lines();
         let address = lines.find_map(|line| Some(line.ok()?.split_once("Running on http://")?.1.to_owned()));
         // Drain the pipe so that the server never blocks on logging.
@@ -86,7 +81,7 @@ impl S3Server {
         });
         let made = server.request(&format!("PUT /{bucket}"))?;
         ensure!(made.starts_with("HTTP/1.1 200"), "{made}");
-        Ok(Some(server))
+        Ok(server)
     }
 
     /// Sets the fault mode for subsequent requests.
@@ -111,6 +106,7 @@ impl S3Server {
     pub fn environment(&self) -> Vec<(String, String)> {
         let variables = [
             ("AWS_ENDPOINT_URL", format!("http://{}", self.proxy)),
+            ("AWS_METADATA_ENDPOINT", format!("http://{}", self.proxy)),
             ("AWS_ACCESS_KEY_ID", "id".to_owned()),
             ("AWS_SECRET_ACCESS_KEY", "not-to-be-replicated".to_owned()),
             ("AWS_REGION", "us-east-1".to_owned()),

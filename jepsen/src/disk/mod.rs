@@ -271,8 +271,8 @@ mod tests {
 
     #[test]
     fn a_cut_takes_what_was_not_synced_and_nothing_else() {
-        if let Err(missing) = trial() {
-            println!("skipped: {missing:#}");
+        if let Some(missing) = crate::caps::lacks("disk") {
+            writeln!(std::io::stderr(), "SKIPPED: {missing}").expect("standard error is open");
             return;
         }
         let folder = tempfile::tempdir().expect("a folder");

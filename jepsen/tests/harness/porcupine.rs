@@ -1,23 +1,20 @@
 //! Compares K1's search with Porcupine's verdicts on published etcd histories, if they are available.
 
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::path::PathBuf;
 
 use tidemill_jepsen::check::models::Register;
 use tidemill_jepsen::check::wgl::{self, Linearizability, Operation};
 use tidemill_jepsen::history::{Answer, CallKind};
 
-/// Finds the folder with the logs and `verdicts.csv`, which has one name and verdict per line.
-fn folder() -> Option<PathBuf> {
-    let named = std::env::var_os("TIDEMILL_PORCUPINE_HISTORIES").map(PathBuf::from);
-    let beside = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/porcupine-histories"));
-    [named, Some(beside)].into_iter().flatten().find(|folder| folder.join("verdicts.csv").is_file())
-}
+/// Names the folder with the logs and `verdicts.csv`, which has one name and verdict per line.
+const HISTORIES: &str = "TIDEMILL_PORCUPINE_HISTORIES";
 
 #[test]
 fn the_search_agrees_with_porcupine() {
-    let Some(folder) = folder() else {
-        println!("SKIPPED: no histories; TIDEMILL_PORCUPINE_HISTORIES names a folder of them");
+    let Some(folder) = std::env::var_os(HISTORIES).map(PathBuf::from) else {
+        writeln!(std::io::stderr(), "SKIPPED: {HISTORIES} is not set").expect("standard error is open");
         return;
     };
     let verdicts = std::fs::read_to_string(folder.join("verdicts.csv")).expect("readable verdicts");

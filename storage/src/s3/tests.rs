@@ -1,4 +1,4 @@
-//! Tests against a local moto S3 server, skipped if moto is not installed.
+//! Tests against a local moto S3 server.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -27,21 +27,15 @@ impl Drop for Server {
 }
 
 impl Server {
-    /// Starts the server, or returns `None` if it is not installed.
-    fn start() -> Option<Self> {
+    fn start() -> Self {
         let mut command = Command::new("moto_server");
         command.args(["-H", "127.0.0.1", "-p", "0"]).stdout(Stdio::null()).stderr(Stdio::piped());
-        let Ok(mut process) = command.spawn() else {
-            println!(
-                "SKIPPED: no moto_server is installed (pip install 'moto[server,s3]'), so nothing of S3 was tested"
-            );
-            return None;
-        };
+        let mut process = command.spawn().expect("moto_server is in PATH, as `make test` arranges");
         let mut lines = BufReader::new(process.stderr.take().unwrap()).lines();
         let address = lines.find_map(|line| Some(line.ok()?.split_once("Running on http://")?.1.to_owned())).unwrap();
         // Drains stderr so that the server does not block.
         std::thread::spawn(move || lines.for_each(drop));
-        Some(Self { process, address })
+        Self { process, address }
     }
 
     fn request(&self, request: &str) -> String {
@@ -56,6 +50,7 @@ impl Server {
     fn storage(&self, bucket: &str) -> CheckpointStorage {
         let variables = [
             ("AWS_ENDPOINT_URL", format!("http://{}", self.address)),
+            ("AWS_METADATA_ENDPOINT", format!("http://{}", self.address)),
             ("AWS_ACCESS_KEY_ID", "id".to_owned()),
             ("AWS_SECRET_ACCESS_KEY", "secret".to_owned()),
             ("AWS_SESSION_TOKEN", String::new()),
@@ -84,7 +79,7 @@ async fn write(storage: &JobStorage, path: &str, bytes: &[u8]) -> StateHandle {
 
 #[tokio::test]
 async fn small_and_large_files_are_written_read_listed_and_deleted_in_a_bucket() {
-    let Some(server) = Server::start() else { return };
+    let server = Server::start();
     let storage = server.job();
     server.storage("states").check().await.unwrap();
     let large: Vec<u8> = (0..40_000_000u32).map(|index| u8::try_from(index / 7 % 251).unwrap()).collect();
@@ -114,7 +109,7 @@ async fn small_and_large_files_are_written_read_listed_and_deleted_in_a_bucket()
 
 #[tokio::test]
 async fn a_folder_that_a_console_has_marked_is_listed_and_emptied() {
-    let Some(server) = Server::start() else { return };
+    let server = Server::start();
     let storage = server.job();
     write(&storage, "7/a", b"few bytes").await;
     for marked in ["", "7/"] {
@@ -155,7 +150,7 @@ async fn a_proxy_that_the_environment_names_gets_the_requests() {
 
 #[tokio::test]
 async fn of_a_large_file_that_is_given_up_no_part_is_left() {
-    let Some(server) = Server::start() else { return };
+    let server = Server::start();
     let storage = server.job();
     let mut writer = storage.create("7/a").await.unwrap();
     for _ in 0..20 {
@@ -176,7 +171,7 @@ async fn of_a_large_file_that_is_given_up_no_part_is_left() {
 
 #[tokio::test]
 async fn a_bucket_that_is_not_there_and_a_server_that_does_not_answer_are_told() {
-    let Some(server) = Server::start() else { return };
+    let server = Server::start();
     let error = server.storage("nowhere").check().await.unwrap_err().to_string();
     assert!(error.contains("s3://nowhere/folder") && error.contains("bucket does not exist"), "{error}");
     let storage = server.storage("states");

@@ -14,6 +14,7 @@ use tidemill_tests::cluster::{TestCluster, until};
 use tidemill_tests::http;
 use tidemill_tests::load::waiting_job;
 use tidemill_tests::orders_cluster::OrdersCluster;
+use tidemill_tests::skip::{is_root_or_skip, skip};
 
 use crate::JOB;
 
@@ -21,15 +22,14 @@ use crate::JOB;
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Prints the reason and returns `None` if mounting is not permitted.
+    /// Reports a skipped check and returns `None` if mounting is not permitted.
     fn mount(path: &Path) -> Result<Option<Self>> {
-        if !rustix::process::geteuid().is_root() {
-            println!("SKIPPED: a small file system can be mounted by root only");
+        if !is_root_or_skip() {
             return Ok(None);
         }
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=192m", "tmpfs"]).arg(path).output()?;
         if !mounted.status.success() {
-            println!("SKIPPED: mount: {}", String::from_utf8_lossy(&mounted.stderr));
+            skip(&format!("cannot mount: {}", String::from_utf8_lossy(&mounted.stderr)));
             return Ok(None);
         }
         Ok(Some(Self(path.to_owned())))

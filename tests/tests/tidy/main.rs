@@ -80,6 +80,11 @@ fn tests_do_not_sleep() {
 }
 
 #[test]
+fn tests_do_not_skip_unseen() {
+    report(&on_sources(hidden_skips));
+}
+
+#[test]
 fn every_operator_is_in_the_matrix() {
     let is_stream = |path: &str| path.starts_with("client/src/stream/") || path == "client/src/environment.rs";
     let methods = on_sources(|path, text| if is_stream(path) { operators::methods(text) } else { Vec::new() });
@@ -147,15 +152,25 @@ fn unfinished(path: &str, text: &str) -> Vec<String> {
     violations
 }
 
+/// Returns the lines of a file's test code, with their numbers.
+fn test_lines<'a>(path: &str, text: &'a str) -> impl Iterator<Item = (usize, &'a str)> + use<'a> {
+    let is_test = path.contains("/tests/") || path.ends_with("/tests.rs");
+    let start = if is_test { 0 } else { text.find("#[cfg(test)]\nmod ").unwrap_or(text.len()) };
+    (text[..start].matches('\n').count() + 1..).zip(text[start..].lines())
+}
+
 /// Finds sleeps in test code. Tests must wait for conditions instead.
 fn sleeping_tests(path: &str, text: &str) -> Vec<String> {
     let code = code_only(text);
-    let is_test = path.contains("/tests/") || path.ends_with("/tests.rs");
-    let tests_start = if is_test { Some(0) } else { code.find("#[cfg(test)]\nmod ") };
-    let Some(start) = tests_start else { return Vec::new() };
-    let first_line = code[..start].matches('\n').count();
-    let sleeps = code[start..].lines().enumerate().filter(|(_, line)| line.contains("thread::sleep"));
-    sleeps.map(|(number, _)| format!("{path}:{}: a test that sleeps", first_line + number + 1)).collect()
+    let sleeps = test_lines(path, &code).filter(|(_, line)| line.contains("thread::sleep"));
+    sleeps.map(|(number, _)| format!("{path}:{number}: a test that sleeps")).collect()
+}
+
+/// Finds notices of skipped checks that the test harness would hide from the gate.
+fn hidden_skips(path: &str, text: &str) -> Vec<String> {
+    let is_hidden = |line: &str| line.to_lowercase().contains(concat!("println!(\"skip", "ped"));
+    let hidden = test_lines(path, text).filter(|(_, line)| is_hidden(line));
+    hidden.map(|(number, _)| format!("{path}:{number}: the gate cannot see this line; use `skip`")).collect()
 }
 
 fn root() -> &'static Path {
@@ -257,6 +272,13 @@ mod each_rule_finds_a_violation {
     fn marks_and_switched_off_tests() {
         let text = concat!("// TO", "DO: later\n#[ig", "nore]\nfn todo_list() {}\n");
         assert_eq!(unfinished("x.rs", text).len(), 2);
+    }
+
+    #[test]
+    fn skips() {
+        let hidden = concat!("println!(\"SKIP", "PED: no server\");");
+        assert_eq!(hidden_skips("a/tests/x.rs", hidden).len(), 1);
+        assert_eq!(hidden_skips("a/tests/x.rs", "skip(\"no server\");"), [] as [&str; 0]);
     }
 
     #[test]

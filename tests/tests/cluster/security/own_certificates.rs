@@ -8,10 +8,6 @@ use tidemill_tests::cluster::until;
 
 use super::site::{REMOTE, Site, succeeded};
 
-fn has_openssl() -> bool {
-    Command::new("openssl").arg("version").output().inspect_err(|error| println!("SKIPPED: openssl: {error}")).is_ok()
-}
-
 fn openssl(site: &Site, words: &str) -> Result<String> {
     succeeded(Command::new("openssl").args(words.split(' ')).current_dir(site.path("")).stdin(Stdio::null()).output()?)
 }
@@ -45,9 +41,6 @@ async fn start(site: &mut Site, server: &str, file: &str, options: &[&str]) -> R
 
 #[tokio::test]
 async fn own_certificates_are_read_again_and_a_pair_that_does_not_fit_is_refused() -> Result<()> {
-    if !has_openssl() {
-        return Ok(());
-    }
     let mut site = Site::new()?;
     openssl(&site, "req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -subj /CN=shop")?;
     for (file, server) in [("c1", "c1"), ("c2", "c2"), ("renewed", "c1"), ("browser", "c1")] {
@@ -83,9 +76,6 @@ async fn own_certificates_are_read_again_and_a_pair_that_does_not_fit_is_refused
 
 #[tokio::test]
 async fn openssl_verifies_the_clusters_certificates_with_the_ca_from_before_or_after_a_rotation() -> Result<()> {
-    if !has_openssl() {
-        return Ok(());
-    }
     let mut site = Site::secured(1, 1, &[]).await?;
     site.run("admin", "security rotate-ca")?;
     for ca in [site.text("keys/ca.pem"), site.run("admin", "security ca")?] {

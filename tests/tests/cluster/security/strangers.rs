@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use anyhow::{Context, Result};
-use rustix::process::{Uid, geteuid};
+use rustix::process::Uid;
 use tidemill_model::id::JobId;
 use tidemill_proto::pb;
 use tidemill_security::access::{Access, TABLE};
 use tidemill_security::{PrivateKey, Tls, Token};
 use tidemill_tests::cluster::until;
+use tidemill_tests::skip::is_root_or_skip;
 use tonic::Code;
 use uuid::Uuid;
 
@@ -20,8 +21,7 @@ const LIST_JOBS: &str = "/tidemill.v1.Client/ListJobs";
 
 /// Runs `work` on a thread whose sockets belong to another user.
 fn as_second_user(work: impl AsyncFnOnce() -> Result<()> + Send) -> Result<()> {
-    if !geteuid().is_root() {
-        println!("SKIPPED: only root can act as a second user");
+    if !is_root_or_skip() {
         return Ok(());
     }
     let run = || {

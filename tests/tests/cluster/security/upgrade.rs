@@ -6,6 +6,7 @@ use anyhow::Result;
 use tidemill::cli::local_cluster::Programs;
 use tidemill_model::execution::FailureKind;
 use tidemill_tests::cluster::until;
+use tidemill_tests::skip::skip;
 
 use super::probes::Probe;
 use super::site::{REMOTE, Site};
@@ -33,7 +34,7 @@ async fn start_open(site: &mut Site, options: &[&str]) -> Result<String> {
 #[tokio::test]
 async fn the_processes_of_the_first_release_are_replaced_and_secured_during_a_job_that_loses_nothing() -> Result<()> {
     let Some(released) = std::env::var_os(RELEASED).map(PathBuf::from) else {
-        println!("SKIPPED: {RELEASED} is not set");
+        skip(&format!("{RELEASED} is not set"));
         return Ok(());
     };
     let old = Programs {

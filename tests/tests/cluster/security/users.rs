@@ -11,6 +11,7 @@ use tidemill_model::job::JobStatus;
 use tidemill_proto::pb;
 use tidemill_security::access::{Access, TABLE};
 use tidemill_tests::cluster::until;
+use tidemill_tests::skip::is_root_or_skip;
 use tonic::Code;
 
 use super::probes::Probe;
@@ -141,9 +142,8 @@ async fn executors_of_another_user_cannot_read_the_task_managers_key() -> Result
     assert!(site.run("admin", "cluster status")?.contains("jobs can read the keys of w1, w2"));
     assert!(site.run("admin", "run JOB -- secret ./w1/credentials")?.contains("not UTF-8"), "the job has read it");
     let options = [REMOTE, "-Dtaskmanager.executor.user=65534", "-Dexecution.state-recovery.from-local=true"];
-    if !rustix::process::geteuid().is_root() {
+    if !is_root_or_skip() {
         assert!(site.start("w1", &options).await.is_err_and(|error| error.to_string().contains("run executors as")));
-        println!("SKIPPED: only root can run executors as another user");
         return Ok(());
     }
     site.start("w1", &options).await?;
