@@ -101,8 +101,9 @@ mod tests {
     }
 
     #[test]
-    fn every_call_of_a_client_names_its_version() {
+    fn the_interceptor_adds_a_version_that_servers_accept() {
         let request = NameVersion.call(Request::new(())).expect("it only adds");
+        assert_eq!(request.metadata().get("tidemill-protocol").expect("the header"), "1");
         CheckVersion.call(request).expect("of this version");
     }
 }

@@ -4,6 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
+use crate::support::{Cluster, eventually};
+
 struct Running {
     child: Child,
     ready: String,
@@ -27,8 +29,8 @@ fn command(dir: &Path) -> Command {
     command
 }
 
-fn start(dir: &Path) -> Running {
-    let mut child = command(dir).stderr(Stdio::null()).spawn().expect("the program is built");
+fn start(command: &mut Command) -> Running {
+    let mut child = command.stderr(Stdio::null()).spawn().expect("the program is built");
     let mut ready = String::new();
     let stdout = child.stdout.take().expect("piped");
     BufReader::new(stdout).read_line(&mut ready).expect("a line");
@@ -42,7 +44,7 @@ fn output(command: &mut Command) -> Output {
 #[test]
 fn a_coordinator_says_where_it_listens_and_ends_well_on_sigterm() {
     let dir = tempfile::tempdir().expect("a temporary folder");
-    let mut running = start(dir.path());
+    let mut running = start(&mut command(dir.path()));
     let ready = &running.ready;
     assert!(ready.starts_with("tidemill-coordinator ready name=127.0.0.1:"), "{ready}");
     assert!(ready.trim_end().ends_with(&format!("pid={}", running.child.id())), "{ready}");
@@ -56,6 +58,38 @@ fn a_coordinator_says_where_it_listens_and_ends_well_on_sigterm() {
     let killed = Command::new("kill").arg("-TERM").arg(running.child.id().to_string()).status().expect("kill");
     assert!(killed.success());
     assert_eq!(running.child.wait().expect("it ends").code(), Some(0));
+}
+
+#[tokio::test]
+async fn a_planned_shutdown_hands_leadership_over() {
+    let cluster = Cluster::of(3);
+    let mut programs = Vec::new();
+    for (index, place) in cluster.places.iter().enumerate() {
+        // Only the first coordinator ever campaigns unasked, so only a transfer can replace it.
+        let [min, max] = if index == 0 { ["3 s", "6 s"] } else { ["1 h", "2 h"] };
+        let settings = [
+            format!("client.port={}", place.port(0)),
+            format!("raft.port={}", place.port(1)),
+            format!("join={}", cluster.join().join(",")),
+            format!("raft.election-timeout-min={min}"),
+            format!("raft.election-timeout-max={max}"),
+        ];
+        programs
+            .push(start(command(place.dir.path()).args(settings.map(|setting| format!("-Dcoordinator.{setting}")))));
+    }
+    cluster.init(0).await.expect("they all answer");
+    let leader_seen_by = async |index| {
+        let status = cluster.status(index).await.ok()?;
+        let leader = status.nodes.iter().find(|node| node.leader)?;
+        cluster.places.iter().position(|place| place.raft_address() == leader.raft_address)
+    };
+    for follower in [1, 2] {
+        assert_eq!(eventually("a leader", async || leader_seen_by(follower).await).await, 0);
+    }
+    assert!(
+        Command::new("kill").arg("-TERM").arg(programs[0].child.id().to_string()).status().expect("kill").success()
+    );
+    eventually("a successor", async || leader_seen_by(1).await.filter(|leader| *leader != 0)).await;
 }
 
 #[test]

@@ -39,14 +39,6 @@ async fn another_replica_leads_when_the_leader_is_lost_and_nothing_is_forgotten(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_planned_shutdown_hands_leadership_over() {
-    let (mut cluster, _) = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    cluster.running.remove(&leader).expect("it runs").shutdown().await;
-    cluster.submit().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_was_stopped_has_everything_when_it_starts_again() {
     let (mut cluster, id) = Cluster::start(3).await;
     let mut jobs = Vec::new();

@@ -64,7 +64,8 @@ impl Place {
         }
     }
 
-    fn port(&self, index: usize) -> u16 {
+    /// Returns the client port for 0, and the Raft port for 1.
+    pub(crate) fn port(&self, index: usize) -> u16 {
         self.reserved[index].local_addr().expect("bound").port()
     }
 

@@ -11,6 +11,7 @@ use tidemill_model::job::{JobSettings, JobSpec, JobStatus, Program};
 use tidemill_model::job_graph::JobGraph;
 use tidemill_proto::pb;
 use tidemill_proto::pb::job_status::Status;
+use tidemill_proto::version::PROTOCOL_VERSION;
 use uuid::Uuid;
 
 use self::standin::{Leadership, Standins, details};
@@ -50,6 +51,17 @@ async fn a_named_leader_is_followed_and_remembered() {
     assert_eq!(client.list_jobs().await.unwrap().len(), 1);
     assert!(standins.calls("submit_job").len() <= 3, "at most one redirect");
     assert_eq!(standins.calls("list_jobs"), [2]);
+}
+
+#[tokio::test]
+async fn every_call_of_a_client_names_its_version() {
+    let standins = Standins::start(1, Leadership::Leader(0)).await;
+    let client = client(&standins);
+    client.submit_job(&spec()).await.unwrap();
+    client.list_jobs().await.unwrap();
+    let versions = standins.world.versions.lock().unwrap().clone();
+    assert!(versions.len() >= 2, "{versions:?}");
+    assert!(versions.iter().all(|version| *version == Some(PROTOCOL_VERSION.to_string())), "{versions:?}");
 }
 
 #[tokio::test]

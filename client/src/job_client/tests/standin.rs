@@ -9,6 +9,7 @@ use futures::Stream;
 use futures::stream::{self, StreamExt};
 use tidemill_model::id::JobId;
 use tidemill_proto::pb::client_server::{Client, ClientServer};
+use tidemill_proto::version::PROTOCOL_METADATA;
 use tidemill_proto::{convert, pb};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{oneshot, watch};
@@ -45,6 +46,8 @@ pub(crate) struct World {
     pub(crate) task_managers: Mutex<Vec<pb::TaskManagerStatus>>,
     /// Received calls, as stand-in index and method name.
     pub(crate) calls: Mutex<Vec<(usize, &'static str)>>,
+    /// The protocol version that each received call named. `None`: the call had no such header.
+    pub(crate) versions: Mutex<Vec<Option<String>>>,
     addresses: Mutex<Vec<String>>,
 }
 
@@ -73,6 +76,7 @@ impl Standins {
             uploads: Mutex::default(),
             fate: Mutex::new(pb::job_status::Status::Created(pb::Empty {})),
             calls: Mutex::default(),
+            versions: Mutex::default(),
             task_managers: Mutex::default(),
             addresses: Mutex::default(),
         });
@@ -108,7 +112,13 @@ impl Standins {
 
     fn serve(&mut self, index: usize, listener: TcpListener) {
         let (stop, stopped) = oneshot::channel::<()>();
-        let service = ClientServer::new(Standin { index, world: Arc::clone(&self.world) });
+        let world = Arc::clone(&self.world);
+        let note_version = move |request: Request<()>| {
+            let version = request.metadata().get(PROTOCOL_METADATA).map(|value| value.to_str().unwrap().to_owned());
+            world.versions.lock().unwrap().push(version);
+            Ok(request)
+        };
+        let service = ClientServer::with_interceptor(Standin { index, world: Arc::clone(&self.world) }, note_version);
         let server = tonic::transport::Server::builder().add_service(service);
         let run = async move {
             // Dropping the server future would leave open connections running, so shut down gracefully.
