@@ -87,6 +87,16 @@ impl Postgres {
         command
     }
 
+    /// Returns statements that create and fill the tables that match `pattern`.
+    pub fn dump(&self, pattern: &str) -> String {
+        let mut command = Command::new(installed("postgres").join("pg_dump"));
+        command.args(["-h", &self.folder.path("data"), "-p", &self.port, "-U", "tide", "--inserts", "--no-owner"]);
+        // Settings and commands of psql differ between versions.
+        let is_portable = |line: &&str| !["--", "\\", "SET ", "SELECT "].iter().any(|start| line.starts_with(start));
+        let dump = output(command.args(["-t", pattern, "postgres"]));
+        dump.lines().filter(|line| !line.is_empty()).filter(is_portable).flat_map(|line| [line, "\n"]).collect()
+    }
+
     /// Runs statements. Returns a line for each row, with `|` between values.
     #[track_caller]
     pub fn sql(&self, statements: &str) -> String {

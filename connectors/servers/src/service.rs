@@ -45,26 +45,30 @@ impl Service {
         until("the server listens", || TcpStream::connect(&self.address).is_ok());
     }
 
-    fn await_success(self, request: &str) -> Self {
+    /// Repeats an HTTP request, such as `PUT /bucket`, until it succeeds.
+    pub fn request(&self, request: &str, body: &[u8]) {
+        let head = format!("{request} HTTP/1.0\r\nHost: {}\r\nContent-Length: {}\r\n\r\n", self.address, body.len());
         until("the server answers", || {
             let (mut socket, mut answer) = (TcpStream::connect(&self.address).unwrap(), String::new());
-            write!(socket, "{request} HTTP/1.0\r\nHost: {}\r\nContent-Length: 0\r\n\r\n", self.address).unwrap();
+            socket.write_all(&[head.as_bytes(), body].concat()).unwrap();
             socket.read_to_string(&mut answer).is_ok() && answer.split(' ').nth(1) == Some("200")
         });
-        self
     }
 
     /// Starts moto with the bucket `lake`. Use it through [`s3_options`].
     pub fn s3() -> Self {
-        Self::start("moto_server", "env AWS_EC2_METADATA_DISABLED=true @installed -H 127.0.0.1 -p @port", "")
-            .await_success("PUT /lake")
+        let command = "env AWS_EC2_METADATA_DISABLED=true @installed -H 127.0.0.1 -p @port";
+        let service = Self::start("moto_server", command, "");
+        service.request("PUT /lake", &[]);
+        service
     }
 
     /// Starts Apicurio Registry. Returns it with the URL of its Confluent API.
     pub fn schema_registry() -> (Self, String) {
         let command = "java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -Djava.io.tmpdir=@own/
             -Dquarkus.http.host=127.0.0.1 -Dquarkus.http.port=@port -jar @installed/registry.jar";
-        let service = Self::start("registry", command, "").await_success("GET /apis/ccompat/v7/subjects");
+        let service = Self::start("registry", command, "");
+        service.request("GET /apis/ccompat/v7/subjects", &[]);
         let url = format!("http://{}/apis/ccompat/v7", service.address);
         (service, url)
     }

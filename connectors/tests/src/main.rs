@@ -1,7 +1,9 @@
 //! The jobs that the tests run in other processes. The first argument chooses the job.
 
+mod stored;
 mod trap;
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -41,6 +43,15 @@ fn by_digit(brokers: impl Into<Brokers>, topic: &str) -> KafkaSink<u64, Text> {
     KafkaSink::new(brokers, topic, Text).key(Text, |number| number % 10)
 }
 
+fn in_s3(address: &str, url: &str) -> Location {
+    s3_options(address).into_iter().fold(Location::new(url), |location, (name, value)| location.option(name, value))
+}
+
+fn nats_login(certificate: &str) -> impl Fn() -> Result<ConnectOptions, UserError> + use<> {
+    let certificate = PathBuf::from(certificate);
+    move || Ok(ConnectOptions::with_token("mill".into()).add_root_certificates(certificate.clone()))
+}
+
 fn main() -> Result<(), UserError> {
     let env = Environment::from_args()?;
     let rows = || numbers(&env).map(|number| Number { number }).uid("rows");
@@ -76,11 +87,8 @@ fn main() -> Result<(), UserError> {
             changes.uid("rows").sink_with_marks(PostgresSink::new(database, "changes"))
         }
         ["files", s3] => {
-            let location = s3_options(s3)
-                .into_iter()
-                .fold(Location::new("s3://lake/once"), |at, (name, value)| at.option(name, value));
-            rows()
-                .sink_with_marks(FolderSink::new(location, Parquet::new()).rolling(usize::MAX, Duration::from_secs(4)))
+            let sink = FolderSink::new(in_s3(s3, "s3://lake/once"), Parquet::new());
+            rows().sink_with_marks(sink.rolling(usize::MAX, Duration::from_secs(4)))
         }
         ["files-copy", from, to, pace] => {
             let pause = Duration::from_millis(if pace == "slowly" { 10 } else { 0 });
@@ -102,11 +110,13 @@ fn main() -> Result<(), UserError> {
             numbers(&env).sink_in_batches(sink, BatchOptions::default())
         }
         ["nats", address, certificate] => {
-            let certificate = std::path::PathBuf::from(certificate);
-            let login =
-                move || Ok(ConnectOptions::with_token("mill".into()).add_root_certificates(certificate.clone()));
+            let login = nats_login(certificate);
             let sink = NatsSink::new(address, |number: &u64| format!("numbers.{}", number % 10), Text);
             numbers(&env).sink_in_batches(sink.message_id(u64::to_string).connect_with(login), BatchOptions::default())
+        }
+        ["stored", recording, source, sink] => {
+            let [source, sink] = [source, sink].map(|words| words.split('|').collect::<Vec<_>>());
+            stored::job(&env, (!recording.is_empty()).then(|| Path::new(recording)), &source, &sink)?
         }
         _ => return Err(format!("unknown job {:?}", env.args()).into()),
     };

@@ -11,7 +11,9 @@ use crate::JOB;
 
 pub(crate) struct Cluster {
     /// The newest job's id.
-    job: String,
+    pub(crate) job: String,
+    /// Further settings of each job.
+    pub(crate) settings: Vec<&'static str>,
     coordinators: Vec<String>,
     /// The process ids of the coordinators, then of the task managers.
     pids: Vec<i32>,
@@ -45,6 +47,7 @@ impl Cluster {
         let started: Value = serde_json::from_str(&output(&mut command)).unwrap();
         Self {
             job: String::new(),
+            settings: Vec::new(),
             coordinators: serde_json::from_value(started["coordinators"].clone()).unwrap(),
             pids: started["processes"].as_array().unwrap().iter().map(pid).collect(),
             restarted: Vec::new(),
@@ -53,7 +56,7 @@ impl Cluster {
         }
     }
 
-    fn command(&self, words: &[&str]) -> Command {
+    pub(crate) fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(command_line());
         command.env("TIDEMILL_COORDINATORS", self.coordinators.join(",")).args(words);
         command
@@ -77,7 +80,7 @@ impl Cluster {
             "restart-strategy.exponential-delay.max-backoff=1 s",
         ];
         let mut command = self.command(&["run", "-d", "-p", &parallelism.to_string()]);
-        command.args(settings.into_iter().flat_map(|setting| ["-D", setting]));
+        command.args(settings.iter().chain(&self.settings).flat_map(|setting| ["-D", setting]));
         command.args(savepoint.into_iter().flat_map(|path| ["-s", path]));
         self.job = output(command.args([JOB, "--"]).args(arguments));
     }

@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::ordeal::{assert_each_once, shut_out, staged, survive};
 use crate::{assert_fails, embedded, sorted};
 
-static S3: LazyLock<Service> = LazyLock::new(Service::s3);
+pub(crate) static S3: LazyLock<Service> = LazyLock::new(Service::s3);
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -61,13 +61,13 @@ fn in_s3(prefix: &str) -> Location {
     options.fold(Location::new(format!("s3://lake/{prefix}")), |location, (name, value)| location.option(name, value))
 }
 
-fn read<S: Source>(source: S) -> Result<Vec<S::Out>, Error> {
+pub(crate) fn read<S: Source>(source: S) -> Result<Vec<S::Out>, Error> {
     let env = embedded(2);
     let records = env.from_source(source).collect();
     env.execute("read")?.collected(&records)
 }
 
-fn write<T: Data>(sink: impl MarkedSink<T>, records: Vec<T>) -> Result<(), Error> {
+pub(crate) fn write<T: Data>(sink: impl MarkedSink<T>, records: Vec<T>) -> Result<(), Error> {
     let env = embedded(1);
     env.from_collection(records).sink_with_marks(sink);
     env.execute("write").map(drop)

@@ -10,6 +10,7 @@ mod kafka;
 mod ordeal;
 mod postgres;
 mod requests;
+mod stored;
 
 use tidemill::Environment;
 

@@ -8,6 +8,7 @@ use async_nats::jetstream::consumer::pull::OrderedConfig;
 use async_nats::jetstream::stream::Config;
 use futures::StreamExt;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use tidemill::{BatchOptions, BatchSink, Text};
 use tidemill_http::HttpSink;
 use tidemill_nats::{ConnectOptions, NatsSink};
@@ -60,7 +61,7 @@ fn requests(nginx: &Service, status: u16) -> Vec<Request> {
     log.lines().flat_map(serde_json::from_str).filter(|request: &Request| request.status == status).collect()
 }
 
-fn bodies(nginx: &Service) -> String {
+pub(crate) fn bodies(nginx: &Service) -> String {
     requests(nginx, 204).into_iter().map(|request| request.body).collect()
 }
 
@@ -126,7 +127,7 @@ fn login(certificate: &str, token: &str) -> ConnectOptions {
 }
 
 /// Reads the stream of `numbers.*`, and creates it if it is missing.
-fn stream(nats: &Service) -> Vec<u64> {
+pub(crate) fn stream<T: DeserializeOwned>(nats: &Service) -> Vec<T> {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = login(&nats.certificate, "mill").connect(&nats.address).await.unwrap();
         let (name, subjects, duplicate_window) =
@@ -135,14 +136,14 @@ fn stream(nats: &Service) -> Vec<u64> {
         let stream = async_nats::jetstream::new(client).get_or_create_stream(config).await.unwrap();
         let messages = stream.create_consumer(OrderedConfig::default()).await.unwrap().messages().await.unwrap();
         let messages = messages.take(stream.cached_info().state.messages.try_into().unwrap());
-        messages.map(|message| serde_json::from_slice::<u64>(&message.unwrap().payload).unwrap()).collect().await
+        messages.map(|message| serde_json::from_slice::<T>(&message.unwrap().payload).unwrap()).collect().await
     })
 }
 
 #[test]
 fn nats_stores_each_record_once_by_its_id() {
     let nats = Service::nats();
-    stream(&nats);
+    stream::<u64>(&nats);
     let numbers = sorted(survive_a_kill(&["nats", &nats.address.clone(), &nats.certificate.clone()], nats, stream));
     assert_each_at_least_once(&numbers);
     assert!(numbers.is_sorted_by(|one, next| one < next));
@@ -157,13 +158,13 @@ fn nats_refuses_large_records_and_mistakes_are_named() {
             .connect_with(move || Ok(login(&certificate, token)))
     };
     assert_fails(send(sink("numbers.a", "mill"), once(), &["1"]), &["\"numbers.a\"", "no stream"]);
-    stream(&nats);
+    stream::<u64>(&nats);
     assert_eq!(
         send(sink("numbers.a", "mill"), once(), &["1", &"2".repeat(300), &"3".repeat(2_000_000), "1"]).unwrap(),
         2
     );
     send(sink("numbers.a", "mill").message_id(String::clone), once(), &["4", "4"]).unwrap();
-    assert_eq!(stream(&nats), [1, 1, 4]);
+    assert_eq!(stream::<u64>(&nats), [1, 1, 4]);
     assert_fails(send(sink("numbers.a b", "mill"), once(), &["1"]), &["is no NATS subject"]);
     assert_fails(send(sink("numbers.a", "wrong"), once(), &["1"]), &["NatsSink::connect_with"]);
 }

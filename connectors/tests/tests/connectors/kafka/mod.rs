@@ -21,7 +21,7 @@ pub(crate) static BROKER: LazyLock<Broker> = LazyLock::new(Broker::start);
 const TIME: Duration = Duration::from_secs(120);
 
 /// Reads a topic's committed messages with a plain consumer.
-struct Tail {
+pub(crate) struct Tail {
     consumer: BaseConsumer,
     /// A client that also sees open transactions.
     ends: BaseConsumer,
@@ -29,14 +29,14 @@ struct Tail {
 }
 
 impl Tail {
-    fn of_new_topic(broker: &Broker, topic: &str, partitions: i32) -> Self {
+    pub(crate) fn of_new_topic(broker: &Broker, topic: &str, partitions: i32) -> Self {
         broker.create_topic(topic, partitions);
         let ends = broker.config().set("isolation.level", "read_uncommitted").create().unwrap();
         Self { consumer: broker.consumer(topic, partitions), ends, messages: Vec::new() }
     }
 
     /// Reads at least up to the topic's present end, and returns all messages so far.
-    fn messages(&mut self) -> &[OwnedMessage] {
+    pub(crate) fn messages(&mut self) -> &[OwnedMessage] {
         for at in self.consumer.assignment().unwrap().elements() {
             let (topic, partition, mut end) = (at.topic(), at.partition(), None);
             until("the partition is read to its end", || {
@@ -51,7 +51,7 @@ impl Tail {
         &self.messages
     }
 
-    fn values<T: DeserializeOwned>(&mut self) -> Vec<T> {
+    pub(crate) fn values<T: DeserializeOwned>(&mut self) -> Vec<T> {
         self.messages().iter().map(|message| serde_json::from_slice(message.payload().unwrap()).unwrap()).collect()
     }
 }
