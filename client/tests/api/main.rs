@@ -22,6 +22,7 @@ mod program;
 mod recovery;
 mod sources;
 mod state;
+mod stored_types;
 mod topology;
 mod windows;
 mod writing;

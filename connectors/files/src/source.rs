@@ -76,7 +76,7 @@ fn unreadable(file: &InputFile, error: &UserError) -> UserError {
     }
 }
 
-/// A part of a file, and its read position. Snapshots store this type under its path.
+/// A part of a file, and its read position. Snapshots store this type.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct FilePart {
     file: Listed,

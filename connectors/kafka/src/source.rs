@@ -120,7 +120,7 @@ impl KafkaSource {
     }
 }
 
-/// A partition and its read position. Snapshots store this type under its path.
+/// A partition and its read position. Snapshots store this type.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct PartitionSplit {
     topic: String,

@@ -19,6 +19,7 @@ pub mod snapshot;
 pub mod split;
 pub mod split_watermarks;
 pub mod state_shape;
+pub mod stored_type;
 pub(crate) mod timer_wheel;
 pub mod timers;
 pub mod topology;

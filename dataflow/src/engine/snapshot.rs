@@ -59,7 +59,7 @@ pub struct SnapshotIndex {
 pub struct StateIndex {
     /// Operator and name.
     pub id: StateId,
-    /// Rust type names, compared with the program's on restore.
+    /// Rust type names as [`stored_type`](super::stored_type) pins them, compared with the program's on restore.
     pub types: Vec<String>,
     /// Shape, stored after the index. `None`: non-keyed state, or not recorded by an earlier release.
     #[serde(skip)]

@@ -28,9 +28,6 @@ use crate::user_error::UserError;
 /// The name of the state in snapshots.
 const BUFFERS: &str = "buffers";
 
-/// The state's type name in snapshots. Restores compare it, so it must not change when the type moves.
-const BUFFERS_TYPE: &str = "tidemill_dataflow::function::interval_join::Buffers";
-
 /// Maximum number of keys read together during expiry.
 const EXPIRED_TOGETHER: usize = 1024;
 
@@ -116,8 +113,10 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
     /// Passes the description that snapshots store with the state.
     fn typed<T>(with: impl FnOnce(StateType<'_>) -> T) -> T {
         let shape = StateShape::of(StateKind::Value);
-        let buffers = format!("{BUFFERS_TYPE}<{}, {}>", type_name::<L>(), type_name::<R>());
-        with(StateType { types: &[&shape.first_type(), type_name::<K>(), &buffers], shape: Some(&shape) })
+        with(StateType {
+            types: &[&shape.first_type(), type_name::<K>(), type_name::<Buffers<L, R>>()],
+            shape: Some(&shape),
+        })
     }
 
     /// Moves the live records of a slice into the table.

@@ -12,6 +12,7 @@ mod language;
 mod layout;
 mod links;
 mod operators;
+mod stored_types;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -11,7 +11,7 @@ use crate::function::{Collector, Either, WindowContext};
 use crate::record::{Data, Timestamp};
 use crate::user_error::UserError;
 
-/// A window's records from two streams. Snapshots store this type's name and its fields.
+/// A window's records from two streams. Snapshots store this type.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Sides<L, R> {
     left: Side<L>,

@@ -16,6 +16,7 @@ use crate::engine::snapshot::{ContentIndex, FileIndex, Form, Location, SnapshotI
 #[cfg(feature = "rocksdb")]
 use crate::engine::snapshot::{StoreIndex, StoredFile};
 use crate::engine::state_shape::StateShape;
+use crate::engine::stored_type::stored_names;
 use crate::record;
 use crate::state::{KeptValue, Section};
 
@@ -69,7 +70,8 @@ impl Snapshot {
     fn content(&self, id: &StateId, wanted: StateType<'_>) -> Result<Option<(Form, &ContentIndex)>, Error> {
         let Some(state) = self.index.state(id) else { return Ok(None) };
         let StateType { types, shape } = wanted;
-        let same_type = state.types.last().map(String::as_str) == types.last().copied();
+        let types = stored_names(types);
+        let same_type = state.types.last() == types.last();
         if let (Some(old), Some(new)) = (&state.shape, shape)
             && !old.becomes(new, same_type)
         {
@@ -81,8 +83,8 @@ impl Snapshot {
         // match.
         let stored = matches!(state.content, ContentIndex::Stored(_));
         let first = usize::from(!stored && StateShape::of_types(&state.types).is_some());
-        if state.form == Form::Wire && state.types.get(first..) != owned(types).get(first..) {
-            return Err(Error::Types { state: StateName(id.clone()), old: state.types.clone(), new: owned(types) });
+        if state.form == Form::Wire && state.types.get(first..) != types.get(first..) {
+            return Err(Error::Types { state: StateName(id.clone()), old: state.types.clone(), new: types });
         }
         Ok(Some((state.form, &state.content)))
     }
@@ -220,7 +222,7 @@ impl Restored {
         let state = StateName(id.clone());
         match old {
             Some(old) => {
-                Error::Evolution { state, old: old.types.clone(), new: owned(types), source: Box::new(source) }
+                Error::Evolution { state, old: old.types.clone(), new: stored_names(types), source: Box::new(source) }
             }
             None => Error::Record { state, source },
         }
@@ -351,10 +353,6 @@ impl Restored {
 /// Reads and verifies a handle's bytes. Blocks until done.
 fn read(storage: &JobStorage, handle: &StateHandle) -> Result<Bytes, Error> {
     Ok(waiting_runtime()?.block_on(storage.read(handle))?)
-}
-
-fn owned(types: &[&str]) -> Vec<String> {
-    types.iter().map(|name| (*name).to_owned()).collect()
 }
 
 fn beyond(id: &StateId) -> Error {

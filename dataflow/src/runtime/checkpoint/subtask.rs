@@ -14,6 +14,7 @@ use super::{Content, Error, KeptText, Piece, StateName, StatePart, store};
 use crate::engine::snapshot::{
     ContentIndex, FileIndex, Form, GroupIndex, Location, SnapshotIndex, StateId, StateIndex,
 };
+use crate::engine::stored_type::stored_names;
 use crate::state::{FrozenState, FrozenValue, LaterFiles};
 use crate::user_error::panic_message;
 
@@ -208,7 +209,13 @@ impl<'a> Writing<'a> {
             },
         };
         let StatePart { id, types, shape, .. } = part;
-        self.states.push(StateIndex { id: id.clone(), types: types.clone(), shape: shape.clone(), form, content });
+        self.states.push(StateIndex {
+            id: id.clone(),
+            types: stored_names(types),
+            shape: shape.clone(),
+            form,
+            content,
+        });
         Ok(())
     }
 

@@ -7,6 +7,7 @@ use super::rolling::PartsState;
 use super::staged::StagedPosition;
 use super::transactional::{OPEN, OpenTransactions};
 use crate::engine::snapshot::StateIndex;
+use crate::engine::stored_type::stored_name;
 use crate::record;
 
 /// An uncommitted transaction in a snapshot.
@@ -26,7 +27,7 @@ pub fn pending_transactions(
     state: &StateIndex,
     value: &[u8],
 ) -> Result<Option<Vec<PendingTransaction>>, record::Error> {
-    let of_type = |name: &str| state.types.first().is_some_and(|known| known == name);
+    let of_type = |name: &str| state.types.first().is_some_and(|known| *known == stored_name(name));
     let pending =
         |(waits_for, what): (Option<u64>, String)| PendingTransaction { waits_for: waits_for.map(CheckpointId), what };
     Ok(match state.id.name.as_str() {
@@ -56,7 +57,7 @@ mod tests {
     fn state<T>(name: &str, form: Form) -> StateIndex {
         let location = Location { handle: 0, offset: 0, length: 0, checksum: 0 };
         let id = StateId { operator: "sink".to_owned(), name: name.to_owned() };
-        let types = vec![std::any::type_name::<T>().to_owned()];
+        let types = vec![stored_name(std::any::type_name::<T>())];
         StateIndex { id, types, shape: None, form, content: ContentIndex::Value(location) }
     }
 

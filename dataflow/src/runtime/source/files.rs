@@ -87,7 +87,7 @@ pub struct FileEnumerator {
     is_away: bool,
 }
 
-/// The enumerator's checkpointed progress. The type's name and layout are part of stored checkpoints.
+/// The enumerator's checkpointed progress. Snapshots store this type.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct FilesSeen {
     paths: NamedFiles,

@@ -42,7 +42,7 @@ fn each_value_of_a_sub_task_has_one_owner_with_whatever_parallelism() {
 /// Builds a snapshot with one state of this shape and these types.
 fn kept(shape: Option<StateShape>, types: &[&str], form: Form) -> EarlierState {
     let id = StateId { operator: "totals".to_owned(), name: "state".to_owned() };
-    let state = StateIndex { id, types: owned(types), shape, form, content: ContentIndex::Keyed(Vec::new()) };
+    let state = StateIndex { id, types: stored_names(types), shape, form, content: ContentIndex::Keyed(Vec::new()) };
     let index = SnapshotIndex { finished: false, states: vec![state] }.encode().unwrap();
     EarlierState { subtask: 0, parallelism: 1, state: SubtaskState(vec![StateHandle::Inline(index)]) }
 }
