@@ -11,6 +11,7 @@
 
 mod hidden;
 mod prepared;
+mod state;
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -18,7 +19,6 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::RenameFlags;
 use rustix::io::Errno;
-use serde::{Deserialize, Serialize};
 use tidemill_failpoint::FailPoint;
 use tidemill_model::id::{AttemptNumber, JobId, SubtaskIndex};
 
@@ -29,6 +29,7 @@ use crate::plan::RollingOutput;
 use crate::record::Timestamp;
 
 pub(crate) use prepared::{Occasion, PreparedPart};
+pub(crate) use state::PartsState;
 
 impl RollingOutput {
     /// Removes the job's unpublished parts of this output, and then the folder's mark.
@@ -72,23 +73,6 @@ impl RollingOutput {
 fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
     let path = path.to_owned();
     move |source| Error::Io { action, path, source }
-}
-
-/// One sub-task's checkpointed parts.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PartsState {
-    pub(crate) prepared: Transactions<Vec<PreparedPart>>,
-    next_number: u64,
-}
-
-impl PartsState {
-    /// Lists each prepared part's checkpoint (`None`: the end of the job), intended path and hidden name.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = (Option<u64>, String)> {
-        self.prepared.waiting().flat_map(|(waits_for, parts)| {
-            let what = |part: &PreparedPart| format!("{}, now {}", part.place().display(), part.hidden);
-            parts.iter().map(move |part| (waits_for, what(part)))
-        })
-    }
 }
 
 /// The policy for publishing complete parts.
