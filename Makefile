@@ -128,19 +128,7 @@ sim-soak: setup ## Simulate 20,000 seeds in a release build; FIRST=n sets the fi
 
 mutants: setup ## Inject known bugs one at a time and report the invariant and seed that detect each.
 	$(ENVIRONMENT)
-	cargo run -q -p tidemill-tests --features mutants --bin tidemill-sim -- --matrix --count 1000
-	is_found_by() {
-	    if TIDEMILL_MUTANT=$$1 cargo test -q -p tidemill-dataflow --features mutants --lib $$2 > /dev/null 2>&1; then
-	        echo "$$1 SURVIVED"; exit 1
-	    fi
-	    echo "$$1 is found by the test $$2"
-	}
-	is_found_by sink-commits-at-barrier what_is_restored_goes_on_exactly_where_the_checkpoint_was
-	is_found_by sink-aborts-on-checkpoint-abort what_is_restored_goes_on_exactly_where_the_checkpoint_was
-	is_found_by rename-without-sync no_part_is_renamed_before_it_is_on_the_disk
-	is_found_by source-offset-off-by-one what_is_restored_goes_on_exactly_where_the_checkpoint_was
-	is_found_by foreign-key-group what_is_restored_goes_on_exactly_where_the_checkpoint_was
-	is_found_by in-flight-forgotten what_was_in_flight_at_an_unaligned_checkpoint_comes_again
+	scripts/mutants.sh
 
 chaos-mutants: setup ## Inject known bugs into real processes and verify that the expected checker detects each.
 	$(ENVIRONMENT)

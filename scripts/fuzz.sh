@@ -14,9 +14,9 @@ host=$(rustc --print host-tuple)
 flags=-Cpasses=sancov-module
 for option in level=4 inline-8bit-counters pc-table trace-compares; do flags+=" -Cllvm-args=-sanitizer-coverage-$option"; done
 # Use the product's versions of all dependencies.
-cp Cargo.lock fuzz/
+cp Cargo.lock tests/fuzz/
 # With an explicit target, build scripts are not instrumented.
-RUSTFLAGS=$flags cargo build --manifest-path fuzz/Cargo.toml --target "$host" --target-dir "$folder"
+RUSTFLAGS=$flags cargo build --manifest-path tests/fuzz/Cargo.toml --target "$host" --target-dir "$folder"
 
 for target in $targets; do
   echo "== $target"

@@ -11,14 +11,14 @@ guarded=(
   "dataflow/src/state/huge_pages.rs tidemill-dataflow state::huge_pages"
   "dataflow/src/state/prefetch.rs tidemill-dataflow state::"
   "jepsen/src/disk/power.rs tidemill-jepsen disk::power"
-  "jepsen-shim/src/lib.rs tidemill-chaos tests"
+  "jepsen/shim/src/lib.rs tidemill-chaos tests"
 )
 
 command -v valgrind >/dev/null || { echo "valgrind is missing: apt-get install valgrind, then try again" >&2; exit 1; }
 
 # Every file with `unsafe` must be listed above.
 known=$(printf '%s\n' "${guarded[@]}" | cut -d ' ' -f 1 | sort)
-found=$(grep -rlE '^[^/]*unsafe (\{|fn|impl)' --include='*.rs' */src | sort)
+found=$(git grep -lE '^[^/]*unsafe (\{|fn|impl)' -- '*.rs' | sort)
 if [ "$known" != "$found" ]; then
   printf 'the files with unsafe code are not the ones that this script knows:\n%s\n' "$found" >&2
   exit 1

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 
-#[path = "../../jepsen-shim/src/layout.rs"]
+#[path = "../shim/src/layout.rs"]
 pub mod layout;
 
 pub use layout::Slot;

@@ -1,8 +1,6 @@
-//! Shared code of benchmarks and cluster tests.
+//! Shared code of cluster tests, the simulation and benchmarks.
 
-pub mod bench;
 pub mod cluster;
-pub mod control;
 pub mod http;
 pub mod invariants;
 pub mod load;

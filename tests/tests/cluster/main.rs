@@ -29,7 +29,6 @@ mod slots;
 mod stop;
 mod storage;
 mod takeover;
-mod workloads;
 
 /// The program with the tests' jobs.
 const JOB: &str = env!("CARGO_BIN_EXE_tidemill-test-job");

@@ -1,4 +1,4 @@
-//! Properties of Tidemill's own parsers that hold for any input. The seeded test and libFuzzer (`fuzz/`) share them.
+//! Properties of Tidemill's own parsers that hold for any input. The seeded test and libFuzzer (`tests/fuzz`) share them.
 
 use prost::Message;
 use serde::Deserialize;

@@ -30,8 +30,10 @@ pub(crate) fn routes(code: &str) -> Vec<String> {
 pub(crate) fn mismatches(existing: &BTreeSet<String>, listed: &[&str]) -> Vec<String> {
     let missing = existing.iter().filter(|path| listed.iter().filter(|entry| entry == path).count() != 1);
     let stale = listed.iter().filter(|path| path.starts_with('/') && !existing.contains(**path));
-    let missing = missing.map(|path| format!("{path} needs exactly one entry in security/src/access.rs"));
-    missing.chain(stale.map(|path| format!("{path} does not exist; remove it from security/src/access.rs"))).collect()
+    let missing = missing.map(|path| format!("{path} needs exactly one entry in lib/security/src/access.rs"));
+    missing
+        .chain(stale.map(|path| format!("{path} does not exist; remove it from lib/security/src/access.rs")))
+        .collect()
 }
 
 #[test]

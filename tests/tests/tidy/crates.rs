@@ -1,12 +1,13 @@
 //! The workspace's crates and their dependencies. `make golden` writes the list into `ARCHITECTURE.md`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
 
-use super::{report, root};
+use super::{entries, report, root};
 
 struct Crate {
     name: &'static str,
@@ -114,9 +115,30 @@ const CRATES: &[Crate] = &[
     },
     Crate {
         name: "tidemill-tests",
-        contents: "operator matrix, control plane simulation and invariants, cluster tests, benchmarks, `tidy`",
+        contents: "operator matrix, control plane simulation and invariants, cluster tests, `tidy`",
         may_use: "model proto security dataflow coordinator taskmanager client demo",
     },
+    Crate {
+        name: "tidemill-benchmarks",
+        contents: "drivers that start workloads and clusters, and print figures",
+        may_use: "model proto coordinator client demo tests",
+    },
+];
+
+/// The top level. A new crate belongs into one of these folders.
+const FOLDERS: [&str; 12] = [
+    "model",
+    "proto",
+    "lib",
+    "dataflow",
+    "taskmanager",
+    "coordinator",
+    "client",
+    "connectors",
+    "tests",
+    "jepsen",
+    "docs",
+    "scripts",
 ];
 
 /// Crates that a user's job must build without, unless it asks for them.
@@ -133,6 +155,12 @@ fn dependencies_follow_the_arrows() {
 fn a_users_job_builds_without_the_server_crates() {
     let tree = cargo(&["tree", "-p", "tidemill", "-e", "normal", "--offline", "--prefix", "none", "--format", "{p}"]);
     report(&server_crates(&tree));
+}
+
+#[test]
+fn the_top_level_has_the_listed_folders() {
+    let folders = entries(root()).into_iter().filter(|path| path.is_dir());
+    assert_eq!(folders.collect::<BTreeSet<_>>(), FOLDERS.map(|name| root().join(name)).into());
 }
 
 #[test]
@@ -183,7 +211,7 @@ fn forbidden_arrows(metadata: &Value) -> Vec<String> {
                 violations.push(format!("{name} -> {target}: no arrow allows this"));
             }
             let raft = array(&dependency["features"]).iter().any(|feature| feature == "raft");
-            if raft && name != "tidemill-tests" {
+            if raft && !["tidemill-tests", "tidemill-benchmarks"].contains(&name) {
                 violations.push(format!("{name} -> {target}: the feature `raft` is for server binaries"));
             }
         }

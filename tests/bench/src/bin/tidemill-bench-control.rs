@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Parser;
-use tidemill_tests::control::{ControlBench, Part};
+use tidemill_benchmarks::control::{ControlBench, Part};
 
 /// Measures leader failover, job submission and the takeover of many jobs on simulated task managers. Submissions are
 /// compared with puts to a three-member etcd on the same disk. The last line is a summary.

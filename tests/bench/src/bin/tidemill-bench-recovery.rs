@@ -8,10 +8,10 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, bail};
 use clap::Parser;
 use tidemill::cli::local_cluster::ProcessName;
+use tidemill_benchmarks::control::figures::Figures;
 use tidemill_demo::observe::now;
 use tidemill_model::id::{JobId, TaskManagerName};
 use tidemill_tests::cluster::{Submitted, TestCluster, until};
-use tidemill_tests::control::figures::Figures;
 
 /// Runs a stateful job on two of three task managers and repeatedly kills one with SIGKILL. Prints the time until every
 /// new sub-task produces output. Then takes savepoints and starts jobs from them.

@@ -88,7 +88,7 @@ fn has_ended(job: &pb::JobSummary) -> bool {
 
 /// Returns the leader's index in `addresses` and its epoch.
 pub(super) async fn leader(addresses: &[String]) -> Result<(usize, u64)> {
-    crate::cluster::until("a leader", || async {
+    tidemill_tests::cluster::until("a leader", || async {
         for (index, address) in addresses.iter().enumerate() {
             let Ok(mut stub) = stub(address) else { continue };
             let Ok(status) = stub.cluster_status(pb::ClusterStatusRequest::default()).await else { continue };

@@ -14,7 +14,7 @@ use super::agents::Agents;
 use super::events::{EventTail, monotonic_ns};
 use super::figures::Figures;
 use super::jobs;
-use crate::cluster::until;
+use tidemill_tests::cluster::until;
 
 /// Number of simulated task managers.
 const AGENTS: u32 = 50;

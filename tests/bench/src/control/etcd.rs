@@ -12,7 +12,7 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
 
-use crate::cluster::until;
+use tidemill_tests::cluster::until;
 
 /// The required fields of etcd's `PutRequest`.
 #[derive(Clone, PartialEq, prost::Message)]

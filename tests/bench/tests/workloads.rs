@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use tidemill_tests::bench::{Bench, WORKLOADS};
+use tidemill_benchmarks::throughput::{Bench, WORKLOADS};
 
 fn compare(is_chosen: fn(&&str) -> bool, events: u64) -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;

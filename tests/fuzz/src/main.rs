@@ -2,7 +2,7 @@
 
 #![no_main]
 
-#[path = "../../tests/tests/parsers/targets.rs"]
+#[path = "../../tests/parsers/targets.rs"]
 mod targets;
 
 use std::sync::LazyLock;

@@ -11,8 +11,8 @@ use tidemill_proto::pb;
 use super::ControlBench;
 use super::figures::Figures;
 use super::jobs::{self, Stub};
-use crate::cluster::until;
 use tidemill_demo::observe::now;
+use tidemill_tests::cluster::until;
 
 const PROBE_PAUSE: Duration = Duration::from_millis(2);
 /// Time before a probe is retried. A survivor that is not yet leader may block the call.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Parser;
-use tidemill_tests::bench::{Bench, WORKLOADS};
+use tidemill_benchmarks::throughput::{Bench, WORKLOADS};
 
 /// Runs the workloads in one process and on a local cluster of two task managers. Compares results and resource usage
 /// with a hand-written loop and timely dataflow.

@@ -9,7 +9,7 @@ use tidemill_model::event::Event;
 use super::ControlBench;
 use super::events::EventTail;
 use super::jobs;
-use crate::cluster::until;
+use tidemill_tests::cluster::until;
 
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 

@@ -1,0 +1,4 @@
+//! Drivers of the benchmarks: they start programs and clusters, and print figures.
+
+pub mod control;
+pub mod throughput;
