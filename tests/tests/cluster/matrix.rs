@@ -1,11 +1,14 @@
 //! Runs a sample of the operator matrix that covers each operator and setting. `make matrix` runs all combinations.
 
+use std::path::Path;
 use std::process::Command;
+
+use crate::JOB;
 
 #[test]
 fn every_operator_gives_what_a_plain_program_gives() {
-    let output =
-        Command::new(env!("CARGO_BIN_EXE_tidemill-matrix")).arg("--sample").output().expect("start the matrix");
+    let matrix = Path::new(JOB).with_file_name("tidemill-matrix");
+    let output = Command::new(matrix).arg("--sample").output().expect("start the matrix");
     let [told, errors] = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
     assert!(output.status.success(), "{told}{errors}");
     println!("{told}");

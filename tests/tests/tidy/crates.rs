@@ -115,13 +115,18 @@ const CRATES: &[Crate] = &[
     },
     Crate {
         name: "tidemill-tests",
-        contents: "operator matrix, control plane simulation and invariants, cluster tests, `tidy`",
+        contents: "control plane simulation and invariants, cluster tests, `tidy`",
         may_use: "model proto security dataflow coordinator taskmanager client demo",
     },
     Crate {
         name: "tidemill-benchmarks",
         contents: "drivers that start workloads and clusters, and print figures",
         may_use: "model proto coordinator client demo tests",
+    },
+    Crate {
+        name: "tidemill-matrix",
+        contents: "every operator in every setting, against plain programs",
+        may_use: "model client tests",
     },
 ];
 

@@ -89,8 +89,8 @@ fn tests_do_not_skip_unseen() {
 fn every_operator_is_in_the_matrix() {
     let is_stream = |path: &str| path.starts_with("client/src/stream/") || path == "client/src/environment.rs";
     let methods = on_sources(|path, text| if is_stream(path) { operators::methods(text) } else { Vec::new() });
-    let output =
-        Command::new(env!("CARGO_BIN_EXE_tidemill-matrix")).arg("--methods").output().expect("start the matrix");
+    let matrix = Path::new(env!("CARGO_BIN_EXE_tidemill-test-job")).with_file_name("tidemill-matrix");
+    let output = Command::new(matrix).arg("--methods").output().expect("start the matrix");
     let tried = String::from_utf8(output.stdout).expect("names of methods");
     report(&operators::untried(&methods, &tried.lines().collect::<Vec<_>>()));
 }

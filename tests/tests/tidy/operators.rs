@@ -1,4 +1,4 @@
-//! Every stream and environment method must be covered by `tests/src/bin/tidemill-matrix` or explicitly exempt.
+//! Every stream and environment method must be covered by `tests/matrix` or explicitly exempt.
 
 use std::collections::BTreeSet;
 
@@ -65,7 +65,7 @@ pub(crate) fn untried(methods: &[String], tried: &[&str]) -> Vec<String> {
     let known: BTreeSet<&str> = tried.iter().copied().chain(NO_OPERATORS.iter().map(|(name, _)| *name)).collect();
     let methods: BTreeSet<&str> = methods.iter().map(String::as_str).collect();
     let missing = methods.difference(&known).map(|name| {
-        format!("{name}: no row of the matrix tries it; add one to tests/src/bin/tidemill-matrix/rows, or say why there is none")
+        format!("{name}: no row of the matrix tries it; add one to tests/matrix/src/rows, or say why there is none")
     });
     let gone =
         known.difference(&methods).map(|name| format!("{name}: the matrix names it, and there is no such method"));
