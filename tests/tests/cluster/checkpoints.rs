@@ -177,17 +177,25 @@ async fn a_savepoint_is_gone_on_from_with_another_parallelism_on_another_back_en
         .collect();
     windows.sort_unstable();
     ensure!(windows.windows(2).all(|pair| pair[0] != pair[1]), "no window fires twice");
-    let ends =
-        (0..orders::KEYS).map(|key| expected.iter().filter(|line| line.starts_with(&format!("count {key} "))).count());
-    for (key, count) in ends.enumerate() {
-        let mut counts: Vec<usize> =
-            last.iter().filter_map(|line| line.strip_prefix(&format!("count {key} "))?.parse().ok()).collect();
+    let mut found = counts_by_key(&last);
+    for (key, expected) in counts_by_key(&expected) {
+        let count = expected.len();
+        let mut counts = found.remove(key).unwrap_or_default();
         counts.sort_unstable();
         ensure!(counts.last() == Some(&count), "count {key} ends at {count}");
         let first = counts.first().copied().unwrap_or_default();
         ensure!(counts.iter().copied().eq(first..=count), "count {key} has no gap from {first} to {count}");
     }
     Ok(())
+}
+
+/// Returns the numbers in the lines `count KEY NUMBER`.
+fn counts_by_key(lines: &[String]) -> BTreeMap<&str, Vec<usize>> {
+    let mut counts: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+    for (key, number) in lines.iter().filter_map(|line| line.strip_prefix("count ")?.split_once(' ')) {
+        counts.entry(key).or_default().extend(number.parse::<usize>());
+    }
+    counts
 }
 
 async fn killed_at_any_moment(parallelism: u32, settings: &[&str], (kills, restores): (usize, usize)) -> Result<()> {
