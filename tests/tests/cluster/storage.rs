@@ -35,10 +35,10 @@ impl SmallDisk {
         Ok(Some(Self(path.to_owned())))
     }
 
-    /// Writes a file until the disk is full.
+    /// Extends a file until the disk is full.
     fn fill(&self) -> Result<PathBuf> {
         let path = self.0.join("filler");
-        let mut file = File::create(&path)?;
+        let mut file = File::options().create(true).append(true).open(&path)?;
         let mut length = 1 << 20;
         while length > 0 {
             if file.write_all(&vec![7; length]).is_err() {
@@ -177,10 +177,16 @@ async fn without_room_for_checkpoints_they_fail_with_the_reason_and_the_job_goes
     orders.cluster.until_job(job, "the state is large", large).await?;
     let filler = disk.fill()?;
     let activity = |details: &JobDetails| details.checkpoints.as_ref()?.activity.clone();
-    let failing = |details: &JobDetails| activity(details).is_some_and(|activity| activity.failed >= 3);
-    let during = orders.cluster.until_job(job, "checkpoints fail", failing).await?;
+    let failing = |details: &JobDetails| {
+        // A deleted checkpoint can leave room for the snapshots, so that only the leader's write fails.
+        drop(disk.fill());
+        activity(details).is_some_and(|activity| {
+            activity.failed >= 3 && activity.last_failure.is_some_and(|failure| !failure.held_up_by.is_empty())
+        })
+    };
+    let during = orders.cluster.until_job(job, "a sub-task cannot write its snapshot", failing).await?;
     let failure = activity(&during).and_then(|activity| activity.last_failure).context("the last failure")?;
-    anyhow::ensure!(failure.reason.contains("No space left") && !failure.held_up_by.is_empty(), "{failure:?}");
+    anyhow::ensure!(failure.reason.contains("No space left"), "{failure:?}");
     anyhow::ensure!(failure.reason.contains(folder.to_str().context("a UTF-8 path")?), "{failure:?}");
     let flows = |details: &JobDetails| details.records_in > during.records_in + 1000;
     orders.cluster.until_job(job, "records flow", flows).await?;
