@@ -71,6 +71,9 @@ pub fn expected(count: u64) -> Vec<String> {
 /// Lines are missing or surplus. The error lists up to 20.
 pub fn check(found: &[String], count: u64) -> Result<()> {
     let expected = expected(count);
+    if found == expected {
+        return Ok(());
+    }
     let mut numbers = BTreeMap::<&str, i64>::new();
     expected.iter().for_each(|line| *numbers.entry(line).or_default() -= 1);
     found.iter().for_each(|line| *numbers.entry(line).or_default() += 1);
