@@ -204,6 +204,7 @@ impl Shell {
                 if self.told.replace(told.clone()) != told {
                     println!("{told}");
                 }
+                ensure!(!printed.contains("warning"), "{command} warns:\n{printed}");
                 ensure!(code == "0", "{command} ends with {code}:\n{printed}");
                 return Ok(printed);
             }
