@@ -2,9 +2,10 @@
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
+MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
 .PHONY: help chaos chaos-mutants demo install uninstall test test-failpoints matrix verify verify-unsafe fix sim sim-soak mutants bench bench-checkpoints bench-control bench-disk \
-  fuzz soak-elections microbench golden setup build-release connectors bench-kafka
+  fuzz soak-elections microbench golden setup build-release connectors bench-kafka build build-programs servers advisories
 
 # Build output folder. Set it to share one folder between checkouts.
 override CARGO_TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
@@ -17,19 +18,13 @@ ENVIRONMENT := source "$(CARGO_TARGET_DIR)/tidemill-env.sh"
 PROGRAMS := -p tidemill-coordinator -p tidemill-taskmanager -p tidemill --bins \
   --features tidemill-coordinator/raft,tidemill/cli
 
-# Cluster tests start the binaries, which `cargo test` alone would not build. With `--tests`, cargo
-# chooses the same features for both commands, and compiles dependencies once.
-define RUN_TESTS
-scripts/connector_servers.sh
-cargo build --workspace --bins --examples --tests
-TIDEMILL_BIN_DIR="$(CARGO_TARGET_DIR)/debug" cargo test --workspace --no-fail-fast
-endef
+# All tests and checks select these crates and features, so that Cargo compiles each crate once.
+EVERYTHING := --workspace --features tidemill-tests/failpoints
 
-# Default builds omit fail points, so rebuild the binaries with them in the same folder.
-define RUN_FAILPOINT_TESTS
-cargo build --workspace --bins --features tidemill-tests/failpoints
-TIDEMILL_BIN_DIR="$(CARGO_TARGET_DIR)/debug" cargo test -p tidemill-failpoint -p tidemill-tests \
-  --features tidemill-failpoint/failpoints,tidemill-tests/failpoints --lib --test cluster -- tests:: failpoints:: checkpoint_windows:: sinks::
+# Tests start the built programs and the S3 server.
+define TEST_ENVIRONMENT
+$(ENVIRONMENT)
+export TIDEMILL_BIN_DIR="$(CARGO_TARGET_DIR)/debug" PATH="$$PATH:$$HOME/.cache/tidemill/servers"
 endef
 
 help: ## List the targets.
@@ -59,43 +54,33 @@ install: ## Install the command line and both servers into PREFIX=/usr/local, un
 uninstall: ## Remove the installed programs.
 	scripts/install.sh uninstall $(BIN)
 
-test: setup ## Run unit, integration, cluster and documentation tests.
-	$(ENVIRONMENT)
-	$(RUN_TESTS)
+test: build servers ## Run unit, cluster, connector and documentation tests; FILTER=savepoint selects tests.
+	$(TEST_ENVIRONMENT)
+	scripts/test.sh '$(FILTER)' $(EVERYTHING)
 
-test-failpoints: setup ## Run cluster tests that inject crashes, panics and errors at fail points.
-	$(ENVIRONMENT)
-	$(RUN_FAILPOINT_TESTS)
+test-failpoints: build-programs ## Run only the tests that inject crashes, panics and errors at fail points.
+	$(TEST_ENVIRONMENT)
+	cargo test $(EVERYTHING) --test cluster -- failpoints:: checkpoint_windows:: sinks::
 
 fuzz: setup ## Run libFuzzer on each parser; SECONDS=60, FILTER='csv frames' selects a subset.
 	$(ENVIRONMENT)
 	scripts/fuzz.sh $(or $(SECONDS),60) $(FILTER)
 
-matrix: setup ## Compare every operator in every setting with a reference; FILTER='join failure' selects a subset.
-	$(ENVIRONMENT)
-	cargo build --workspace --bins
+matrix: build-programs ## Compare every operator in every setting with a reference; FILTER='join failure' selects a subset.
 	"$(CARGO_TARGET_DIR)/debug/tidemill-matrix" $(FILTER)
 
-verify: setup ## Run all checks required before submitting a change; modifies no file.
+verify: setup servers ## Run every check that a change must pass, and print each step's time; modifies no file.
 	$(ENVIRONMENT)
-	cargo fmt --all --check
-	cargo clippy --workspace --all-targets -- -D warnings
-	if cargo deny --version >/dev/null 2>&1; then
-	  cargo deny check licenses bans sources
-	  if cargo deny fetch db >/dev/null 2>&1; then cargo deny check advisories; else echo "skipped: advisories (their database cannot be reached)"; fi
-	else
-	  echo "skipped: cargo deny (not installed: cargo install cargo-deny)"
-	fi
-	cargo clippy --workspace --all-targets --features tidemill-tests/failpoints -- -D warnings
-	$(RUN_TESTS)
-	$(RUN_FAILPOINT_TESTS)
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --lib --no-deps
+	checkers=$$(scripts/checkers.sh)
+	PATH="$$PATH:$$checkers" scripts/verify.sh $(EVERYTHING)
 
-connectors: setup ## Test the connectors against real servers; FILTER=kafka selects tests.
-	scripts/connector_servers.sh
-	$(ENVIRONMENT)
-	cargo build --workspace --bins --examples
-	TIDEMILL_BIN_DIR="$(CARGO_TARGET_DIR)/debug" cargo test --workspace --test connectors -- --test-threads 3 $(if $(FILTER),--nocapture $(FILTER))
+advisories: ## Look up the dependencies in the RustSec database; needs the internet.
+	checkers=$$(scripts/checkers.sh)
+	PATH="$$PATH:$$checkers" cargo deny --workspace check advisories
+
+connectors: build-programs servers ## Run only the connectors' tests against real servers; FILTER=kafka selects tests.
+	$(TEST_ENVIRONMENT)
+	cargo test $(EVERYTHING) --test connectors -- --test-threads 3 $(if $(FILTER),--nocapture $(FILTER))
 
 example-%: ## Run a connector's example with its own server, such as example-kafka; see docs/connectors.
 	scripts/connector_servers.sh $*
@@ -109,18 +94,14 @@ verify-unsafe: setup ## Run the tests of unsafe code under valgrind.
 	$(ENVIRONMENT)
 	scripts/verify_unsafe.sh
 
-chaos: setup ## Inject faults into a real cluster for three minutes and check its history; SEED=n repeats the faults.
-	$(ENVIRONMENT)
-	cargo build --workspace --bins
-	cargo build -p tidemill-chaos
+chaos: build-programs ## Inject faults into a real cluster for three minutes and check its history; SEED=n repeats the faults.
 	"$(CARGO_TARGET_DIR)/debug/tidemill-jepsen" run --suite smoke $(if $(SEED),--seed $(SEED))
 
 # A single seed or scenario prints a trace. The default runs the same 200 seeds as the tests.
 SIM_ARGUMENTS = $(if $(SCENARIO),--scenario $(SCENARIO),$(if $(SEED),--seed $(SEED),--count 200))
 
-sim: setup ## Simulate the control plane and check all invariants; SEED=7 or SCENARIO=... traces one run.
-	$(ENVIRONMENT)
-	cargo run -q -p tidemill-tests --bin tidemill-sim -- $(SIM_ARGUMENTS)
+sim: build-programs ## Simulate the control plane and check all invariants; SEED=7 or SCENARIO=... traces one run.
+	"$(CARGO_TARGET_DIR)/debug/tidemill-sim" $(SIM_ARGUMENTS)
 
 sim-soak: setup ## Simulate 20,000 seeds in a release build; FIRST=n sets the first seed.
 	$(ENVIRONMENT)
@@ -141,8 +122,9 @@ chaos-mutants: setup ## Inject known bugs into real processes and verify that th
 	"$(CARGO_TARGET_DIR)/mutants/tidemill-jepsen" mutants
 
 fix: setup ## Apply Clippy's fixes and format the code.
+	scripts/connector_servers.sh none
 	$(ENVIRONMENT)
-	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+	cargo clippy $(EVERYTHING) --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
 bench: build-release ## Compare the workloads with a hand-written loop and timely dataflow; run Nexmark and ten leader kills.
@@ -164,12 +146,21 @@ microbench: setup ## Measure CPU time of chains, exchanges, state, windows and c
 	$(ENVIRONMENT)
 	cargo bench -p tidemill-dataflow --bench hot_path -- $(FILTER)
 
-golden: setup ## Rewrite generated code, golden files and expected texts; review the diff before committing.
-	$(ENVIRONMENT)
-	TIDEMILL_UPDATE_GOLDEN=1 UPDATE_EXPECT=1 cargo test --workspace --no-fail-fast
+golden: ## Rewrite generated code, golden files and expected texts; review the diff before committing.
+	TIDEMILL_UPDATE_GOLDEN=1 UPDATE_EXPECT=1 $(MAKE) test
 
 setup:
 	@scripts/setup.sh
+
+servers:
+	@scripts/connector_servers.sh
+
+# Cargo chooses the tests' features as soon as it builds an example or a test.
+build: TARGETS := --tests
+build build-programs: setup
+	scripts/connector_servers.sh none
+	$(ENVIRONMENT)
+	cargo build $(EVERYTHING) --profile test --lib --bins --examples $(TARGETS)
 
 # Binaries that the benchmarks start. Optimising the matrix and the chaos harness as well would add minutes.
 BENCH_BINARIES := coordinator taskmanager test-job bench bench-control bench-recovery disk failover

@@ -8,9 +8,7 @@
 # Include folders and definitions match that script.
 #   CXX, CXXFLAGS, AR   compiler, extra compiler flags, archiver
 source scripts/compile_units.sh
-
-say() { echo "setup: $*" >&2; }
-die() { say "$*"; exit 1; }
+source scripts/packages.sh
 
 find_rocksdb() {
   local version features key cache=${XDG_CACHE_HOME:-$HOME/.cache}/tidemill/rocksdb

@@ -1,66 +1,59 @@
 #!/usr/bin/env bash
-# Checks that the documented builds have no warnings. Covers a program in a separate workspace with each feature of
-# `tidemill`, and each crate installed with `cargo install`.
+# Checks that the documented builds have no warnings: a job in its own repository with each feature of `tidemill` and
+# with the connectors, and the programs of `cargo install`. Like those builds, it ignores Cargo.lock and takes the
+# newest crates. The tutorial's test builds a job with default features.
 #
-# usage: scripts/check_builds.sh    (after scripts/setup.sh; with the versions of Cargo.lock)
+# usage: scripts/check_builds.sh    (after scripts/setup.sh)
 set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD
-target=${CARGO_TARGET_DIR:-$PWD/target}
-case $target in /*) ;; *) target=$PWD/$target ;; esac
+CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+export CARGO_TARGET_DIR
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
-mkdir "$scratch/src"
-cp Cargo.lock "$scratch/"
-cat >"$scratch/Cargo.toml" <<END
+cd "$scratch"
+mkdir src .cargo
+# Checking needs no librdkafka, which takes minutes to compile.
+printf '[target.%s.rdkafka]\nrustc-link-lib = []\n' "$(rustc --print host-tuple)" >.cargo/config.toml
+echo 'fn main() {}' >src/main.rs
+
+# Prints a dependency on the crate in a folder.
+path() { # FOLDER [FEATURES]
+  echo "$(sed -n '0,/^name = /s/^name = "\(.*\)"/\1/p' "$root/$1/Cargo.toml") = { path = \"$root/$1\", features = [${2:-}] }"
+}
+
+failed=0
+check() { # WHAT DEPENDENCIES [CARGO_ARGUMENT...]
+  local what=$1 output verdict=ok started=$SECONDS
+  cat >Cargo.toml <<END
 [package]
 name = "someones-job"
-version = "0.1.0"
 edition = "2024"
 
 [dependencies]
-tidemill = { path = "$root/client" }
+$2
 
-[features]
-cli = ["tidemill/cli"]
-s3 = ["tidemill/s3"]
-tls = ["tidemill/tls"]
-rocksdb = ["tidemill/rocksdb"]
-
-# Match the main workspace's profile to reuse its build outputs.
 [profile.dev]
-debug = "line-tables-only"
+debug = false
 
 [workspace]
 END
-cat >"$scratch/src/main.rs" <<'END'
-fn main() -> Result<(), tidemill::Error> {
-    let env = tidemill::Environment::from_args()?;
-    env.generate_sequence(0..10, None).print();
-    env.execute("ten numbers")?;
-    Ok(())
-}
-END
-
-failed=0
-check() { # WHAT FOLDER ARGUMENT...
-  local what=$1 folder=$2 output
   shift 2
-  if ! output=$(cd "$folder" && CARGO_TARGET_DIR=$target cargo check "$@" 2>&1); then
-    echo "FAILED   $what"
-  elif grep -q '^warning' <<<"$output"; then
-    echo "WARNINGS $what"
-  else
-    echo "ok       $what"
-    return
+  if ! output=$(cargo check "$@" 2>&1) || grep -q '^warning' <<<"$output"; then
+    verdict=FAILED failed=1
   fi
+  printf '%-6s %3d s  %s\n' $verdict $((SECONDS - started)) "$what"
   grep -E -A 12 '^(warning|error)' <<<"$output" || true
-  failed=1
 }
 
-check "a program with default features" "$scratch"
-for feature in s3 tls cli rocksdb; do check "a program with the feature $feature" "$scratch" --features "$feature"; done
-check "tidemill-taskmanager" "$root" -p tidemill-taskmanager
-check "tidemill-coordinator with the feature raft" "$root" -p tidemill-coordinator --features raft
+connectors=$(for manifest in "$root"/connectors/*/Cargo.toml; do
+  grep -q '^publish = false' "$manifest" || path "connectors/$(basename "$(dirname "$manifest")")"
+done)
+
+check "a job with the feature tls" "$(path client '"tls"')"
+check "a job with the other features and the connectors" "$(path client '"s3", "rocksdb"')"$'\n'"$connectors"
+check "the command line" "$(path client '"cli"')" -p tidemill --bins
+check "the task manager" "$(path taskmanager)" -p tidemill-taskmanager --bins
+check "the coordinator" "$(path coordinator '"raft"')" -p tidemill-coordinator --bins
 exit "$failed"

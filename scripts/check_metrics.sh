@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Runs promtool on the metrics of a leader, a follower, and a task manager that runs a job.
 #
-# usage: scripts/check_metrics.sh    (after `make test`, which builds the programs)
+# usage: scripts/check_metrics.sh    (a step of `make verify`, which provides promtool and the programs)
 #
-# Deprecated metrics are skipped: their names fail the check, but dashboards depend on them.
+# Deprecated metrics are left out: their names fail the check, but dashboards depend on them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 programs=${CARGO_TARGET_DIR:-target}/debug
@@ -15,19 +15,6 @@ clean_up() {
   rm -rf "$scratch"
 }
 trap clean_up EXIT
-
-# Debian's package is unpacked, not installed, since it would start a server.
-unpack_promtool() (
-  cd "$scratch"
-  apt-get download -q prometheus || { apt-get update -q && apt-get download -q prometheus; } || return
-  dpkg-deb --fsys-tarfile prometheus_*.deb | tar -x ./usr/bin/promtool
-)
-promtool=$(command -v promtool) || promtool=$scratch/usr/bin/promtool
-if [ ! -x "$promtool" ] && ! unpack_promtool >"$scratch/apt" 2>&1; then
-  tail -n 3 "$scratch/apt"
-  echo "SKIPPED: the metrics were not checked, since promtool is not here and Debian's package prometheus cannot be had"
-  exit 0
-fi
 
 # Prints a server's non-deprecated metrics. Avoids curl, which a fresh machine lacks.
 page() {
@@ -65,7 +52,7 @@ check() {
   shift
   until_shown "$@" || { failed=1 && return; }
   echo "$name: $(grep -c '^# TYPE' "$scratch/page") metrics"
-  "$promtool" check metrics <"$scratch/page" || failed=1
+  promtool check metrics <"$scratch/page" || failed=1
 }
 all=("$(address coordinator-1)" "$(address coordinator-2)" "$(address coordinator-3)")
 check leader '_job_checkpoint_duration_seconds{' "${all[@]}"

@@ -1,32 +1,16 @@
 #!/usr/bin/env bash
 # Installs what the connectors need to build, and the servers that their tests and examples start.
-# Arguments choose connectors; the default is all. Downloads are kept in ~/.cache/tidemill/servers.
+# Arguments choose connectors; the default is all, and `none` installs no server.
+# Downloads are kept in ~/.cache/tidemill/servers.
 set -euo pipefail
-cd "$(dirname "$0")/../connectors/servers"
+cd "$(dirname "$0")/.."
+source scripts/packages.sh
+cd connectors/servers
 
-servers=$HOME/.cache/tidemill/servers
+servers=$cache/servers
 mkdir -p "$servers"
 scratch=$(mktemp -d "$servers/.new.XXXXXX")
 trap 'rm -rf "$scratch"' EXIT
-
-die() {
-  echo "connector_servers.sh: $*" >&2
-  exit 1
-}
-
-has() { command -v "$1" >/dev/null; }
-
-apt_as_root() {
-  local as_root=()
-  [ "$(id -u)" -eq 0 ] || as_root=(sudo -n)
-  "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -y -qq "$@" >&2
-}
-
-install_packages() {
-  echo "installing $*" >&2
-  { apt_as_root update && apt_as_root install --no-install-recommends "$@"; } ||
-    die "missing packages: run 'sudo apt-get install $*' or your system's equivalent, then try again"
-}
 
 need_java() {
   { has java && has mvn; } || install_packages default-jre-headless maven
@@ -75,18 +59,9 @@ install_formats() {
   keep registry
 }
 
-# Unpacks a Debian package. Installing it would start a service.
-unpack() {
-  [ -e "$servers/$1" ] && return
-  (cd "$scratch" && { apt-get -qq download "$1" 2>/dev/null || { apt_as_root update && apt-get -qq download "$1"; }; }) ||
-    die "cannot download the Debian package $1: run 'sudo apt-get update', then try again"
-  dpkg -x "$scratch/$1"_*.deb "$scratch/$1"
-  keep "$1"
-}
+install_http() { unpack_package nginx "$servers/nginx"; }
 
-install_http() { unpack nginx; }
-
-install_nats() { unpack nats-server; }
+install_nats() { unpack_package nats-server "$servers/nats-server"; }
 
 install_redis() {
   # This tool is the server under another name, and its package starts no service.
@@ -97,6 +72,7 @@ install_redis() {
 { has c++ && has make && has openssl && has pkg-config && pkg-config --exists openssl zlib; } ||
   install_packages build-essential openssl pkg-config libssl-dev zlib1g-dev
 
+[ "$*" != none ] || exit 0
 all=(kafka postgres files formats http redis nats)
 for server in "${@:-${all[@]}}"; do
   [[ " ${all[*]} " == *" $server "* ]] || die "there is no connector '$server'; choose among: ${all[*]}"

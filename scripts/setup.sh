@@ -40,20 +40,6 @@ check_tools() {
   if [ ${#missing[@]} -gt 0 ]; then install_packages "${missing[@]}"; fi
 }
 
-install_packages() {
-  local as_root=()
-  command -v apt-get >/dev/null ||
-    die "missing, by their Debian names: $*; install them with this system's package manager, then try again"
-  if [ "$(id -u)" -ne 0 ]; then
-    sudo -n true 2>/dev/null || die "missing packages: run 'sudo apt-get install $*', then try again"
-    as_root=(sudo -n)
-  fi
-  say "installing $*"
-  "${as_root[@]}" apt-get update -qq >&2
-  "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@" >&2 ||
-    die "apt-get could not install $*: its message is above"
-}
-
 write_environment() {
   mkdir -p "$target"
   {

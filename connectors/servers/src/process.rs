@@ -30,7 +30,7 @@ pub fn free_port() -> u16 {
 /// Runs a command that must succeed, and returns its standard output.
 #[track_caller]
 pub fn output(command: &mut Command) -> String {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}; run `make connectors`"));
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}; run `make test`"));
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
 }

@@ -23,7 +23,7 @@ pub(crate) struct Cluster {
 }
 
 fn command_line() -> String {
-    std::env::var("TIDEMILL_BIN_DIR").expect("TIDEMILL_BIN_DIR, which `make connectors` sets") + "/tidemill"
+    std::env::var("TIDEMILL_BIN_DIR").expect("TIDEMILL_BIN_DIR, which `make test` sets") + "/tidemill"
 }
 
 fn pid(process: &Value) -> i32 {

@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# Installs the programs that `make verify` needs beyond those of the tests, unless they are in PATH.
+#
+# usage: scripts/checkers.sh    (prints the folder to add to PATH)
+set -euo pipefail
+cd "$(dirname "$0")/.."
+source scripts/packages.sh
+
+checkers=$cache/checkers
+mkdir -p "$checkers/bin"
+PATH=$PATH:$checkers/bin
+
+has shellcheck || install_packages shellcheck
+
+if ! has promtool; then
+  unpack_package prometheus "$checkers/prometheus"
+  ln -sfn ../prometheus/usr/bin/promtool "$checkers/bin/"
+fi
+
+# conda-forge's build saves several minutes of compiling.
+if ! has cargo-deny; then
+  say "installing cargo-deny"
+  if has micromamba && micromamba create -q -y -p "$checkers/conda" -c conda-forge 'cargo-deny=0.19' >&2; then
+    ln -sfn ../conda/bin/cargo-deny "$checkers/bin/"
+  else
+    env -u CARGO_TARGET_DIR cargo install --quiet --debug --locked --root "$checkers" 'cargo-deny@^0.19'
+  fi
+fi
+echo "$checkers/bin"

@@ -1,0 +1,45 @@
+# Runs named steps, also side by side, and reports their times and failures.
+#
+# usage: source scripts/steps.sh
+#   step NAME COMMAND...   runs the command, and then prints its output in one piece; a failure does not end the script
+#   finish                 waits for all steps, prints their times, and fails if a step failed
+#
+# $steps/log has the output of all finished steps.
+
+steps=$(mktemp -d)
+touch "$steps/log" "$steps/times" "$steps/failed"
+trap 'rm -rf "$steps"' EXIT
+# A script's background jobs ignore Ctrl-C, so pass it on.
+trap 'trap "" INT TERM; kill -TERM 0; exit 130' INT
+
+step() {
+  local name=$1 output status=0 wall user system line
+  shift
+  output=$(mktemp -p "$steps")
+  echo "== $name ..."
+  # In a subshell, `time` counts only this step's processes.
+  (TIMEFORMAT='%0R %0U %0S' && time "$@" >"$output" 2>&1 </dev/null) 2>"$output.time" || status=$?
+  read -r wall user system < <(tail -n 1 "$output.time")
+  printf -v line '%5d s %5d CPU-s  %s' "$wall" $((user + system)) "$name"
+  {
+    flock 9
+    { echo "== $name" && cat "$output"; } | tee -a "$steps/log"
+    echo "$line" >>"$steps/times"
+    if [ $status != 0 ]; then { excerpt "$output" && echo "FAILED: $name"; } >>"$steps/failed"; fi
+  } 9>"$steps/lock"
+}
+
+# Prints failed tests, chaos findings and errors. `finish` repeats them, since a long log may be truncated.
+excerpt() {
+  awk '/^(---- .* stdout ----$|invalid )/ { on = 1 } /^(failures:|test result:|valid |== )/ { on = 0 }
+    (on || /^suite .* seed |^error|^FAILED/) && (size += length) < 8000' "$1"
+}
+
+finish() {
+  wait
+  echo "== times"
+  cat "$steps/times"
+  printf '%5d s in all\n' "$SECONDS"
+  cat "$steps/failed"
+  [ ! -s "$steps/failed" ]
+}

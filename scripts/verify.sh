@@ -1,0 +1,58 @@
+#!/usr/bin/env bash
+# The gate: runs every check, also after a failure, and prints each step's time.
+#
+# usage: scripts/verify.sh CARGO_ARGUMENT...    (`make verify` prepares the machine first)
+#   TIDEMILL_RELEASES_DIR   a folder with COMMIT/bin.tar.xz for each release, and `try.sh COMMIT BIN_DIR`
+set -euo pipefail
+cd "$(dirname "$0")/.."
+source scripts/steps.sh
+
+programs=$CARGO_TARGET_DIR/debug
+releases=${TIDEMILL_RELEASES_DIR:-}
+
+# Tries the new programs on each release's stored data and running processes.
+try_releases() {
+  local archive commit
+  if [ -z "$releases" ]; then
+    step releases echo "SKIPPED: TIDEMILL_RELEASES_DIR is not set"
+    return
+  fi
+  for archive in "$releases"/*/bin.tar.xz; do
+    commit=$(basename "$(dirname "$archive")")
+    step "release $commit" "$releases/try.sh" "$commit" "$programs" &
+  done
+  wait
+}
+
+# A prebuilt or cached library leaves the RocksDB build untested, so compile a few of its files.
+build_some_of_rocksdb() {
+  nice bash -euo pipefail -c 'source scripts/build_rocksdb.sh; build_rocksdb "$0" "^util/[a-c]"' "$(mktemp -d -p "$steps")"
+}
+
+step formatting cargo fmt --all --check
+step "shell lints" shellcheck --severity=warning --shell=bash --external-sources .ci/run scripts/*.sh
+step "licences and sources" cargo deny --workspace --locked check licenses bans sources
+step build make build
+
+# These steps mostly wait, so the compiler runs beside them.
+{
+  step metrics scripts/check_metrics.sh
+  try_releases
+  step "RocksDB's build" build_some_of_rocksdb
+} &
+step clippy nice cargo clippy "$@" --all-targets -- -D warnings
+# With an example, Cargo chooses the tests' features, and reuses the dependencies that Clippy has checked.
+step documentation env RUSTDOCFLAGS='-D warnings' nice cargo doc "$@" --no-deps --lib --example word_count
+step "users' builds" nice scripts/check_builds.sh
+wait
+
+# One test replaces the first release's processes during a job.
+if [ -n "$releases" ] && tar -C "$steps" -xf "$releases/840c7fd/bin.tar.xz"; then
+  export TIDEMILL_RELEASED_BIN_DIR=$steps/bin
+fi
+step tests make test
+# The chaos run is alone, because it does not judge times on a busy machine.
+step chaos make chaos
+step "skipped checks" scripts/check_skips.sh "$steps/log"
+finish
+echo "all steps passed"
