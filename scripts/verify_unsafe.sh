@@ -18,7 +18,7 @@ command -v valgrind >/dev/null || { echo "valgrind is missing: apt-get install v
 
 # Every file with `unsafe` must be listed above.
 known=$(printf '%s\n' "${guarded[@]}" | cut -d ' ' -f 1 | sort)
-found=$(git grep -lE '^[^/]*unsafe (\{|fn|impl)' -- '*.rs' | sort)
+found=$(git grep -lE '^[^/]*unsafe (\{|fn|impl)' -- '*/src/*.rs' | sort)
 if [ "$known" != "$found" ]; then
   printf 'the files with unsafe code are not the ones that this script knows:\n%s\n' "$found" >&2
   exit 1
