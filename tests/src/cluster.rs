@@ -203,7 +203,10 @@ impl TestCluster {
     /// The wait times out.
     pub async fn until_flowing(&self, job: JobId, records: u64) -> Result<JobDetails> {
         let flowing = |details: &JobDetails| {
-            let running = |attempt: &tidemill::job_client::AttemptDetails| attempt.report.state.name() == "RUNNING";
+            // A new leader adopts an attempt just before it notes the process id.
+            let running = |attempt: &tidemill::job_client::AttemptDetails| {
+                attempt.report.state.name() == "RUNNING" && attempt.process_id.is_some()
+            };
             details.records_in >= records && !details.attempts.is_empty() && details.attempts.iter().all(running)
         };
         self.until_job(job, "records flow in all attempts", flowing).await
