@@ -7,7 +7,7 @@
 # $steps/log has the output of all finished steps.
 
 steps=$(mktemp -d)
-touch "$steps/log" "$steps/times" "$steps/failed"
+touch "$steps/started" "$steps/log" "$steps/times" "$steps/failed"
 trap 'rm -rf "$steps"' EXIT
 # A script's background jobs ignore Ctrl-C, so pass it on.
 trap 'trap "" INT TERM; kill -TERM 0; exit 130' INT
@@ -16,7 +16,7 @@ step() {
   local name=$1 output status=0 wall user system line
   shift
   output=$(mktemp -p "$steps")
-  echo "== $name ..."
+  echo "== $name ..." | tee -a "$steps/started"
   # In a subshell, `time` counts only this step's processes.
   (TIMEFORMAT='%0R %0U %0S' && time "$@" >"$output" 2>&1 </dev/null) 2>"$output.time" || status=$?
   read -r wall user system < <(tail -n 1 "$output.time")
@@ -37,6 +37,10 @@ excerpt() {
 
 finish() {
   wait
+  # `wait` does not report a background shell that died.
+  if [ "$(wc -l <"$steps/started")" != "$(wc -l <"$steps/times")" ]; then
+    echo "FAILED: a step started, but did not end" >>"$steps/failed"
+  fi
   echo "== times"
   cat "$steps/times"
   printf '%5d s in all\n' "$SECONDS"

@@ -12,6 +12,7 @@ shift
 # Cargo would run the programs one after another. With this runner, it lists each program's folder and path instead.
 runner='target."cfg(all())".runner = ["sh", "-c", "printf \"%s\\t%s\\n\" \"$PWD\" \"$0\""]'
 cargo test --quiet --config "$runner" "$@" --tests >"$steps/programs"
+[ -s "$steps/programs" ] || { echo "error: cargo listed no test program" && exit 1; }
 
 # Runs the programs whose names match the pattern, one after another.
 lane() {

@@ -26,4 +26,5 @@ fn a_failed_step_fails_the_run_after_the_other_steps() {
     let (passed, output) = run("false");
     assert!(!passed && output.contains("\nran\n") && output.ends_with("FAILED: one\n"), "{output}");
     assert!(run("true").0);
+    assert!(!run("eval 'read -r _ _ _ up _ </proc/self/stat; kill -9 $up'").0, "the step's shell died");
 }
