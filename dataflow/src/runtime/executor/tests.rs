@@ -208,6 +208,7 @@ mod finished;
 mod idleness;
 mod large_records;
 mod long_split;
+mod quiet_enumerator;
 mod savepoints;
 mod split_times;
 mod splits;

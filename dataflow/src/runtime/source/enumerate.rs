@@ -148,7 +148,7 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
         loop {
             let left = time.saturating_sub(watch.elapsed());
             self.context.wait(left)?;
-            self.poll_checkpoints()?;
+            self.take_turn()?;
             if watch.elapsed() >= time || self.context.is_draining() {
                 return Ok(());
             }

@@ -1,7 +1,6 @@
 //! The sub-task of a source without splits.
 
 use std::marker::PhantomData;
-use std::time::Duration;
 
 use tidemill_model::execution::Failure;
 
@@ -89,8 +88,7 @@ impl<T, R: PlainReader<T>, N: Push<T>> Task for SourceTask<T, R, N> {
                 Reading::More => {}
                 Reading::Wait(duration) => {
                     self.next.flush()?;
-                    let until_due = self.context.until_due().unwrap_or(Duration::MAX);
-                    self.context.wait(duration.min(until_due))?;
+                    self.context.wait(duration)?;
                 }
                 Reading::Ended => break,
             }

@@ -150,9 +150,10 @@ impl TaskContext {
         !self.mailbox().is_empty()
     }
 
-    /// Waits up to `duration` for mail, and handles it.
+    /// Waits up to `duration` for mail, and handles it. Returns early when the task's next turn has work, which
+    /// includes a wake-up that arrived while the task was sending.
     pub(crate) fn wait(&self, duration: Duration) -> Result<(), Stopped> {
-        match self.mailbox().recv_timeout(duration) {
+        match self.mailbox().recv_timeout(self.until_due().map_or(duration, |until_due| until_due.min(duration))) {
             Ok(mail) => self.on_mail(Ok(mail)),
             Err(RecvTimeoutError::Timeout) => Ok(()),
             Err(RecvTimeoutError::Disconnected) => self.on_mail(Err(RecvError)),
