@@ -44,7 +44,7 @@ impl From<Error> for Status {
     fn from(error: Error) -> Self {
         let message = error.to_string();
         match error {
-            Error::TooLarge { .. } | Error::Hash { .. } => refusal::user(message),
+            Error::TooLarge { .. } | Error::Hash { .. } | Error::Damaged { .. } => refusal::user(message),
             Error::Io { .. } | Error::Folder { .. } => {
                 // Log the error here, because the caller cannot fix it.
                 tracing::error!("{message}");

@@ -1,9 +1,10 @@
 //! Blobs on this coordinator's disk: files named by the SHA-256 of their bytes.
 
+use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -36,6 +37,8 @@ pub enum Error {
     /// The content's hash differs from the blob id.
     #[error("check blob {blob}: its bytes have the hash {actual}; they were damaged on the way, send it again")]
     Hash { blob: BlobId, actual: BlobId },
+    #[error("cannot read blob {blob}: this coordinator's copy is damaged; it is fetched from a peer, so try again")]
+    Damaged { blob: BlobId },
     #[error("{action} blob {blob} in {}: {source}; check the disk", path.display())]
     Io { action: &'static str, blob: BlobId, path: PathBuf, source: io::Error },
     #[error("open blob folder {}: {source}; check the disk", path.display())]
@@ -50,6 +53,8 @@ pub struct BlobStore {
     uploads: Arc<Semaphore>,
     /// Lock for checking or updating a file's modification time.
     ages: Arc<Mutex<()>>,
+    /// The CRC-32 of each blob whose hash this process has verified.
+    checksums: Arc<Mutex<HashMap<BlobId, u32>>>,
 }
 
 impl BlobStore {
@@ -72,6 +77,7 @@ impl BlobStore {
             size_max,
             uploads: Arc::new(Semaphore::new(PARALLEL_UPLOADS)),
             ages: Arc::default(),
+            checksums: Arc::default(),
         })
     }
 
@@ -134,6 +140,7 @@ impl BlobStore {
     ///
     /// Fails if the file cannot be removed.
     pub fn remove(&self, blob: BlobId) -> Result<(), Error> {
+        self.checksums().remove(&blob);
         match fs::remove_file(self.file(blob)) {
             Err(source) if source.kind() != io::ErrorKind::NotFound => Err(self.io("remove", blob)(source)),
             Ok(()) | Err(_) => Ok(()),
@@ -149,7 +156,7 @@ impl BlobStore {
         let permit = Arc::clone(&self.uploads).acquire_owned().await.expect("the semaphore is never closed");
         let temporary = self.path.join(format!("{TEMPORARY}{}", Uuid::new_v4().simple()));
         let file = File::create_new(&temporary).map_err(self.io("create", blob))?;
-        let upload = Upload { file, hash: Sha256::new(), size_bytes: 0 };
+        let upload = Upload { file, hash: Sha256::new(), checksum: crc32fast::Hasher::new(), size_bytes: 0 };
         let temporary = TemporaryFile { path: temporary };
         Ok(BlobWriter { store: self.clone(), blob, upload: Some(upload), temporary, _permit: permit })
     }
@@ -166,29 +173,38 @@ impl BlobStore {
             Err(source) if source.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(source) => return Err(self.io("open", blob)(source)),
         };
-        let start = Some((self.clone(), file, Sha256::new()));
+        let known = self.checksums().get(&blob).copied();
+        let check = ReadCheck {
+            expected: known.map_or_else(|| Expected::Hash(Sha256::new()), Expected::Checksum),
+            checksum: crc32fast::Hasher::new(),
+        };
+        let start = Some((self.clone(), file, check));
         Ok(Some(stream::try_unfold(start, move |state| async move {
-            let Some((store, mut file, mut hash)) = state else { return Ok(None) };
+            let Some((store, mut file, mut check)) = state else { return Ok(None) };
             let io = store.io("read", blob);
             let read = blocking(move || {
                 let mut piece = Vec::with_capacity(CHUNK_BYTES);
                 let limit = u64::try_from(CHUNK_BYTES).unwrap_or(u64::MAX);
                 Read::by_ref(&mut file).take(limit).read_to_end(&mut piece)?;
-                hash.update(&piece);
-                Ok((piece, file, hash))
+                check.update(&piece);
+                Ok((piece, file, check))
             });
-            let (piece, file, hash) = read.await.map_err(io)?;
+            let (piece, file, check) = read.await.map_err(io)?;
             if !piece.is_empty() {
-                return Ok(Some((Bytes::from(piece), Some((store, file, hash)))));
+                return Ok(Some((Bytes::from(piece), Some((store, file, check)))));
             }
-            let actual = BlobId(hash.finalize().into());
-            if actual == blob {
+            if let Some(checksum) = check.verify(blob) {
+                store.checksums().insert(blob, checksum);
                 return Ok(None);
             }
             store.remove(blob)?;
-            tracing::error!(%blob, %actual, "a blob on this disk is damaged: removed, to be fetched from a peer");
-            Err(Error::Hash { blob, actual })
+            tracing::error!(%blob, "a blob on this disk is damaged: removed, to be fetched from a peer");
+            Err(Error::Damaged { blob })
         })))
+    }
+
+    fn checksums(&self) -> MutexGuard<'_, HashMap<BlobId, u32>> {
+        self.checksums.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn file(&self, blob: BlobId) -> PathBuf {
@@ -201,10 +217,45 @@ impl BlobStore {
     }
 }
 
+/// Detects damage to a stored blob while it is read.
+///
+/// The leader sends a program to every peer and task manager, and each of them verifies the hash. Computing it here
+/// each time would cost many times as much as the checksum.
+struct ReadCheck {
+    expected: Expected,
+    checksum: crc32fast::Hasher,
+}
+
+enum Expected {
+    /// This process has not verified the blob yet.
+    Hash(Sha256),
+    Checksum(u32),
+}
+
+impl ReadCheck {
+    fn update(&mut self, piece: &[u8]) {
+        self.checksum.update(piece);
+        if let Expected::Hash(hash) = &mut self.expected {
+            hash.update(piece);
+        }
+    }
+
+    /// Returns the checksum of the bytes, or `None` if they are not the blob's.
+    fn verify(self, blob: BlobId) -> Option<u32> {
+        let checksum = self.checksum.finalize();
+        let is_intact = match self.expected {
+            Expected::Hash(hash) => BlobId(hash.finalize().into()) == blob,
+            Expected::Checksum(expected) => checksum == expected,
+        };
+        is_intact.then_some(checksum)
+    }
+}
+
 #[derive(Debug)]
 struct Upload {
     file: File,
     hash: Sha256,
+    checksum: crc32fast::Hasher,
     size_bytes: u64,
 }
 
@@ -246,6 +297,7 @@ impl BlobWriter {
         }
         let written = blocking(move || {
             upload.hash.update(&piece);
+            upload.checksum.update(&piece);
             upload.file.write_all(&piece).map(|()| upload)
         });
         self.upload = Some(written.await.map_err(io)?);
@@ -273,6 +325,7 @@ impl BlobWriter {
             File::open(folder)?.sync_all()
         });
         finished.await.map_err(io)?;
+        self.store.checksums().insert(self.blob, upload.checksum.finalize());
         Ok(upload.size_bytes)
     }
 }
@@ -283,87 +336,4 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
 }
 
 #[cfg(test)]
-mod tests {
-    use futures::TryStreamExt;
-
-    use super::*;
-
-    fn id(bytes: &[u8]) -> BlobId {
-        BlobId(Sha256::digest(bytes).into())
-    }
-
-    async fn put(store: &BlobStore, blob: BlobId, bytes: &[u8]) -> Result<u64, Error> {
-        let mut writer = store.begin(blob).await?;
-        for piece in bytes.chunks(3) {
-            writer.write(Bytes::copy_from_slice(piece)).await?;
-        }
-        writer.finish().await
-    }
-
-    async fn get(store: &BlobStore, blob: BlobId) -> Result<Vec<u8>, Error> {
-        let pieces = store.read(blob)?.expect("it is here");
-        Ok(pieces.try_collect::<Vec<_>>().await?.concat())
-    }
-
-    fn files(dir: &tempfile::TempDir) -> usize {
-        fs::read_dir(dir.path()).expect("readable").count()
-    }
-
-    #[tokio::test]
-    async fn a_blob_comes_back_as_it_was_stored() {
-        let dir = tempfile::tempdir().expect("a temporary folder");
-        let store = BlobStore::open(dir.path(), 100).expect("an empty folder");
-        let blob = id(b"hello blob");
-        assert_eq!(put(&store, blob, b"hello blob").await.expect("fits"), 10);
-        assert_eq!(get(&store, blob).await.expect("sound"), b"hello blob");
-        assert_eq!(store.list().expect("readable"), [blob]);
-        store.remove(blob).expect("removable");
-        assert!(!store.contains(blob));
-        assert!(store.read(blob).expect("readable").is_none());
-    }
-
-    #[tokio::test]
-    async fn an_old_blob_is_removed_unless_it_was_renewed() {
-        let dir = tempfile::tempdir().expect("a temporary folder");
-        let store = BlobStore::open(dir.path(), 100).expect("an empty folder");
-        let blob = id(b"hello blob");
-        let hour = Duration::from_secs(3600);
-        put(&store, blob, b"hello blob").await.expect("fits");
-        let file = File::open(dir.path().join(blob.to_string())).expect("it is there");
-        let age = || file.set_modified(SystemTime::UNIX_EPOCH).expect("its owner may");
-        age();
-        assert!(store.renew(blob));
-        assert!(!store.remove_older(blob, hour).expect("readable"));
-        age();
-        assert!(store.remove_older(blob, hour).expect("readable"));
-        assert!(!store.renew(blob), "it is gone");
-    }
-
-    #[tokio::test]
-    async fn wrong_bytes_and_too_many_leave_nothing_behind() {
-        let dir = tempfile::tempdir().expect("a temporary folder");
-        let store = BlobStore::open(dir.path(), 8).expect("an empty folder");
-        assert!(matches!(put(&store, id(b"other"), b"bytes").await, Err(Error::Hash { .. })));
-        assert!(matches!(put(&store, id(b"123456789"), b"123456789").await, Err(Error::TooLarge { limit: 8, .. })));
-        assert_eq!(files(&dir), 0);
-    }
-
-    #[tokio::test]
-    async fn a_damaged_file_is_found_when_it_is_read_and_removed() {
-        let dir = tempfile::tempdir().expect("a temporary folder");
-        let store = BlobStore::open(dir.path(), 100).expect("an empty folder");
-        let blob = id(b"hello blob");
-        put(&store, blob, b"hello blob").await.expect("fits");
-        fs::write(dir.path().join(blob.to_string()), b"hello blub").expect("writable");
-        assert!(matches!(get(&store, blob).await, Err(Error::Hash { .. })));
-        assert!(!store.contains(blob));
-    }
-
-    #[tokio::test]
-    async fn an_interrupted_upload_is_removed_at_the_next_start() {
-        let dir = tempfile::tempdir().expect("a temporary folder");
-        fs::write(dir.path().join("upload-1"), b"half").expect("writable");
-        BlobStore::open(dir.path(), 100).expect("an empty folder");
-        assert_eq!(files(&dir), 0);
-    }
-}
+mod tests;
