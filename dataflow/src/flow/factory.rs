@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tidemill_model::execution::Failure;
 
 use super::UnkeyedPartitioning;
+use crate::ending::Ending;
 use crate::pipe::{Input, Pipe};
 use crate::push::Push;
 use crate::record::{self, Data};
@@ -67,9 +68,13 @@ struct WithSink<P, K> {
 impl<P: Pipe, K: Sink<P::Out>> MakeTask for WithSink<P, K> {
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let (pipe, sink) = &*self.chain;
-        // Branching here avoids a branch per record.
-        if self.is_parted {
-            pipe.fuse(UnkeyedPartitioner::new(UnkeyedPartitioning::Rebalance, setup)?, setup)
+        let exchange = || UnkeyedPartitioner::new(UnkeyedPartitioning::Rebalance, setup);
+        // A debug build compiles the chain once, for both ends. A release build saves the branch per record instead.
+        if cfg!(debug_assertions) {
+            let end = if self.is_parted { Ending::Other(exchange()?) } else { Ending::Usual(sink.open(setup)?) };
+            pipe.fuse(end, setup)
+        } else if self.is_parted {
+            pipe.fuse(exchange()?, setup)
         } else {
             pipe.fuse(sink.open(setup)?, setup)
         }

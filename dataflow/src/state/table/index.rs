@@ -2,6 +2,8 @@
 //!
 //! A look-up compares all tags of a bucket at once. It touches no entry of another key and takes no branch that depends
 //! on collisions, except for the few keys whose bucket was full.
+//!
+//! A debug build does not inline the look-ups, because it would copy them unoptimised into every operator.
 
 use std::hint::select_unpredictable;
 
@@ -33,7 +35,7 @@ struct Bucket {
 
 impl Bucket {
     /// Returns the high bits of the lanes with this hash's tag. An occupied lane above a match may be a false positive.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn matches(&self, hash: u64) -> u64 {
         let differences = self.control ^ (tag(hash) * LOW_BITS);
         differences.wrapping_sub(LOW_BITS) & !differences & HIGH_BITS
@@ -41,13 +43,13 @@ impl Bucket {
 }
 
 /// Takes bits that neither the key group (the high half) nor the bucket (the lowest bits) depends on.
-#[inline(always)]
+#[cfg_attr(not(debug_assertions), inline(always))]
 fn tag(hash: u64) -> u64 {
     (hash >> 25) & 0x7f | 0x80
 }
 
 /// Returns the lowest lane whose high bit is set, or the last lane.
-#[inline(always)]
+#[cfg_attr(not(debug_assertions), inline(always))]
 fn first_lane(bits: u64) -> usize {
     (bits | OVERFLOW >> 1).trailing_zeros() as usize / 8
 }
@@ -79,13 +81,13 @@ impl Index {
         Self { buckets }
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn prefetch(&self, hash: u64) {
         prefetch(self.buckets.as_ptr().wrapping_add(self.position(hash, 0)).cast::<u8>());
     }
 
     /// Returns the most likely slot for this hash, or `otherwise`. Does not branch on bucket contents.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn guess(&self, hash: u64, otherwise: u32) -> u32 {
         let Some(first) = self.buckets.get(self.position(hash, 0)) else { return otherwise };
         let bucket = &self.buckets[self.position(hash, usize::from(first.matches(hash) == 0))];
@@ -93,14 +95,14 @@ impl Index {
         select_unpredictable(lanes == 0, otherwise, bucket.slots[first_lane(lanes)])
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn search(&self, hash: u64) -> Search {
         let lanes = self.buckets.get(self.position(hash, 0)).map_or(0, |bucket| bucket.matches(hash));
         Search { hash, passed: 0, lanes, lane: 0 }
     }
 
     /// Returns the next slot that may have the searched hash.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn next(&self, search: &mut Search) -> Option<usize> {
         let mut bucket = self.buckets.get(self.position(search.hash, search.passed))?;
         while search.lanes == 0 {
@@ -118,7 +120,7 @@ impl Index {
     }
 
     /// Adds a slot. The caller must have reserved capacity.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn insert(&mut self, hash: u64, slot: u32) {
         for passed in 0.. {
             let position = self.position(hash, passed);
@@ -135,7 +137,7 @@ impl Index {
     }
 
     /// Removes the slot that the search last yielded, which must have the searched hash.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn remove(&mut self, search: &Search) {
         let position = self.position(search.hash, search.passed);
         self.buckets[position].control &= !(0xff << (8 * search.lane));
@@ -153,7 +155,7 @@ impl Index {
     }
 
     /// Returns the bucket to probe after `passed` full buckets. The first two probes share a cache line.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     #[expect(clippy::cast_possible_truncation, reason = "only the low bits matter")]
     fn position(&self, hash: u64, passed: usize) -> usize {
         (hash as usize ^ passed) & self.buckets.len().wrapping_sub(1)
