@@ -13,13 +13,15 @@ use std::time::{Duration, Instant};
 /// The time limit of any wait. It allows for an overloaded machine.
 const PATIENCE: Duration = Duration::from_secs(240);
 
-/// Waits until the condition holds.
+/// Waits until the condition holds. A slow check is repeated less often, so that it does not starve what it waits for.
 #[track_caller]
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let started = Instant::now();
+    let mut checked = started;
     while !holds() {
         assert!(started.elapsed() < PATIENCE, "waited in vain until {what}");
-        std::thread::sleep(Duration::from_millis(100));
+        std::thread::sleep((2 * checked.elapsed()).clamp(Duration::from_millis(100), Duration::from_secs(1)));
+        checked = Instant::now();
     }
 }
 

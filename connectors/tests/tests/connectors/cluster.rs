@@ -42,7 +42,11 @@ impl Cluster {
         let words = format!("cluster start --json --coordinators {coordinators} --taskmanagers 2 --slots 2 --dir");
         let mut command = Command::new(command_line());
         // A starting broker can starve the coordinators for longer than the default time-outs.
-        let calm = ["coordinator.raft.election-timeout-min=1 s", "coordinator.raft.election-timeout-max=2 s"];
+        let calm = [
+            "coordinator.raft.heartbeat-interval=200 ms",
+            "coordinator.raft.election-timeout-min=1 s",
+            "coordinator.raft.election-timeout-max=2 s",
+        ];
         command.args(words.split(' ')).arg(dir).args(calm.into_iter().flat_map(|setting| ["-D", setting]));
         let started: Value = serde_json::from_str(&output(&mut command)).unwrap();
         Self {
