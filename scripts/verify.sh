@@ -40,9 +40,11 @@ step build make build
   try_releases
   step "RocksDB's build" build_some_of_rocksdb
 } &
-step clippy nice cargo clippy "$@" --all-targets -- -D warnings
-# With an example, Cargo chooses the tests' features, and reuses the dependencies that Clippy has checked.
-step documentation env RUSTDOCFLAGS='-D warnings' nice cargo doc "$@" --no-deps --lib --example word_count
+# This is what `cargo clippy -- -D warnings` sets. With it, the documentation reuses the crates that Clippy has checked.
+with_clippy=(env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings nice)
+step clippy "${with_clippy[@]}" cargo check "$@" --all-targets
+# With an example, Cargo chooses the tests' features.
+step documentation env RUSTDOCFLAGS='-D warnings' "${with_clippy[@]}" cargo doc "$@" --no-deps --lib --example word_count
 step "users' builds" nice scripts/check_builds.sh
 wait
 
