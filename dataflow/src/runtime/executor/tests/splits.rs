@@ -22,8 +22,9 @@ const READERS: u32 = 2;
 /// Large, because the enumerator checks for capacity only every few milliseconds.
 const CHECKPOINTS: u64 = 1000;
 
-/// Splits per reader: one being read and one queued.
-const IN_HAND: u64 = 2;
+/// Splits per reader: one being read and one queued. A third arrives if the enumerator finds the channel empty just
+/// before the reader counts the second as held.
+const IN_HAND: u64 = 3;
 
 /// A source that discovers each split after the previous one is assigned. Readers wait until released.
 #[derive(Clone, Default)]
