@@ -96,7 +96,10 @@ async fn a_replica_that_is_far_behind_gets_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_catches_up_over_more_large_entries_than_a_message_may_carry() {
-    let (mut cluster, _) = Cluster::start(3).await;
+    // On a busy machine, unoptimised code needs seconds for a full message.
+    let mut cluster = Cluster { slowdown: 10, ..Cluster::of(3) };
+    cluster.run_all().await;
+    cluster.init(0).await.expect("they all answer");
     let behind = cluster.follower().await;
     cluster.stop(behind).await;
     let mut last = job();

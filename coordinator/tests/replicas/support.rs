@@ -44,6 +44,8 @@ pub(crate) struct Cluster {
     pub(crate) running: BTreeMap<usize, Coordinator>,
     pub(crate) snapshot_every: u64,
     pub(crate) chaos_api: ChaosApi,
+    /// The factor for Raft's intervals and time-outs.
+    pub(crate) slowdown: u32,
 }
 
 fn reserve() -> TcpSocket {
@@ -126,7 +128,7 @@ impl Cluster {
     /// Creates `count` places without starting their coordinators.
     pub(crate) fn of(count: usize) -> Self {
         let places = (1..=count).map(|index| Place::new(&format!("c{index}"))).collect();
-        Self { places, running: BTreeMap::new(), snapshot_every: 10_000, chaos_api: ChaosApi::Open }
+        Self { places, running: BTreeMap::new(), snapshot_every: 10_000, chaos_api: ChaosApi::Open, slowdown: 1 }
     }
 
     /// Starts and initializes a cluster.
@@ -144,6 +146,9 @@ impl Cluster {
     pub(crate) async fn run(&mut self, index: usize) {
         let mut settings = self.places[index].settings(self.join(), self.snapshot_every);
         settings.chaos_api = self.chaos_api;
+        settings.raft.heartbeat_interval *= self.slowdown;
+        settings.raft.election_timeout_min *= self.slowdown;
+        settings.raft.election_timeout_max *= self.slowdown;
         let coordinator = Coordinator::start(settings).await.expect("it starts");
         self.running.insert(index, coordinator);
     }
