@@ -87,7 +87,28 @@ fn content(record: &SequenceRecord) -> Option<Found> {
             None => return Some((format!("{name} has a line that is no count: {line:?}"), Vec::new())),
         }
     }
-    exact_numbers(record, &numbers).or_else(|| exact_counts(&mut counts, &numbers))
+    exact_numbers(record, &numbers).or_else(|| exact_counts(&mut counts, &numbers, &half_committed(record)))
+}
+
+/// Returns the numbers that only one sink may have. No sink can finish an interrupted commit from a damaged checkpoint,
+/// so they are those in each sub-task's newest file.
+fn half_committed(record: &SequenceRecord) -> BTreeSet<u64> {
+    if record.form != Form::Damaged {
+        return BTreeSet::new();
+    }
+    let numbers = newest_lines(&record.numbers).filter_map(Numbered::parse).map(|number| number.id);
+    numbers.chain(newest_lines(&record.counts).filter_map(Counted::parse).map(|counted| counted.id)).collect()
+}
+
+/// Returns the lines of each sub-task's newest file. Files are named `part-SUBTASK-NUMBER`.
+fn newest_lines(files: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
+    let mut parts: BTreeMap<&str, BTreeMap<Option<u64>, &str>> = BTreeMap::new();
+    for (name, text) in files {
+        if let Some((subtask, number)) = name.rsplit_once('-') {
+            parts.entry(subtask).or_default().insert(number.parse().ok(), text);
+        }
+    }
+    parts.into_values().filter_map(|parts| parts.into_values().next_back()).flat_map(str::lines)
 }
 
 fn lines(files: &BTreeMap<String, String>) -> impl Iterator<Item = (&String, &str)> {
@@ -129,8 +150,12 @@ fn exact_numbers(record: &SequenceRecord, numbers: &BTreeMap<u64, u32>) -> Optio
     Some((why, kinds.into_iter().filter_map(|(kind, all)| shown(kind, all)).collect()))
 }
 
-/// Checks that each key's counts are 1, 2, ... and that both sinks saw the same numbers.
-fn exact_counts(counts: &mut BTreeMap<u64, Vec<Counted>>, numbers: &BTreeMap<u64, u32>) -> Option<Found> {
+/// Checks that each key's counts are 1, 2, ... and that both sinks saw the same numbers, apart from `exempt`.
+fn exact_counts(
+    counts: &mut BTreeMap<u64, Vec<Counted>>,
+    numbers: &BTreeMap<u64, u32>,
+    exempt: &BTreeSet<u64>,
+) -> Option<Found> {
     let mut counted: BTreeSet<u64> = BTreeSet::new();
     for (key, of_key) in counts {
         of_key.sort_unstable();
@@ -146,9 +171,13 @@ fn exact_counts(counts: &mut BTreeMap<u64, Vec<Counted>>, numbers: &BTreeMap<u64
             }
         }
     }
-    let uncounted =
-        numbers.keys().find(|id| !counted.contains(id)).map(|id| format!("{id} is written and not counted"));
-    let unwritten =
-        counted.iter().find(|id| !numbers.contains_key(id)).map(|id| format!("{id} is counted and not written"));
+    let uncounted = numbers
+        .keys()
+        .find(|id| !counted.contains(id) && !exempt.contains(id))
+        .map(|id| format!("{id} is written and not counted"));
+    let unwritten = counted
+        .difference(exempt)
+        .find(|id| !numbers.contains_key(id))
+        .map(|id| format!("{id} is counted and not written"));
     uncounted.or(unwritten).map(|what| (format!("the two sinks disagree: number {what}"), Vec::new()))
 }

@@ -25,8 +25,7 @@ pub(super) struct DamageCheckpoint;
 
 impl Nemesis for DamageCheckpoint {
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
-        // Waits until both sinks have committed. A sink cannot commit from a damaged checkpoint, so their outputs could
-        // otherwise disagree permanently.
+        // Strikes between two checkpoints, so that the damaged one has usually been committed.
         let before = newest(cluster).ok().map(|(_, id)| id);
         cluster.until("a further checkpoint is completed", |cluster| {
             Ok(newest(cluster).ok().filter(|(_, id)| Some(*id) > before))

@@ -215,6 +215,23 @@ fn a_cancelled_jobs_output_ends_somewhere_in_each_split() {
 }
 
 #[test]
+fn only_a_damaged_checkpoint_may_be_half_committed() {
+    let with = |form, counted_file: &str, uncounted_file: &str| {
+        let mut run = good();
+        let record = &mut run.sequences[0];
+        record.form = form;
+        let file = |name: &str, line: String| (name.to_owned(), line + "\n");
+        record.numbers =
+            [file(counted_file, Numbered::new(0).line()), file(uncounted_file, Numbered::new(1).line())].into();
+        record.counts = [file("part-0-0", Counted { key: key_of(0), count: 1, id: 0 }.line())].into();
+        verdict(&run, "X1")
+    };
+    assert_eq!(with(Form::Damaged, "part-0-9", "part-0-10"), "valid");
+    assert_eq!(with(Form::Damaged, "part-0-10", "part-0-9"), "invalid");
+    assert_eq!(with(Form::Canceled, "part-0-9", "part-0-10"), "invalid");
+}
+
+#[test]
 fn what_the_power_took_may_come_back_as_it_was() {
     let mut run = good();
     run.sequences[0].store_loses_power = true;
