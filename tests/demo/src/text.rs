@@ -33,7 +33,7 @@ pub(super) fn write(folder: &Path, generator: &Path) -> Result<Text> {
     Ok(text)
 }
 
-/// Copies plain text of the machine's documentation, in the order of the names, up to [`REAL_BYTES`].
+/// Copies the UTF-8 files of the machine's documentation, in the order of the names, up to [`REAL_BYTES`].
 fn copy_real(folder: &Path) -> Result<usize> {
     let mut files = Vec::new();
     REAL_FOLDERS.iter().for_each(|real| list(Path::new(real), &mut files));
@@ -41,10 +41,10 @@ fn copy_real(folder: &Path) -> Result<usize> {
     let mut bytes = 0;
     let mut count = 0;
     for file in files {
-        let Ok(mut text) = fs::read(&file) else { continue };
+        let Ok(mut text) = fs::read_to_string(&file) else { continue };
         // Without a final newline, `cat` would join this file's last word with the next file's first.
-        if text.last().is_some_and(|last| *last != b'\n') {
-            text.push(b'\n');
+        if !text.is_empty() && !text.ends_with('\n') {
+            text.push('\n');
         }
         let length = u64::try_from(text.len())?;
         if bytes + length > REAL_BYTES {
