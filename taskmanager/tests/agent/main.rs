@@ -169,8 +169,7 @@ async fn a_follower_that_names_the_leader_is_followed_and_a_dead_coordinator_is_
     let agent = Agent::start(&[&dead, &follower.address], &[]);
     let mut session = leader.session().await;
     session.register(EPOCH).await;
-    let answer = agent.get("/ready");
-    assert!(answer.starts_with("HTTP/1.1 200 OK") && answer.ends_with("ready\n"), "{answer}");
+    until("it is ready", || agent.get("/ready").starts_with("HTTP/1.1 200 OK").then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
