@@ -62,7 +62,7 @@ pub use stream::{
 pub use tidemill_dataflow::engine::window::{
     CustomState, Evictor as CustomEvictor, Stamped, TimeWindow, Trigger as CustomTrigger, TriggerContext, TriggerResult,
 };
-pub use tidemill_dataflow::format::{BadRecord, Decode, DecodeError, Encode, Json, Raw, Text};
+pub use tidemill_dataflow::format::{BadRecord, Decode, DecodeError, Encode, Format as TextOutput, Json, Raw, Text};
 pub use tidemill_dataflow::function::{
     Aggregate, AsyncOptions, BroadcastProcessFunction, CoProcessFunction, Collector, KeyedBroadcastProcessFunction,
     KeyedCoProcessFunction, KeyedContext, KeyedProcessFunction, OutputTag, ProcessContext, ProcessFunction,
@@ -73,10 +73,11 @@ pub use tidemill_dataflow::record::Data;
 pub use tidemill_dataflow::runtime::counter::Counter;
 pub use tidemill_dataflow::runtime::sink::{
     Answer, BatchOptions, BatchSink, Gathering, MarkedSink, SinkAttempt, SinkFunction, Subtask, TransactionalSink,
-    UserError, permanent,
+    UserError, is_permanent, permanent, refused_batch, retry_after,
 };
 pub use tidemill_dataflow::runtime::source::{
-    Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader,
+    BadRecords, Boundedness, Discovery, Reading, RecordStream, Source, SourceOutput, SplitEnumerator, SplitReader,
+    SplitStatus, StateUpgrade, TextInput,
 };
 pub use tidemill_model::job::{RuntimeMode, StopMode};
 pub use tidemill_model::key::{Key, KeyBytes};

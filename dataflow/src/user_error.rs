@@ -14,6 +14,12 @@ pub fn permanent(error: impl Into<UserError>) -> UserError {
     Box::new(Permanent(error.into()))
 }
 
+/// Returns whether an error, or one of its causes, is [`permanent`].
+#[must_use]
+pub fn is_permanent(error: &UserError) -> bool {
+    !failure_kind(error.as_ref()).recoverable()
+}
+
 /// Classifies an error of user code. It is retried unless it, or one of its causes, is [`permanent`].
 pub(crate) fn failure_kind(error: &(dyn std::error::Error + 'static)) -> FailureKind {
     if error.is::<Permanent>() {

@@ -120,6 +120,8 @@ pub struct CheckpointCommand {
     pub checkpoint: CheckpointId,
     /// Recipients, all of the same job.
     pub attempts: Vec<ExecutionAttemptId>,
+    /// Whether the job stops at the triggered savepoint. Sources then pause behind its barrier.
+    pub suspends: bool,
 }
 
 impl fmt::Display for CheckpointCommand {
@@ -127,6 +129,7 @@ impl fmt::Display for CheckpointCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let action = match self.action {
             CheckpointAction::Trigger(CheckpointKind::Periodic) => "trigger",
+            CheckpointAction::Trigger(CheckpointKind::Savepoint) if self.suspends => "trigger stop",
             CheckpointAction::Trigger(CheckpointKind::Savepoint) => "trigger savepoint",
             CheckpointAction::NotifyComplete => "notify",
             CheckpointAction::Abort => "abort",

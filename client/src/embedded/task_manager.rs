@@ -283,13 +283,12 @@ impl Agent {
         CollectedPart { collect_index, subtask, blob: self.memory.put(records) }
     }
 
-    fn progress(&self) -> Vec<(JobId, u64, u64)> {
+    fn progress(&self) -> Vec<(JobId, Progress)> {
         if self.generations.is_empty() {
             return Vec::new();
         }
-        let progress = self.generations.values().map(|generation| generation.executor.watch().get());
-        let sum = |(all_in, all_out), one: Progress| (all_in + one.records_in, all_out + one.records_out);
-        let (records_in, records_out) = progress.fold((0, 0), sum);
-        vec![(self.job, records_in, records_out)]
+        let mut progress = Progress::default();
+        self.generations.values().for_each(|generation| progress.add(&generation.executor.watch().get()));
+        vec![(self.job, progress)]
     }
 }

@@ -1,7 +1,7 @@
 //! Lookup of sink transactions that are prepared but not known to be committed.
 
 use tidemill_dataflow::engine::snapshot::{ContentIndex, FileIndex, SnapshotIndex};
-use tidemill_dataflow::runtime::sink::{PendingTransaction, pending_transactions};
+use tidemill_dataflow::runtime::sink::{PendingTransaction, pending_transactions, writes_later};
 use tidemill_model::checkpoint::{RestoreFrom, SubtaskState};
 use tidemill_model::id::{CheckpointId, ExecutionVertexId, JobId};
 use tidemill_model::job::JobStatus;
@@ -87,7 +87,12 @@ impl JobClient {
             let details = self.get_job(job).await?;
             let newest = newest(&details);
             let error = match self.pending_in(&details, newest).await {
-                Ok(transactions) => return Ok(PendingSinks { job, status: details.status, newest, transactions }),
+                Ok(transactions) => {
+                    let confirmed = transactions.iter().all(|pending| pending.transaction.waits_for.is_none());
+                    let newest =
+                        newest.map(|newest| NewestCommit { confirmed: confirmed && newest.confirmed, ..newest });
+                    return Ok(PendingSinks { job, status: details.status, newest, transactions });
+                }
                 Err(error) => error,
             };
             // A newer checkpoint may have subsumed this checkpoint and deleted its files.
@@ -111,9 +116,8 @@ impl JobClient {
         };
         let mut found = Vec::new();
         for (vertex, state) in states {
-            found.extend(of_subtask((job, vertex), &state, &storage).await?);
+            found.extend(of_subtask((job, vertex), &state, &storage, newest.confirmed).await?);
         }
-        found.retain(|pending| !newest.confirmed || pending.transaction.waits_for.is_none());
         Ok(found)
     }
 }
@@ -123,17 +127,20 @@ fn newest(details: &JobDetails) -> Option<NewestCommit> {
     Some(NewestCommit { checkpoint: retained.id, confirmed: retained.notified })
 }
 
+/// Lists a snapshot's transactions. `confirmed` tells whether its sinks have handled the checkpoint's completion.
 async fn of_subtask(
     (job, vertex): (JobId, ExecutionVertexId),
     SubtaskState(handles): &SubtaskState,
     storage: &JobStorage,
+    confirmed: bool,
 ) -> Result<Vec<PendingSink>, PendingSinksError> {
     let unread = |source: tidemill_storage::Error| PendingSinksError::Storage { job, source: Box::new(source) };
     let garbled = |reason: String| PendingSinksError::State { job, vertex, reason };
     let Some(first) = handles.first() else { return Ok(Vec::new()) };
     let index = SnapshotIndex::decode(&storage.read(first).await.map_err(unread)?);
     let mut found = Vec::new();
-    for state in index.map_err(|error| garbled(error.to_string()))?.states {
+    let index = index.map_err(|error| garbled(error.to_string()))?;
+    for state in &index.states {
         let (ContentIndex::Value(location) | ContentIndex::File(FileIndex { value: location, .. })) = &state.content
         else {
             continue;
@@ -143,9 +150,11 @@ async fn of_subtask(
         let value = value.ok_or_else(|| garbled("its table of contents is damaged".to_owned()))?;
         // Read only the value: the same file may hold arbitrarily large keyed state.
         let value = storage.read(&value).await.map_err(unread)?;
-        let transactions = pending_transactions(&state, &value).map_err(|error| garbled(error.to_string()))?;
+        let transactions = pending_transactions(state, &value).map_err(|error| garbled(error.to_string()))?;
         let of_sink = |transaction| PendingSink { vertex, operator: state.id.operator.clone(), transaction };
-        found.extend(transactions.into_iter().flatten().map(of_sink));
+        let is_committed = confirmed && !writes_later(&index, &state.id.operator);
+        let is_open = |transaction: &PendingTransaction| !is_committed || transaction.waits_for.is_none();
+        found.extend(transactions.into_iter().flatten().filter(is_open).map(of_sink));
     }
     Ok(found)
 }

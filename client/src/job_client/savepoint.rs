@@ -88,6 +88,19 @@ pub enum SavepointError {
         /// Terminal job status.
         status: String,
     },
+    /// The job stopped at its savepoint, but some of its output is only there.
+    #[error(
+        "job {job} stopped at the savepoint {path}, but failed: {reason}; the savepoint holds that output, and \
+         `tidemill run -s {path} PROGRAM` writes it"
+    )]
+    Unpublished {
+        /// The job.
+        job: JobId,
+        /// The complete savepoint.
+        path: String,
+        /// The failure.
+        reason: String,
+    },
 }
 
 impl JobClient {
@@ -194,7 +207,8 @@ impl JobClient {
                 let target = CheckpointStorage::open(folder).map_err(storage)?;
                 target.check().await.map_err(storage)?;
                 if let Some(suspended) = self.suspended_into(job, &target).await? {
-                    return Ok(TakenSavepoint { savepoint: suspended, path: folder.to_owned() });
+                    let saved = TakenSavepoint { savepoint: suspended, path: folder.to_owned() };
+                    return published(job, &self.get_job(job).await?.status, saved);
                 }
                 target.folder().refuse_savepoint().await.map_err(storage)?;
                 Some((target, folder))
@@ -207,14 +221,18 @@ impl JobClient {
         if taken.suspended_at.is_none() {
             return Err(SavepointError::Ended { job, status: status.name().to_owned() });
         }
-        match target {
+        let saved = match target {
             Some((target, folder)) => {
                 let copied = taken.copy_to(&target, folder).await?;
-                taken.storage()?.delete_all().await.map_err(storage)?;
-                Ok(copied)
+                // A failed job's error refers to its checkpoint.
+                if status == JobStatus::Canceled {
+                    taken.storage()?.delete_all().await.map_err(storage)?;
+                }
+                copied
             }
-            None => taken.stay().await,
-        }
+            None => taken.stay().await?,
+        };
+        published(job, &status, saved)
     }
 
     /// Ends a job as if its sources had no more input, and waits for its terminal status.
@@ -251,6 +269,12 @@ impl JobClient {
         }
         Ok(())
     }
+}
+
+/// Fails if the suspended job could not publish the output up to its savepoint.
+fn published(job: JobId, status: &JobStatus, saved: TakenSavepoint) -> Result<TakenSavepoint, SavepointError> {
+    let JobStatus::Failed(cause) = status else { return Ok(saved) };
+    Err(SavepointError::Unpublished { job, path: saved.path, reason: cause.message.clone() })
 }
 
 /// Fails if the job is waiting for its initial slots. Such a job has no state and may wait indefinitely.

@@ -24,6 +24,12 @@ impl Default for CsvWriteOptions {
 }
 
 impl CsvWriteOptions {
+    /// Returns the format, for a connector that writes the files itself.
+    #[must_use]
+    pub fn output<T: crate::Data>(&self) -> impl crate::TextOutput<T> + use<T> {
+        CsvRows::new(self.0)
+    }
+
     /// Sets whether each file starts with a row of field names.
     ///
     /// Nested fields have dotted names, such as `city.name`. Unnamed fields are numbered from 1. All records must have

@@ -126,7 +126,7 @@ fn stored_type_names_are_unchanged() {
         position: tidemill_dataflow::engine::share::Share
         splits: alloc::vec::Vec<tidemill_dataflow::runtime::source::files::FileSplit>
         transactions: tidemill_dataflow::engine::transactions::Transactions<u8>
-        unwritten pieces: tidemill_dataflow::runtime::sink::marked::recovery::Unwritten
+        unwritten pieces: tidemill_dataflow::WriterState
         values: u8, core::option::Option<(tidemill_dataflow::function::co_process::Either<tidemill_dataflow::format::bad_record::BadRecord, smol_str::SmolStr>, tidemill_dataflow::engine::window::evictor::Stamped<tidemill_dataflow::engine::window::time_window::TimeWindow>, tidemill_dataflow::engine::window::custom::CustomState, tidemill_dataflow::engine::timers::TimeDomain)>
         windows: u8, alloc::vec::Vec<tidemill_dataflow::engine::window::evictor::Stamped<u64>>
         windows: u8, tidemill_dataflow::operator::window::joined::Sides<u64, u64>

@@ -15,13 +15,16 @@ const FIRST: u8 = 1;
 /// Adds the commands `Security` and `Called`, and the security state.
 pub const SECURED: u8 = 2;
 
+/// Adds the command `EndUnpublished`. Only its log entries have this version.
+pub const NEWEST: u8 = 3;
+
 /// A decoding error. `what` names the value being decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("decode {what}: it is empty; the file is damaged")]
     Empty { what: &'static str },
     /// Written by a newer release.
-    #[error("decode {what}: format version {version} is newer than {SECURED}; run the release that wrote it")]
+    #[error("decode {what}: format version {version} is newer than {NEWEST}; run the release that wrote it")]
     Version { what: &'static str, version: u8 },
     #[error("decode {what}: {source}; the file is damaged")]
     Malformed { what: &'static str, source: postcard::Error },
@@ -33,8 +36,19 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 
 /// Encodes a log entry in the oldest version that has its command.
 pub fn encode_entry<T: Serialize>(entry: &T, command: Option<&CommandBody>) -> Vec<u8> {
-    let secured = matches!(command, Some(CommandBody::Security(_) | CommandBody::Called { .. }));
-    encode_as(if secured { SECURED } else { FIRST }, entry)
+    encode_as(command.map_or(FIRST, version_of), entry)
+}
+
+/// Returns the oldest version that has the command.
+#[must_use]
+pub fn version_of(command: &CommandBody) -> u8 {
+    if matches!(command, CommandBody::EndUnpublished { .. }) {
+        NEWEST
+    } else if matches!(command, CommandBody::Security(_) | CommandBody::Called { .. }) {
+        SECURED
+    } else {
+        FIRST
+    }
 }
 
 #[must_use]
@@ -54,7 +68,7 @@ fn encode_as<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
 pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, Error> {
     match bytes.split_first() {
         None => Err(Error::Empty { what }),
-        Some((&(FIRST | SECURED), body)) => {
+        Some((&(FIRST..=NEWEST), body)) => {
             postcard::from_bytes(body).map_err(|source| Error::Malformed { what, source })
         }
         Some((&version, _)) => Err(Error::Version { what, version }),

@@ -202,6 +202,11 @@ pub trait ReplicatedLog: Send + Sync + 'static {
     fn name(&self) -> String {
         format!("coordinator {}", self.node())
     }
+
+    /// Returns the names of the answering members that cannot read entries of this format version.
+    fn members_before(&self, _version: u8) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use crate::runtime::sink::staged::StagedOutput;
 use crate::runtime::sink::{
     Committer, FileOutput, MarkSink, MarkedSink, RollingOutput, Sink, TransactionSink, TransactionalSink,
 };
+use crate::runtime::source::Confirmer;
 use crate::runtime::task::SideOutput;
 
 /// Number of builders created in this process.
@@ -99,6 +100,7 @@ pub struct FlowBuilder {
     pub(super) inputs: Vec<PathBuf>,
     /// The user's transactional sinks.
     pub(super) committers: Vec<(Committer, OperatorIndex)>,
+    pub(super) confirmers: Vec<(Confirmer, OperatorIndex)>,
     collect_count: u32,
     /// Unbounded sources.
     pub(super) unbounded: Vec<OperatorIndex>,
@@ -123,6 +125,7 @@ impl FlowBuilder {
             outputs: Vec::new(),
             inputs: Vec::new(),
             committers: Vec::new(),
+            confirmers: Vec::new(),
             collect_count: 0,
             unbounded: Vec::new(),
             aligned: BTreeMap::new(),

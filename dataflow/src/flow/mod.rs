@@ -22,6 +22,7 @@ use crate::plan::Plan;
 use crate::record::Timestamp;
 use crate::runtime::counter::Counters;
 use crate::runtime::sink::{Claim, Committer, FileOutput};
+use crate::runtime::source::Confirmer;
 use crate::runtime::task::{SideOutput, Task, TaskSetup};
 
 pub use crate::id::{OperatorIndex, OutputIndex, OutputPort};
@@ -50,6 +51,7 @@ pub struct Flow {
     /// The files and folders that sources read.
     inputs: Vec<PathBuf>,
     committers: Vec<(Committer, OperatorIndex)>,
+    confirmers: Vec<(Confirmer, OperatorIndex)>,
     side_outputs: Arc<[SideOutput]>,
     /// Vertices whose sources align watermarks. Empty in batch mode.
     aligned: BTreeMap<JobVertexId, WatermarkAlignment>,
@@ -113,6 +115,11 @@ impl Flow {
     #[must_use]
     pub fn claim_outputs(&self, job: JobId) -> Vec<Claim> {
         self.plan.outputs.iter().filter_map(|(output, _)| output.claim(job)).collect()
+    }
+
+    /// Returns the uid and confirmer of each source that confirms its last positions.
+    pub(crate) fn confirmers(&self) -> impl Iterator<Item = (&str, &Confirmer)> {
+        self.confirmers.iter().map(|(confirmer, operator)| (self.plan.operator_uid(*operator), confirmer))
     }
 
     /// Returns the uid and committer of each user-defined transactional sink.

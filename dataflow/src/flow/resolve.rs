@@ -224,6 +224,7 @@ impl FlowBuilder {
             without_uid,
             inputs: self.inputs,
             committers,
+            confirmers: self.confirmers,
             side_outputs,
             aligned,
         })

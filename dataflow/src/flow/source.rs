@@ -11,7 +11,7 @@ use crate::pipe::{Pipe, Placement};
 use crate::push::Push;
 use crate::record;
 use crate::runtime::source::{
-    Boundedness, EnumeratorTask, FromSource, FromSplits, PlainSource, Source, SplitEnumerator, Times,
+    Boundedness, EnumeratorTask, FromSource, FromSplits, PlainSource, Source, SplitEnumerator, Times, confirmer,
 };
 use crate::runtime::task::{Task, TaskSetup};
 
@@ -34,6 +34,9 @@ pub fn add_source<S: Source, W: Times<S::Out>>(
     if W::ASSIGNS {
         builder.mark_assigns_time(operator);
     }
+    if source.confirms() {
+        builder.confirmers.push((confirmer(source.clone()), operator));
+    }
     builder.hide(hidden, vertex);
     let enumerating = Enumerating { source: source.clone(), operator };
     builder.run_to(hidden, Arc::new(enumerating), (vertex, Partitioning::Custom));
@@ -49,11 +52,12 @@ struct Enumerating<S> {
 impl<S: Source> MakeTask for Enumerating<S> {
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let make = |readers, restored| self.source.enumerator(readers, restored);
-        Ok(Box::new(EnumeratorTask::open(&make, self.source.deals_splits_evenly(), self.operator, setup)?))
+        let evenly = self.source.deals_splits_evenly();
+        Ok(Box::new(EnumeratorTask::open(&make, self.source.upgrade(), evenly, self.operator, setup)?))
     }
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
-        EnumeratorTask::<S::Enumerator>::restored(setup).map(|_| ())
+        EnumeratorTask::<S::Enumerator>::restored(self.source.upgrade(), setup).map(|_| ())
     }
 
     fn check_records(&self) -> Result<(), record::Error> {

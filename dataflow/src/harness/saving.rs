@@ -23,7 +23,7 @@ impl Harness {
         let checkpoint = CheckpointId(self.mark + 1);
         let attempts = self.deployment.start.clone();
         self.saved.clear();
-        self.executor.checkpoint(&CheckpointCommand { action, checkpoint, attempts });
+        self.executor.checkpoint(&CheckpointCommand { action, checkpoint, attempts, suspends: false });
         self.settle()?;
         while self.saved.len() < self.deployment.start.len() {
             let event = self.events.recv_timeout(super::PATIENCE).map_err(|_| Error::Stuck)?;

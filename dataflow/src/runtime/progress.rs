@@ -1,7 +1,7 @@
-//! Counts the records that an executor's sources emit and its sinks take.
+//! Counts the records that an executor's sources emit and its sinks take, and collects their outages.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tidemill_model::protocol::Progress;
 
@@ -17,6 +17,7 @@ impl ProgressWatch {
         Progress {
             records_in: tasks.iter().map(|task| task.records_in.load(Ordering::Relaxed)).sum(),
             records_out: tasks.iter().map(|task| task.records_out.load(Ordering::Relaxed)).sum(),
+            outage: tasks.iter().find_map(|task| task.first_outage()),
         }
     }
 
@@ -33,9 +34,34 @@ impl ProgressWatch {
 pub(crate) struct ProgressCounters {
     records_in: AtomicU64,
     records_out: AtomicU64,
+    outages: Mutex<Vec<Weak<Mutex<Option<String>>>>>,
+}
+
+/// Tells `tidemill status` why an operator waits for another system. The text disappears with the last clone.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct OutageReport(Arc<Mutex<Option<String>>>);
+
+impl OutageReport {
+    /// Sets the text. `None` ends the outage.
+    pub(crate) fn set(&self, text: Option<String>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = text;
+    }
 }
 
 impl ProgressCounters {
+    pub(crate) fn outage_report(&self) -> OutageReport {
+        let (report, mut outages) =
+            (OutageReport::default(), self.outages.lock().unwrap_or_else(PoisonError::into_inner));
+        outages.retain(|outage| outage.strong_count() > 0);
+        outages.push(Arc::downgrade(&report.0));
+        report
+    }
+
+    fn first_outage(&self) -> Option<String> {
+        let outages = self.outages.lock().unwrap_or_else(PoisonError::into_inner);
+        outages.iter().find_map(|outage| outage.upgrade()?.lock().unwrap_or_else(PoisonError::into_inner).clone())
+    }
+
     #[inline]
     pub(crate) fn count_in(&self, records: u64) {
         add(&self.records_in, records);

@@ -28,4 +28,6 @@ pub use folder::create_folder;
 pub use job::JobStorage;
 pub use local_copy::LocalCopy;
 pub use location::{CheckpointStorage, Patience};
+#[cfg(feature = "s3")]
+pub use s3::open_bucket;
 pub use writer::StateWriter;

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3Builder, Checksum};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::client::SpawnedReqwestConnector;
 use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
 use tokio::runtime::{Builder, Runtime};
@@ -59,9 +59,30 @@ pub(super) fn open(bucket: &str, patience: Patience) -> Result<Arc<dyn ObjectSto
     open_as(std::env::vars(), bucket, patience)
 }
 
+/// Creates the client for a bucket as checkpoints use it. `options` override the environment's `AWS_*` variables.
+///
+/// # Errors
+/// An option is unknown, or the settings are incomplete or contradictory.
+pub fn open_bucket(bucket: &str, options: &[(String, String)]) -> Result<Arc<dyn ObjectStore>, String> {
+    let is_known = |name: &str| name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>().is_ok();
+    if let Some((name, _)) = options.iter().find(|(name, _)| !is_known(name)) {
+        return Err(format!("{name} is no setting of S3"));
+    }
+    let variables = std::env::vars().filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty());
+    build(variables.chain(options.iter().cloned()), bucket, Patience::Long)
+}
+
 /// Creates the client from the given environment variables.
 fn open_as(
     environment: impl Iterator<Item = (String, String)>,
+    bucket: &str,
+    patience: Patience,
+) -> Result<Arc<dyn ObjectStore>, String> {
+    build(environment.filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty()), bucket, patience)
+}
+
+fn build(
+    settings: impl Iterator<Item = (String, String)>,
     bucket: &str,
     patience: Patience,
 ) -> Result<Arc<dyn ObjectStore>, String> {
@@ -74,7 +95,7 @@ fn open_as(
         ClientOptions::new().with_connect_timeout(CONNECT_LIMIT).with_timeout(REQUEST_LIMIT).with_allow_http(true);
     // Applies the defaults first, so the environment can override the limits or add a proxy.
     let mut builder = AmazonS3Builder::new().with_client_options(options);
-    for (name, value) in environment.filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty()) {
+    for (name, value) in settings {
         // Skips variables that only the AWS tools understand.
         if let Ok(key) = name.to_ascii_lowercase().parse() {
             builder = builder.with_config(key, value);

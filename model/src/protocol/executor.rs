@@ -83,11 +83,22 @@ impl fmt::Debug for CollectedRecords {
     }
 }
 
-/// Cumulative record counts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// Cumulative record counts, and what holds them up.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Progress {
     /// Records emitted by sources.
     pub records_in: u64,
     /// Records consumed by sinks.
     pub records_out: u64,
+    /// The error of a source or sink that waits for another system. `None` if no operator waits.
+    pub outage: Option<String>,
+}
+
+impl Progress {
+    /// Adds another executor's progress. The first outage stands for all.
+    pub fn add(&mut self, other: &Self) {
+        self.records_in += other.records_in;
+        self.records_out += other.records_out;
+        self.outage = self.outage.take().or_else(|| other.outage.clone());
+    }
 }

@@ -1,5 +1,6 @@
 //! Messages between the leader and a task manager.
 
+use super::Progress;
 use crate::checkpoint::{CheckpointCommand, CheckpointReport};
 use crate::execution::{AttemptReport, Failure, Finalization, JobDeployment, TaskManagerLocation};
 use crate::id::{AttemptNumber, ExecutionAttemptId, JobId, LeaderEpoch, TaskManagerId};
@@ -43,8 +44,8 @@ pub enum TaskManagerMessage {
     Heartbeat {
         /// Number that the leader echoes in its answer.
         sequence: u64,
-        /// Per job: records emitted by sources and records consumed by sinks, summed over the hosted generations.
-        progress: Vec<(JobId, u64, u64)>,
+        /// Each job's progress, summed over the hosted generations.
+        progress: Vec<(JobId, Progress)>,
     },
     /// An attempt changed its state.
     Attempt(AttemptReport),

@@ -92,7 +92,7 @@ impl From<CheckpointCommand> for pb::CheckpointCommand {
             CheckpointAction::Drain => Action::Drain,
         };
         let attempts = command.attempts.into_iter().map(Into::into).collect();
-        Self { action: action.into(), checkpoint: command.checkpoint.0, attempts }
+        Self { action: action.into(), checkpoint: command.checkpoint.0, attempts, suspends: command.suspends }
     }
 }
 
@@ -110,7 +110,8 @@ impl TryFrom<pb::CheckpointCommand> for CheckpointCommand {
                 return Err(Error::UnknownEnum { field: "CheckpointCommand.action", value: command.action });
             }
         };
-        Ok(Self { action, checkpoint: CheckpointId(command.checkpoint), attempts: list(command.attempts)? })
+        let checkpoint = CheckpointId(command.checkpoint);
+        Ok(Self { action, checkpoint, attempts: list(command.attempts)?, suspends: command.suspends })
     }
 }
 
@@ -170,7 +171,7 @@ mod tests {
         let others = [CheckpointAction::NotifyComplete, CheckpointAction::Abort, CheckpointAction::Drain];
         for action in triggers.into_iter().chain(others) {
             let attempts = vec![attempt(0), attempt(1)];
-            let command = CheckpointCommand { action, checkpoint: CheckpointId(7), attempts };
+            let command = CheckpointCommand { action, checkpoint: CheckpointId(7), attempts, suspends: true };
             assert_eq!(CheckpointCommand::try_from(pb::CheckpointCommand::from(command.clone())), Ok(command));
         }
         let unknown = CheckpointCommand::try_from(pb::CheckpointCommand { action: 9, ..Default::default() });

@@ -98,8 +98,8 @@ impl From<ExecutorMessage> for pb::ExecutorEvent {
             ExecutorMessage::Finalized { kind, failure } => {
                 Event::Finalized(Finalized { action: kind_to_pb(kind), failure: failure.map(Into::into) })
             }
-            ExecutorMessage::Progress(Progress { records_in, records_out }) => {
-                Event::Progress(executor_event::Progress { records_in, records_out })
+            ExecutorMessage::Progress(Progress { records_in, records_out, outage }) => {
+                Event::Progress(executor_event::Progress { records_in, records_out, outage })
             }
         };
         Self { event: Some(event) }
@@ -122,8 +122,8 @@ impl TryFrom<pb::ExecutorEvent> for ExecutorMessage {
                 kind: kind_from_pb(finalized.action, "ExecutorEvent.Finalized.action")?,
                 failure: finalized.failure.map(TryInto::try_into).transpose()?,
             },
-            Event::Progress(executor_event::Progress { records_in, records_out }) => {
-                Self::Progress(Progress { records_in, records_out })
+            Event::Progress(executor_event::Progress { records_in, records_out, outage }) => {
+                Self::Progress(Progress { records_in, records_out, outage })
             }
         })
     }

@@ -6,7 +6,7 @@ use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::{AttemptNumber, ClusterId, LeaderEpoch, TaskManagerName};
 use tidemill_model::job::JobSpec;
 use tidemill_model::protocol::{
-    AddressedCommand, ExecutorProcess, FinalizationKind, FinalizationReport, Report, TaskManagerCommand,
+    AddressedCommand, ExecutorProcess, FinalizationKind, FinalizationReport, Progress, Report, TaskManagerCommand,
     TaskManagerHello, TaskManagerMessage,
 };
 use tidemill_model::slot::SlotOffer;
@@ -151,10 +151,8 @@ impl From<TaskManagerMessage> for pb::TaskManagerMessage {
                 ToLeader::JobReport(pb::JobReport { job: uuid_bytes(job.0), report: Some(report.into()) })
             }
             TaskManagerMessage::Heartbeat { sequence, progress } => {
-                let progress = progress.into_iter().map(|(job, records_in, records_out)| pb::JobProgress {
-                    job: uuid_bytes(job.0),
-                    records_in,
-                    records_out,
+                let progress = progress.into_iter().map(|(job, Progress { records_in, records_out, outage })| {
+                    pb::JobProgress { outage, job: uuid_bytes(job.0), records_in, records_out }
                 });
                 ToLeader::Heartbeat(pb::Heartbeat { sequence, progress: progress.collect() })
             }
@@ -181,10 +179,10 @@ impl TryFrom<pb::TaskManagerMessage> for TaskManagerMessage {
                 Ok(Self::JobReport(job_id(&job, "JobReport.job")?, report.try_into()?))
             }
             ToLeader::Heartbeat(heartbeat) => {
-                let progress = heartbeat
-                    .progress
-                    .into_iter()
-                    .map(|job| Ok((job_id(&job.job, "JobProgress.job")?, job.records_in, job.records_out)));
+                let progress =
+                    heartbeat.progress.into_iter().map(|pb::JobProgress { job, records_in, records_out, outage }| {
+                        Ok((job_id(&job, "JobProgress.job")?, Progress { records_in, records_out, outage }))
+                    });
                 let progress = progress.collect::<Result<_, Error>>()?;
                 Ok(Self::Heartbeat { sequence: heartbeat.sequence, progress })
             }

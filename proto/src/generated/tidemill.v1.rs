@@ -330,6 +330,9 @@ pub struct CheckpointCommand {
     pub checkpoint: u64,
     #[prost(message, repeated, tag = "3")]
     pub attempts: ::prost::alloc::vec::Vec<ExecutionAttemptId>,
+    /// Whether the job stops at the triggered savepoint. Sources then pause behind its barrier.
+    #[prost(bool, tag = "4")]
+    pub suspends: bool,
 }
 /// Nested message and enum types in `CheckpointCommand`.
 pub mod checkpoint_command {
@@ -3383,6 +3386,9 @@ pub struct JobProgress {
     pub records_in: u64,
     #[prost(uint64, tag = "3")]
     pub records_out: u64,
+    /// The error of a source or sink that waits for another system.
+    #[prost(string, optional, tag = "4")]
+    pub outage: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Heartbeat {
@@ -4042,12 +4048,15 @@ pub mod executor_event {
         #[prost(message, optional, tag = "2")]
         pub failure: ::core::option::Option<super::Failure>,
     }
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Progress {
         #[prost(uint64, tag = "1")]
         pub records_in: u64,
         #[prost(uint64, tag = "2")]
         pub records_out: u64,
+        /// The error of a source or sink that waits for another system.
+        #[prost(string, optional, tag = "3")]
+        pub outage: ::core::option::Option<::prost::alloc::string::String>,
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Event {

@@ -33,7 +33,7 @@ pub struct Settings {
 }
 
 /// One hosted generation, for metrics and heartbeats.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GenerationOverview {
     pub generation: GenerationId,
     pub progress: Progress,
@@ -105,7 +105,7 @@ impl Agent {
     pub fn overview(&self) -> Vec<GenerationOverview> {
         let overview = |generation: &Generation| GenerationOverview {
             generation: generation.name(),
-            progress: generation.progress,
+            progress: generation.progress.clone(),
             process_id: generation.phase.process_id(),
         };
         self.generations().map(overview).collect()

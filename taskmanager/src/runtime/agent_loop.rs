@@ -47,9 +47,9 @@ impl Status {
     pub(crate) fn progress(&self) -> BTreeMap<JobId, Progress> {
         let mut jobs: BTreeMap<JobId, Progress> = BTreeMap::new();
         for overview in &self.generations {
-            let job = jobs.entry(overview.generation.job).or_default();
-            job.records_in += overview.progress.records_in;
-            job.records_out += overview.progress.records_out;
+            // An executor that has exited waits for nothing.
+            let outage = overview.process_id.and(overview.progress.outage.clone());
+            jobs.entry(overview.generation.job).or_default().add(&Progress { outage, ..overview.progress });
         }
         jobs
     }

@@ -128,7 +128,7 @@ fn register_records(page: &mut Page, status: &Status) {
         .map(|overview| {
             let generation = overview.generation;
             let labels = vec![("job_id", generation.job.to_string()), ("attempt", generation.attempt.to_string())];
-            (labels, overview.progress)
+            (labels, &overview.progress)
         })
         .collect();
     let jobs = status.progress();
@@ -140,6 +140,8 @@ fn register_records(page: &mut Page, status: &Status) {
     page.gauges("job_records_in", "Deprecated: use job_records_in_total", records_in);
     let records_out = jobs.iter().map(|(job, progress)| (by_job(*job), progress.records_out));
     page.gauges("job_records_out", "Deprecated: use job_records_out_total", records_out);
+    let outages = jobs.iter().map(|(job, progress)| (by_job(*job), u64::from(progress.outage.is_some())));
+    page.gauges("job_outage", "1 while a source or sink of the job waits for another system", outages);
 }
 
 fn by_reason(reason: RefusalReason) -> Labels {
@@ -163,10 +165,10 @@ mod tests {
         metrics.heartbeats.increase();
         metrics.refuse_connection(RefusalReason::Version);
         metrics.fail_attempt(FailureKind::ConnectionLost);
-        let progress = Progress { records_in: 7, records_out: 5 };
+        let progress = Progress { records_in: 7, records_out: 5, outage: None };
         let generation = |attempt| GenerationOverview {
             generation: GenerationId { job: JobId(uuid::Uuid::nil()), attempt: AttemptNumber(attempt) },
-            progress,
+            progress: progress.clone(),
             process_id: Some(1),
         };
         let generations = vec![generation(0), generation(3)];

@@ -282,9 +282,7 @@ impl Session {
 }
 
 fn heartbeat(sequence: u64, status: &Status) -> pb::TaskManagerMessage {
-    let progress =
-        status.progress().into_iter().map(|(job, progress)| (job, progress.records_in, progress.records_out));
-    TaskManagerMessage::Heartbeat { sequence, progress: progress.collect() }.into()
+    TaskManagerMessage::Heartbeat { sequence, progress: status.progress().into_iter().collect() }.into()
 }
 
 /// Passes a command to the agent. Skips an undecodable message, because a retransmission would fail too.

@@ -232,8 +232,7 @@ impl World {
 
     fn heartbeat(&self, place: usize) -> TaskManagerMessage {
         let progress = self.places[place].agent.overview().into_iter();
-        let progress =
-            progress.map(|job| (job.generation.job, job.progress.records_in, job.progress.records_out)).collect();
+        let progress = progress.map(|job| (job.generation.job, job.progress.clone())).collect();
         TaskManagerMessage::Heartbeat { sequence: self.now, progress }
     }
 }

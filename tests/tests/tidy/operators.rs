@@ -14,6 +14,11 @@ const NO_OPERATORS: &[(&str, &str)] = &[
     ("Environment::set_runtime_mode", "it says what `execution.runtime-mode` does, which is a column"),
     ("Environment::execute", "every row's job ends with it"),
     ("CsvWriteOptions::header", "it adds a line a file, and how many files there are depends on the setting"),
+    ("CsvOptions::bad_records", "it is no operator; the tests of `tidemill-files` use it"),
+    ("CsvOptions::read", "it is no operator; the tests of `tidemill-files` use it"),
+    ("CsvWriteOptions::output", "it is no operator; the tests of `tidemill-files` use it"),
+    ("JsonOptions::bad_records", "it is no operator; the tests of `tidemill-files` use it"),
+    ("JsonOptions::read", "it is no operator; the tests of `tidemill-files` use it"),
     ("DataStream::uid", "every operator of every row has one"),
     ("FileSink::uid", "every file sink of every row has one"),
 ];

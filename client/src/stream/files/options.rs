@@ -1,9 +1,11 @@
 //! Options for reading CSV and JSON Lines files.
 
-use tidemill_dataflow::format::{BadRecord, CsvLines};
+use tidemill_dataflow::format::{BadRecord, CsvLines, JsonLines};
 use tidemill_dataflow::function::OutputTag;
 use tidemill_dataflow::runtime::counter::Counter;
-use tidemill_dataflow::runtime::source::BadRecords;
+use tidemill_dataflow::runtime::source::{BadRecords, RecordStream, TextInput};
+
+use crate::{Data, UserError};
 
 /// Defines the option methods shared by all formats, with their examples.
 macro_rules! line_options {
@@ -52,6 +54,12 @@ macro_rules! line_options {
             pub fn max_line_bytes(mut self, bytes: u64) -> Self {
                 self.bytes_max = Some(bytes);
                 self
+            }
+
+            /// Returns the policy for bad records, which a connector applies to what [`read`](Self::read) returns.
+            #[must_use]
+            pub fn bad_records(&self) -> &BadRecords {
+                &self.bad
             }
         }
     };
@@ -187,3 +195,26 @@ pub struct JsonOptions {
 }
 
 line_options!(JsonOptions);
+
+impl CsvOptions {
+    /// Reads a file that a connector supplies.
+    ///
+    /// # Errors
+    ///
+    /// The options are invalid, or the file is no text of this format.
+    pub fn read<T: Data>(&self, input: TextInput) -> Result<RecordStream<T>, UserError> {
+        self.lines.check().map_err(crate::permanent)?;
+        input.records(&self.lines, self.bytes_max)
+    }
+}
+
+impl JsonOptions {
+    /// Reads a file that a connector supplies.
+    ///
+    /// # Errors
+    ///
+    /// The options are invalid, or the file is no text of this format.
+    pub fn read<T: Data>(&self, input: TextInput) -> Result<RecordStream<T>, UserError> {
+        input.records(&JsonLines, self.bytes_max)
+    }
+}

@@ -120,9 +120,8 @@ impl JobMaster {
             JobMasterEvent::ExecutorStarted { task_manager, executor } => {
                 self.hosts.note_process(task_manager, executor.attempt, executor.process_id);
             }
-            JobMasterEvent::Progressed { task_manager, records_in, records_out } => {
-                let records = (records_in, records_out);
-                if self.hosts.note_progress(task_manager, records) {
+            JobMasterEvent::Progressed { task_manager, progress } => {
+                if self.hosts.note_progress(task_manager, progress) {
                     self.checkpoints.iter_mut().for_each(|checkpoints| checkpoints.records_flow(now));
                 }
             }
@@ -281,6 +280,7 @@ impl JobMaster {
             }
             CommandBody::StartCommitting { .. }
             | CommandBody::EndJob { .. }
+            | CommandBody::EndUnpublished { .. }
             | CommandBody::RecordTakeover { .. }
             | CommandBody::ReserveCheckpoints { .. }
             | CommandBody::CompleteCheckpoint { .. }

@@ -121,7 +121,9 @@ impl ClusterState {
             CommandBody::Chaos(command) => Response::Chaos(self.chaos.apply(command)),
             CommandBody::SetDraining { task_manager, draining } => self.set_draining(*task_manager, *draining),
             CommandBody::RecordTakeover { job, adopted, restarted } => self.record_takeover(*job, *adopted, *restarted),
-            CommandBody::EndJob { job, history_size, .. } => self.end_job(*job, *history_size, body),
+            CommandBody::EndJob { job, history_size, .. } | CommandBody::EndUnpublished { job, history_size, .. } => {
+                self.end_job(*job, *history_size, body)
+            }
             CommandBody::Security(SecurityCommand::GiveJob { job, .. }) if !self.jobs.contains_key(job) => {
                 Response::UnknownJob
             }

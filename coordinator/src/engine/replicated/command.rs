@@ -155,6 +155,14 @@ pub enum CommandBody {
         origin: Origin,
         body: Box<CommandBody>,
     },
+    /// Fails a stopping job whose newest checkpoint could not be published, and retains its checkpoints. Format
+    /// version 3.
+    EndUnpublished {
+        job: JobId,
+        cause: Failure,
+        /// Number of ended jobs to retain from now on.
+        history_size: u32,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -194,6 +202,7 @@ impl CommandBody {
             Self::FailJob { job, .. } => ("FailJob", Scope::JobStatus(*job)),
             Self::StartCommitting { job, .. } => ("StartCommitting", Scope::JobStatus(*job)),
             Self::EndJob { job, .. } => ("EndJob", Scope::JobStatus(*job)),
+            Self::EndUnpublished { job, .. } => ("EndUnpublished", Scope::JobStatus(*job)),
             Self::RecordStraggler { job } => ("RecordStraggler", Scope::JobStatus(*job)),
             Self::StopJob { job, .. } => ("StopJob", Scope::Job(*job)),
             Self::RecordTerminal { job, .. } => ("RecordTerminal", Scope::Job(*job)),

@@ -117,6 +117,7 @@ impl JobState {
             CommandBody::FailJob { cause, .. } => self.fail(cause, now),
             CommandBody::StartCommitting { checkpoint, .. } => self.start_committing(*checkpoint, now),
             CommandBody::EndJob { ending, .. } => self.end(*ending, now),
+            CommandBody::EndUnpublished { cause, .. } => self.end_unpublished(cause, now),
             CommandBody::ReserveCheckpoints { upto, .. } => self.reserve_checkpoints(*upto),
             CommandBody::CompleteCheckpoint { id, kind, attempts, states, duration, .. } => {
                 self.complete_checkpoint((*id, *kind), attempts, states, *duration, now)
@@ -340,6 +341,15 @@ impl JobState {
         };
         self.drop_checkpoints(&status);
         self.enter(status, None, now);
+        Response::Done
+    }
+
+    fn end_unpublished(&mut self, cause: &Failure, now: Timestamp) -> Response {
+        if !matches!(self.status, JobStatus::Cancelling | JobStatus::Failing(_)) {
+            return self.refused();
+        }
+        self.checkpoints.keep_completed();
+        self.enter(JobStatus::Failed(cause.clone()), Some(cause.clone()), now);
         Response::Done
     }
 

@@ -355,6 +355,6 @@ fn damaged_durable_bytes_are_refused_by_name() {
     let bytes = codec::encode(&Log::led().state);
     let error = |bytes: &[u8]| codec::decode::<ClusterState>("snapshot", bytes).expect_err("damaged").to_string();
     assert!(error(&[]).starts_with("decode snapshot: it is empty"));
-    assert!(error(&[9, 0]).contains("format version 9 is newer than 2"));
+    assert!(error(&[9, 0]).contains("format version 9 is newer than 3"));
     assert!(error(&bytes[..bytes.len() - 1]).starts_with("decode snapshot: "));
 }

@@ -129,13 +129,16 @@ impl LeaderContext {
 
     /// Waits until this leadership's term ends or `end` is called.
     pub(super) async fn over(&self) {
-        let mut leadership = self.log.leadership();
         tokio::select! {
             biased;
-            // An error means that the log has stopped, which also ends the leadership.
-            _ = leadership.wait_for(|now| *now != Leadership::Leader { term: self.term }) => {}
+            () = self.term_ended() => {}
             () = self.over.notified() => {}
         }
+    }
+
+    pub(super) async fn term_ended(&self) {
+        // An error means that the log has stopped, which also ends the term.
+        drop(self.log.leadership().wait_for(|now| *now != Leadership::Leader { term: self.term }).await);
     }
 
     /// Returns the applied index and the job's state at that index, or `None` for an unknown job.

@@ -21,7 +21,11 @@ use super::resource_manager::{self, ResourceManagerActor};
 use super::storage::{self, Request};
 use crate::engine::leader::{CheckpointNote, JobMaster, JobMasterAction, JobMasterEvent, StorageAnswer};
 use crate::engine::replicated::{CommandBody, Garbage};
+use crate::runtime::codec;
 use crate::runtime::spawn::{OwnedTask, spawn};
+
+/// Interval between two looks at the members' releases, while a command waits for their upgrade.
+const UPGRADE_POLL: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Arguments for starting and restarting a job master.
 #[derive(Clone)]
@@ -306,6 +310,19 @@ fn note_deleted(events: &EventLog, job: JobId, garbage: &Garbage) {
 
 #[tracing::instrument(skip_all, fields(leader_epoch = %context.epoch, command = body.name()))]
 async fn propose(context: Arc<LeaderContext>, body: CommandBody, _proposed: Proposed) {
+    // An older member would stop at the entry, and could take the majority with it.
+    while codec::version_of(&body) == codec::NEWEST {
+        let old = context.log.members_before(codec::NEWEST).await;
+        if old.is_empty() {
+            break;
+        }
+        tracing::warn!(job_id = ?body.job(), ?old, "the job cannot end until these coordinators are upgraded");
+        tokio::select! {
+            biased;
+            () = context.term_ended() => return,
+            () = tokio::time::sleep(UPGRADE_POLL) => {}
+        }
+    }
     // The dispatcher receives the command once it is applied. On failure the leadership ends, and the next one reads
     // the outcome from the state.
     if let Err(error) = context.propose(body).await {

@@ -9,6 +9,7 @@ mod elections;
 mod format;
 mod group_commit;
 mod health;
+mod identify;
 mod inspection;
 mod leadership;
 mod log_store;
@@ -30,6 +31,7 @@ mod types;
 mod votes;
 
 pub use health::Concern;
+pub(crate) use identify::identify_all;
 pub use inspection::{Inspection, LoggedEntry, RaftStatus};
 pub use leadership::Failure;
 pub use member::Member;

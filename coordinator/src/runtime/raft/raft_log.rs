@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use super::applied::AppliedTerms;
 use super::elections::pace_elections;
 use super::health::Health;
+use super::identify::identify_all;
 use super::leadership::{Announcements, Observed, watch_leadership};
 use super::log_store::LogStore;
 use super::member::Member;
@@ -335,6 +336,17 @@ fn refused(error: &ClientWriteError<TypeConfig>) -> replicated_log::Error {
 impl ReplicatedLog for RaftLog {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Applied, replicated_log::Error>> {
         self.propose_leading(command).boxed()
+    }
+
+    fn members_before(&self, version: u8) -> BoxFuture<'_, Vec<String>> {
+        async move {
+            let answers =
+                identify_all(self.members().into_values().collect::<Vec<_>>(), &self.channels).await.into_iter();
+            let old =
+                answers.filter(|(_, answer)| answer.as_ref().is_some_and(|it| it.format_version < version.into()));
+            old.map(|(name, _)| name).collect()
+        }
+        .boxed()
     }
 
     fn linearize(&self) -> BoxFuture<'_, Result<(), replicated_log::Error>> {

@@ -112,7 +112,7 @@ impl pb::raft_server::Raft for RaftService {
             cluster_ms: self.node.replica().and_then(|replica| Some(replica.leader.borrow().as_ref()?.time().0)),
             free_bytes: free_bytes(&self.node.settings().dir),
             failed_checkpoints: failed.collect(),
-            format_version: codec::SECURED.into(),
+            format_version: codec::NEWEST.into(),
             key_digest: convert::digest_bytes(store.key.public().map_err(refusal::failed)?.digest()),
             keys_version: keyring.as_ref().map_or(0, |keyring| keyring.keys.version),
             key_generation: keyring.as_ref().map_or(0, |keyring| keyring.keys.generation),

@@ -12,6 +12,8 @@ pub(crate) struct Notices {
     triggered: AtomicU64,
     /// Latest triggered savepoint.
     savepoint: AtomicU64,
+    /// Latest savepoint at which the job stops.
+    stop: AtomicU64,
     completed: AtomicU64,
     aborted: AtomicU64,
     draining: AtomicBool,
@@ -19,7 +21,10 @@ pub(crate) struct Notices {
 
 impl Notices {
     /// Requests a snapshot.
-    pub(crate) fn trigger(&self, checkpoint: CheckpointId, kind: CheckpointKind) {
+    pub(crate) fn trigger(&self, checkpoint: CheckpointId, kind: CheckpointKind, suspends: bool) {
+        if suspends {
+            self.stop.fetch_max(checkpoint.0, Ordering::AcqRel);
+        }
         if kind == CheckpointKind::Savepoint {
             self.savepoint.fetch_max(checkpoint.0, Ordering::AcqRel);
         }
@@ -53,6 +58,11 @@ impl Notices {
     /// Returns whether `checkpoint` is the latest triggered savepoint.
     pub(crate) fn is_savepoint(&self, checkpoint: u64) -> bool {
         self.savepoint.load(Ordering::Acquire) == checkpoint
+    }
+
+    /// Returns whether the job stops at `checkpoint`, unless that is aborted.
+    pub(crate) fn stops_at(&self, checkpoint: u64) -> bool {
+        checkpoint > 0 && self.stop.load(Ordering::Acquire) == checkpoint && self.wanted() == checkpoint
     }
 
     pub(crate) fn completed(&self) -> u64 {

@@ -157,6 +157,12 @@ impl Restored {
         (had.parallelism != self.parallelism).then_some(had.parallelism)
     }
 
+    /// Returns whether a snapshot has the value under the name of the type `T`.
+    pub(crate) fn is_stored_as<T>(&self, id: &StateId) -> bool {
+        let types = stored_names(&[std::any::type_name::<T>()]);
+        self.snapshots.iter().any(|snapshot| snapshot.index.state(id).is_some_and(|state| state.types == types))
+    }
+
     /// Returns whether this sub-task inherits the snapshot's non-keyed values.
     fn owns(&self, snapshot: &Snapshot) -> bool {
         snapshot.subtask % self.parallelism.max(1) == self.subtask

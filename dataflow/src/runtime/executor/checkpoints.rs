@@ -89,7 +89,7 @@ impl Executor {
                 continue;
             };
             match command.action {
-                CheckpointAction::Trigger(kind) => task.notices.trigger(checkpoint, kind),
+                CheckpointAction::Trigger(kind) => task.notices.trigger(checkpoint, kind, command.suspends),
                 CheckpointAction::NotifyComplete => task.notices.complete(checkpoint),
                 CheckpointAction::Abort => task.notices.abort(checkpoint),
                 CheckpointAction::Drain => task.notices.drain(),

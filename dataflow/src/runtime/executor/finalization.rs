@@ -20,16 +20,28 @@ impl Executor {
     /// # Errors
     /// Returns the first failure. One file output's failure does not stop the remaining outputs.
     pub fn finalize(&self, finalization: &Finalization) -> Result<(), Failure> {
+        match finalization {
+            Finalization::Commit { checkpoint: last, .. } => {
+                // After a failure, publish nothing yet, so partial output is not mistaken for the whole.
+                last.iter().try_for_each(|last| self.commit_transactions(last))?;
+                self.finish_outputs(finalization, last.as_ref())?;
+                last.iter().try_for_each(|last| self.confirm_positions(last))
+            }
+            Finalization::Abort { checkpoint: last, .. } => {
+                // After a failure, remove nothing: the job retains its checkpoint, which refers to the staged files.
+                if let Some(last) = last {
+                    let files = self.flow.outputs().map(|(output, subtasks)| self.commit_last(output, &subtasks, last));
+                    files.fold(self.commit_transactions(last), Result::and)?;
+                    self.confirm_positions(last)?;
+                }
+                self.finish_outputs(finalization, None)
+            }
+        }
+    }
+
+    /// Commits each file output's part of `last`, and then publishes or removes its staged files.
+    fn finish_outputs(&self, finalization: &Finalization, last: Option<&RestoreFrom>) -> Result<(), Failure> {
         let mut result = Ok(());
-        let (Finalization::Commit { checkpoint: last, .. } | Finalization::Abort { checkpoint: last, .. }) =
-            finalization;
-        if let Some(last) = last {
-            result = self.commit_transactions(last);
-        }
-        if result.is_err() && matches!(finalization, Finalization::Commit { .. }) {
-            // The commit will be retried. Publish nothing yet, so partial output is not mistaken for the whole.
-            return result;
-        }
         for (output, subtasks) in self.flow.outputs() {
             if let Some(last) = last
                 && let Err(failure) = self.commit_last(output, &subtasks, last)
@@ -64,17 +76,34 @@ impl Executor {
         result
     }
 
-    /// Commits the user sinks' transactions in the job's final checkpoint.
+    /// Opens the snapshots of the sub-tasks that run an operator.
+    fn snapshots_of(&self, uid: &str, last: &RestoreFrom) -> Result<Vec<Restored>, Failure> {
+        let Some(checkpointing) = self.checkpointing.as_ref().map_err(Failure::clone)? else { return Ok(Vec::new()) };
+        let runs = |subtask: &ExecutionVertexId| {
+            let vertex = self.flow.graph().vertex(subtask.vertex);
+            vertex.is_some_and(|vertex| vertex.operators.iter().any(|operator| operator.uid == uid))
+        };
+        let states = last.states.iter().filter(|(subtask, _)| runs(subtask));
+        let snapshots = states.map(|(_, state)| Restored::of_one(state.clone(), &checkpointing.storage));
+        snapshots.collect::<Result<_, _>>().map_err(|error| checkpoint_failure(&error))
+    }
+
+    /// Commits the user sinks' transactions in the job's final checkpoint. One sink's failure does not stop the others.
     fn commit_transactions(&self, last: &RestoreFrom) -> Result<(), Failure> {
-        let Some(checkpointing) = self.checkpointing.as_ref().map_err(Failure::clone)? else { return Ok(()) };
-        for (uid, commit) in self.flow.committers() {
-            for state in last.states.values() {
-                let restored = Restored::of_one(state.clone(), &checkpointing.storage)
-                    .map_err(|error| checkpoint_failure(&error))?;
-                commit_prepared(uid, || commit(uid, &restored))?;
-            }
-        }
-        Ok(())
+        let outcomes = self.flow.committers().map(|(uid, commit)| {
+            let snapshots = self.snapshots_of(uid, last)?;
+            call_user(uid, "commit", || snapshots.iter().try_for_each(|snapshot| commit(uid, snapshot)))
+        });
+        outcomes.reduce(Result::and).unwrap_or(Ok(()))
+    }
+
+    fn confirm_positions(&self, last: &RestoreFrom) -> Result<(), Failure> {
+        self.flow.confirmers().try_for_each(|(uid, confirm)| {
+            let snapshots = self.snapshots_of(uid, last)?;
+            call_user(uid, "the output is written, but the source cannot confirm its position", || {
+                confirm(self.job, uid, &snapshots)
+            })
+        })
     }
 
     /// Commits a file sink's transactions in the job's final checkpoint.
@@ -100,13 +129,13 @@ impl Executor {
     }
 }
 
-/// Calls a user's sink outside its task. A panic gets its own failure kind, because each retry would panic again.
-fn commit_prepared(uid: &str, commit: impl FnOnce() -> Result<(), UserError>) -> Result<(), Failure> {
+/// Calls a sink or source outside its task. A panic gets its own failure kind, because each retry would panic again.
+fn call_user(uid: &str, step: &str, commit: impl FnOnce() -> Result<(), UserError>) -> Result<(), Failure> {
     let failure = |kind, reason: &dyn Display| Failure {
         kind,
         vertex: None,
         operator: Some(uid.to_owned()),
-        message: format!("commit: {reason}"),
+        message: format!("{step}: {reason}"),
     };
     match catch_unwind(AssertUnwindSafe(commit)) {
         Ok(committed) => committed.map_err(|error| failure(commit_failure_kind(&error), &error)),

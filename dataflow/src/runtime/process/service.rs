@@ -192,10 +192,10 @@ impl Service {
 /// Forwards task events and periodic progress to the agent.
 fn forward_events(service: &Service, control: &ControlSocket, reports: &Receiver<ExecutorEvent>) -> Result<(), Error> {
     let ticks = tick(PROGRESS_INTERVAL);
-    let mut told = (0, 0);
+    let mut told = tidemill_model::protocol::Progress::default();
     let mut tell_progress = || match service.progress.get().map(ProgressWatch::get) {
-        Some(progress) if (progress.records_in, progress.records_out) != told => {
-            told = (progress.records_in, progress.records_out);
+        Some(progress) if progress != told => {
+            told = progress.clone();
             control.write(ExecutorMessage::Progress(progress))
         }
         Some(_) | None => Ok(()),

@@ -12,7 +12,7 @@ use futures::FutureExt;
 use tidemill_model::execution::{Failure, FailureKind};
 use tokio::task::AbortHandle;
 
-pub use self::contract::{Answer, BatchOptions, BatchSink};
+pub use self::contract::{Answer, BatchOptions, BatchSink, refused_batch, retry_after};
 use self::retry::Retry;
 use super::Sink;
 use crate::id::OperatorIndex;
@@ -124,7 +124,8 @@ impl<T: Data, F: BatchSink<T>> BatchWriter<T, F> {
         self.filling = (index + 1) % self.lanes.len();
         self.context.count_out(batch.len() as u64);
         let BatchOptions { timeout, retry_for, ref skipped, .. } = self.options;
-        let retry = Retry { timeout, retry_for, skips_refused: skipped.is_some() };
+        let (operator, outage) = (self.operator.to_string(), self.context.outage_report());
+        let retry = Retry { timeout, retry_for, skips_refused: skipped.is_some(), operator, outage };
         let (unused, outcomes, waker) = (Arc::clone(&self.unused), self.outcomes.0.clone(), self.context.waker());
         let request = self.context.async_pool().spawn(async move {
             let delivered = AssertUnwindSafe(retry.deliver::<T, F>(&mut sink, &unused, batch)).catch_unwind().await;

@@ -23,7 +23,8 @@ use tidemill_model::execution::{Failure, FailureKind};
 use self::backlog::Backlog;
 pub use self::contract::{Gathering, MarkedSink};
 use self::courier::{Courier, Progress};
-use self::recovery::{UNWRITTEN, Unwritten, write_missing};
+pub(super) use self::recovery::UNWRITTEN;
+use self::recovery::{WriterState, writers};
 use super::Sink;
 use super::transactional::{Committer, OPEN, OpenTransactions, commit_failure_kind};
 use crate::engine::snapshot::StateId;
@@ -56,10 +57,9 @@ impl<F> MarkSink<F> {
     {
         Arc::new(move |uid, restored| {
             let id = StateId { operator: uid.to_owned(), name: UNWRITTEN.to_owned() };
-            let snapshots = restored.files(&id, &[std::any::type_name::<Unwritten>()])?;
-            snapshots
-                .iter()
-                .try_for_each(|snapshot| write_missing(function.clone(), &snapshot.value.decode()?, snapshot))
+            // The checkpoint's writers were checked when they opened.
+            let mut unwritten = writers(restored, &id)?.into_iter().filter(|(state, _)| !state.marks.is_empty());
+            unwritten.try_for_each(|(state, snapshot)| state.recover(function.clone(), &snapshot))
         })
     }
 }
@@ -68,7 +68,10 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkSink<F> {
     type Writer = MarkWriter<F>;
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
-        setup.restored_values::<Unwritten>(&setup.context().operator_uid(self.operator).state(UNWRITTEN)).map(drop)
+        let context = setup.context();
+        let state = context.operator_uid(self.operator).state(UNWRITTEN);
+        let checked = setup.restored().map_or(Ok(()), |restored| writers(restored, &state).map(drop));
+        checked.map_err(|error| failure(context, &context.operator_name(self.operator), &error))
     }
 
     fn open(&self, setup: &TaskSetup) -> Result<MarkWriter<F>, Failure> {
@@ -84,16 +87,24 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkSink<F> {
         // No checkpoint completes before every sub-task has opened. Old records therefore precede new records with the
         // same key, even if the key has moved to another sub-task.
         let state = context.operator_uid(self.operator).state(UNWRITTEN);
-        setup.restore_files(&state, |unwritten: Unwritten, snapshot| {
-            blame(&operator, || write_missing(self.function.clone(), &unwritten, snapshot)).map_err(failed)
-        })?;
+        if let Some(restored) = setup.restored() {
+            for (earlier, snapshot) in writers(restored, &state).map_err(failed)? {
+                blame(&operator, || earlier.recover(self.function.clone(), &snapshot)).map_err(failed)?;
+            }
+        }
         // The random part separates a job's sinks, and attempts that recur after a cluster is restored from a backup.
         let (attempt, (_, random)) = (context.attempt(), uuid::Uuid::new_v4().as_u64_pair());
         let writer = format!("{}-{}-{}-{random:016x}", attempt.job, context.subtask().0, attempt.attempt.0);
         // Take the name before any snapshot mentions it, so this attempt can never shut out a successor.
         let mut writing = self.function.clone();
         blame(&operator, || writing.take_over(&writer)).map_err(failed)?;
-        let write = Box::new(move |staged: &[u8], mark| writing.write(staged, mark));
+        let described = context.takes_checkpoints().then(|| blame(&operator, || writing.destination()));
+        let destination = described.transpose().map_err(failed)?.flatten();
+        if destination.is_some() {
+            blame(&operator, || writing.write(&[], 0)).map_err(failed)?;
+        }
+        let stored = WriterState { writer, marks: Vec::new(), written: 0, destination, bookmark: writing.bookmark() };
+        let write = Box::new(move |staged: &[u8], mark| writing.write(staged, mark).map(|()| writing.bookmark()));
         let staging = Staging {
             staged: Vec::new(),
             backlog: Backlog::new(setup.local_folder().to_owned()),
@@ -101,7 +112,7 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkSink<F> {
             gathering: self.function.gathering(),
             written_at_seal: 0,
             taken: 0,
-            writer,
+            stored,
             state,
             operator,
             context: context.clone(),
@@ -130,7 +141,8 @@ struct Staging {
     /// The destination's mark when the previous piece was sealed.
     written_at_seal: u64,
     taken: u64,
-    writer: String,
+    /// What snapshots store, without the marks of the pieces.
+    stored: WriterState,
     state: StateId,
     operator: Rc<str>,
     context: TaskContext,
@@ -151,6 +163,8 @@ impl Staging {
         loop {
             let progress = self.courier.progress().map_err(|(kind, message)| self.fail(kind, message))?;
             self.backlog.written(progress.written);
+            self.stored.written = progress.written;
+            self.stored.bookmark = progress.bookmark.or(self.stored.bookmark);
             if is_enough(progress) {
                 return Ok(progress);
             }
@@ -176,10 +190,11 @@ impl Staging {
     fn keep(&self) {
         FailPoint::SinkPrecommitPre.hit();
         let marks = self.backlog.pieces().map(|piece| piece.mark).collect();
-        let unwritten = Unwritten { writer: self.writer.clone(), marks };
+        let unwritten = WriterState { marks, ..self.stored.clone() };
         self.context.keep_pieces(self.state.clone(), unwritten, self.backlog.pieces().cloned().collect());
         let open = StateId { name: OPEN.to_owned(), ..self.state.clone() };
-        self.context.keep_value(open, OpenTransactions(self.backlog.describe(&self.writer).into_iter().collect()));
+        self.context
+            .keep_value(open, OpenTransactions(self.backlog.describe(&self.stored.writer).into_iter().collect()));
         FailPoint::SinkPrecommitPost.hit();
     }
 

@@ -3,10 +3,11 @@
 use tidemill_model::id::CheckpointId;
 
 use super::FILES;
+use super::marked::UNWRITTEN;
 use super::rolling::PartsState;
 use super::staged::StagedPosition;
 use super::transactional::{OPEN, OpenTransactions};
-use crate::engine::snapshot::StateIndex;
+use crate::engine::snapshot::{SnapshotIndex, StateIndex};
 use crate::engine::stored_type::stored_name;
 use crate::record;
 
@@ -17,6 +18,12 @@ pub struct PendingTransaction {
     pub waits_for: Option<CheckpointId>,
     /// A description for administrators: file names, or the sink's own text.
     pub what: String,
+}
+
+/// Returns whether a sink writes only some time after it has heard of a checkpoint's completion, as sinks with marks do.
+#[must_use]
+pub fn writes_later(index: &SnapshotIndex, uid: &str) -> bool {
+    index.states.iter().any(|state| state.id.operator == uid && state.id.name == UNWRITTEN)
 }
 
 /// Decodes the pending transactions in a state's `value`. Returns `None` if the state is not a sink's.

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use tidemill_model::execution::Failure;
 
-use super::{Discovery, Error, SplitEnumerator};
+use super::upgrade::EnumeratorPosition;
+use super::{Discovery, Error, SplitEnumerator, StateUpgrade};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::push::{Stopped, blame};
 use crate::record::{Control, Data, END_OF_TIME, NO_TIME};
@@ -25,8 +26,14 @@ const PAUSE: (Duration, Duration) = (Duration::from_micros(100), Duration::from_
 /// Name of the enumerator's checkpointed state.
 const POSITION: &str = "position";
 
-/// The enumerator's state, the unassigned splits, and whether discovery is done.
-type Position<E> = (<E as SplitEnumerator>::State, Vec<<E as SplitEnumerator>::Split>, bool);
+/// Name of the state that counts the splits dealt in turn.
+const DEALT: &str = "dealt";
+
+/// The first signal of an enumerator that had finished, and has new input. Readers that had finished then resume too.
+pub(super) const RESUMES: Control = Control::Watermark(0);
+
+type Position<E> = EnumeratorPosition<<E as SplitEnumerator>::State, <E as SplitEnumerator>::Split>;
+type Upgrade<E> = Option<StateUpgrade<<E as SplitEnumerator>::Split, <E as SplitEnumerator>::State>>;
 
 /// The hidden sub-task of a source.
 ///
@@ -41,6 +48,10 @@ pub(crate) struct EnumeratorTask<E: SplitEnumerator> {
     consumers: Consumers<E::Split>,
     /// The next reader in round-robin order.
     next: usize,
+    /// The number of splits that this job and its predecessors have handed out.
+    dealt: u64,
+    /// Whether the snapshot of a finished enumerator lacked its state.
+    lacks_state: bool,
     /// Whether a split waits for the next reader, even if another reader has capacity.
     evenly: bool,
     /// Name of the readers' operator, to which failures are attributed.
@@ -64,12 +75,13 @@ type MakeEnumerator<'a, E> = &'a dyn Fn(u32, Option<<E as SplitEnumerator>::Stat
 
 impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
     /// Returns the restored position, or `None` on a fresh start.
-    pub(crate) fn restored(setup: &TaskSetup) -> Result<Option<Position<E>>, Failure> {
-        Ok(setup.restored_values(&setup.context().first_uid().state(POSITION))?.pop())
+    pub(crate) fn restored(upgrade: Upgrade<E>, setup: &TaskSetup) -> Result<Option<Position<E>>, Failure> {
+        StateUpgrade::position(upgrade, setup, &setup.context().first_uid().state(POSITION))
     }
 
     pub(crate) fn open(
         make: MakeEnumerator<'_, E>,
+        upgrade: Upgrade<E>,
         evenly: bool,
         operator: OperatorIndex,
         setup: &TaskSetup,
@@ -77,19 +89,23 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
         let context = setup.context();
         let operator = context.operator_name(operator);
         let readers = reader_count(context);
-        let (state, found, done) = match Self::restored(setup)? {
+        let (state, found, done) = match Self::restored(upgrade, setup)? {
             Some((state, found, done)) => (Some(state), found, done),
             None => (None, Vec::new(), false),
         };
+        let lacks_state = state.is_none() && context.had_finished();
         let enumerator =
             blame(&operator, || make(readers, state)).map_err(|reason| failure(context, &operator, reason))?;
+        let dealt: u64 = setup.restored_values(&context.first_uid().state(DEALT))?.pop().unwrap_or(0);
         Ok(Self {
-            enumerator,
             found: found.into(),
-            done,
+            done: done && !blame(&operator, || enumerator.has_new_input()),
+            enumerator,
+            dealt,
+            lacks_state,
             settled: false,
             consumers: Consumers::of_only_edge(setup)?.0,
-            next: 0,
+            next: usize::try_from(dealt % u64::from(readers.max(1))).unwrap_or(0),
             evenly,
             operator,
             context: context.clone(),
@@ -111,6 +127,7 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
         let Some(consumer) = self.with_room() else { return Ok(false) };
         let Some(split) = self.found.pop_front() else { return Ok(false) };
         self.next = (consumer + 1) % self.consumers.count();
+        self.dealt += 1;
         self.consumers.push(consumer, split, NO_TIME)?;
         self.consumers.flush()?;
         Ok(true)
@@ -142,6 +159,18 @@ impl<E: SplitEnumerator<Split: Data>> EnumeratorTask<E> {
         }
     }
 
+    fn keep_position(&self) {
+        if self.lacks_state || !self.context.takes_checkpoints() {
+            return;
+        }
+        let state = blame(&self.operator, || self.enumerator.state());
+        let position: Position<E> = (state, self.found.iter().cloned().collect(), self.done);
+        self.context.keep_value(self.context.first_uid().state(POSITION), position);
+        if self.evenly {
+            self.context.keep_value(self.context.first_uid().state(DEALT), self.dealt);
+        }
+    }
+
     /// Waits for `time` while still handling checkpoints.
     fn wait(&mut self, time: Duration) -> Result<(), Stopped> {
         let watch = Stopwatch::start();
@@ -166,10 +195,7 @@ impl<E: SplitEnumerator<Split: Data>> TakeTurns for EnumeratorTask<E> {
     }
 
     fn on_trigger(&mut self, checkpoint: u64) -> Result<(), Stopped> {
-        let enumerator = &self.enumerator;
-        let state = blame(&self.operator, || enumerator.state());
-        let position: Position<E> = (state, self.found.iter().cloned().collect(), self.done);
-        self.context.keep_value(self.context.first_uid().state(POSITION), position);
+        self.keep_position();
         self.send(Control::Barrier(checkpoint))?;
         self.context.barrier_passed(checkpoint);
         Ok(())
@@ -179,7 +205,11 @@ impl<E: SplitEnumerator<Split: Data>> TakeTurns for EnumeratorTask<E> {
 impl<E: SplitEnumerator<Split: Data>> Task for EnumeratorTask<E> {
     fn run(&mut self) -> Result<(), Stopped> {
         if self.context.had_finished() {
-            return self.send(Control::FinishedBefore);
+            if self.lacks_state || !blame(&self.operator, || self.enumerator.has_new_input()) {
+                self.keep_position();
+                return self.send(Control::FinishedBefore);
+            }
+            self.send(RESUMES)?;
         }
         let mut pause = PAUSE.0;
         while !(self.done && self.found.is_empty() || self.context.is_draining()) {
@@ -196,6 +226,7 @@ impl<E: SplitEnumerator<Split: Data>> Task for EnumeratorTask<E> {
                 pause = (pause * 2).min(PAUSE.1);
             }
         }
+        self.keep_position();
         self.send(Control::Watermark(END_OF_TIME))?;
         self.send(Control::EndOfInput)
     }

@@ -99,12 +99,23 @@ impl Lines {
     pub(super) fn open(path: &Path, range: Range<u64>, manner: Manner) -> io::Result<Self> {
         // Start one byte early. Unless that byte ends a line, the line in progress belongs to the previous range.
         let from = range.start.saturating_sub(1);
-        let Input { text, position, is_stream, has_old_line_ends } = if range.is_empty() {
+        let input = if range.is_empty() {
             let text = Box::new(io::empty());
             Input { text, position: range.start, is_stream: true, has_old_line_ends: Some(false) }
         } else {
             input::open(path, manner.encoding, from)?
         };
+        Self::of_input(input, range, manner)
+    }
+
+    /// Reads all lines of bytes that may be compressed or encoded.
+    pub(super) fn of_bytes(bytes: impl Read + Send + 'static, manner: Manner) -> io::Result<Self> {
+        let text = input::decode(bytes, manner.encoding.filter(|encoding| *encoding != encoding_rs::UTF_8))?;
+        Self::of_input(Input { text, position: 0, is_stream: true, has_old_line_ends: None }, 0..u64::MAX, manner)
+    }
+
+    fn of_input(input: Input, range: Range<u64>, manner: Manner) -> io::Result<Self> {
+        let Input { text, position, is_stream, has_old_line_ends } = input;
         let mut lines = Self {
             text,
             buffer: vec![0; READ_BYTES.0],

@@ -16,8 +16,10 @@ mod sequence;
 mod socket;
 mod split;
 mod split_output;
+mod stream;
 mod text;
 mod times;
+mod upgrade;
 
 pub use collection::CollectionSource;
 pub(crate) use enumerate::EnumeratorTask;
@@ -28,12 +30,15 @@ pub use input::encoding;
 pub use lines::LINE_BYTES_MAX;
 pub use plain::FromSource;
 pub use read_splits::FromSplits;
+pub(crate) use read_splits::{Confirmer, confirmer};
 pub use records::{BadRecords, RecordSource};
 pub use sequence::SequenceSource;
 pub use socket::{Reconnect, SocketTextSource};
-pub use split::{Boundedness, Discovery, Source, SourceOutput, SplitEnumerator, SplitReader};
+pub use split::{Boundedness, Discovery, Source, SourceOutput, SplitEnumerator, SplitReader, SplitStatus};
+pub use stream::{RecordStream, TextInput};
 pub use text::{LINES_NOT_UTF_8, TextSource};
 pub use times::{AssignTime, NoTimes, SourceTime, SplitTimes, Times, WithTimes};
+pub use upgrade::StateUpgrade;
 
 use std::time::Duration;
 

@@ -84,6 +84,11 @@ impl<T, R: PlainReader<T>, N: Push<T>> Task for SourceTask<T, R, N> {
         }
         loop {
             self.take_turn()?;
+            if self.context.is_suspending() {
+                self.next.flush()?;
+                self.context.wait(std::time::Duration::from_secs(1))?;
+                continue;
+            }
             match self.reader.read(&mut self.next, &self.context)? {
                 Reading::More => {}
                 Reading::Wait(duration) => {

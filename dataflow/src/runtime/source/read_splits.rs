@@ -1,5 +1,6 @@
 //! The sub-task that reads splits: it schedules their readers and tracks idleness and event time.
 
+mod confirm;
 mod event_time;
 mod open_split;
 mod waiting;
@@ -11,11 +12,13 @@ use std::rc::Rc;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::job::RuntimeMode;
 
+pub(crate) use self::confirm::{Confirmer, confirmer};
 use self::event_time::LATEST_TIME;
 use self::open_split::OpenSplit;
 use self::waiting::Waiting;
 use super::split_output::{End, Output, Target};
-use super::{Error, Reading, Source, SplitReader, Times};
+use super::upgrade::Scope;
+use super::{Error, Reading, Source, SplitReader, StateUpgrade, Times};
 use crate::engine::split_watermarks::SplitWatermarks;
 use crate::function::SideOutputs;
 use crate::id::OperatorIndex;
@@ -45,8 +48,12 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
         let waiting = Rc::new(RefCell::new(Waiting::new(self.restored_splits(setup)?)));
         let gate = InputGate::open(std::any::type_name::<S::Split>(), setup)?;
         let input = InputTask::new(gate, Box::new(ChainIntake::new(Rc::clone(&waiting))));
+        let mut source = self.source.clone();
+        source.set_job(&context.attempt().job.to_string());
+        let ended = StateUpgrade::splits(source.upgrade(), setup, &context.first_uid().state(ENDED), Scope::Inherited)?;
         Ok(Box::new(SplitTask {
-            source: self.source.clone(),
+            ended: source.confirms().then_some(ended),
+            source,
             times: self.times.clone(),
             operator: context.operator_name(self.operator),
             input,
@@ -74,19 +81,23 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
         let state = context.first_uid().state(SPLITS);
         if self.source.deals_splits_evenly() && setup.other_parallelism(&state).is_some() {
             // Every sub-task sees all splits in the same order.
-            let all = setup.union_values::<Vec<S::Split>>(&state)?.into_iter().flatten();
+            let all = StateUpgrade::splits(self.source.upgrade(), setup, &state, Scope::All)?.into_iter();
             return Ok(all.skip(context.subtask().0 as usize).step_by(context.parallelism() as usize).collect());
         }
-        Ok(setup.restored_values::<Vec<S::Split>>(&state)?.into_iter().flatten().collect())
+        StateUpgrade::splits(self.source.upgrade(), setup, &state, Scope::Inherited).map(VecDeque::from)
     }
 
     pub(crate) fn check_position(&self, setup: &TaskSetup) -> Result<(), Failure> {
-        setup.restored_values::<Vec<S::Split>>(&setup.context().first_uid().state(SPLITS)).map(|_| ())
+        let state = setup.context().first_uid().state(SPLITS);
+        StateUpgrade::splits(self.source.upgrade(), setup, &state, Scope::Inherited).map(drop)
     }
 }
 
 /// Name of the state that holds a sub-task's splits and their read positions.
 const SPLITS: &str = "splits";
+
+/// Name of the state that holds the last positions of ended splits, if the source confirms them.
+const ENDED: &str = "ended splits";
 
 /// Most barriers whose positions are retained while no checkpoint completes.
 const BARRIERS_MAX: usize = 16;
@@ -100,6 +111,8 @@ struct SplitTask<S: Source, W: Times<S::Out>, N> {
     waiting: Rc<RefCell<Waiting<S::Split>>>,
     /// Open splits in round-robin order. The front split is read next.
     open: VecDeque<OpenSplit<S::Reader, W::Split>>,
+    /// `None` unless the source confirms its positions.
+    ended: Option<Vec<S::Split>>,
     /// Number of splits opened so far.
     opened: u64,
     /// Positions of the open splits by their number, for each checkpoint that may still complete.
@@ -167,11 +180,26 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
             }
             splits.extend(self.waiting.borrow().splits.iter().cloned());
             self.context.keep_value(self.context.first_uid().state(SPLITS), splits);
+            self.keep_ended();
             self.keep_time();
         }
         self.target.say(vec![Control::Barrier(checkpoint)])?;
         self.context.barrier_passed(checkpoint);
         Ok(())
+    }
+
+    fn keep_ended(&self) {
+        if let Some(ended) = &self.ended {
+            self.context.keep_value(self.context.first_uid().state(ENDED), ended.clone());
+        }
+    }
+
+    /// Returns whether a sub-task that had finished gets new splits, because the program names further input.
+    fn resumes(&mut self) -> Result<bool, Stopped> {
+        while !self.input.ended() && self.waiting.borrow().resumes.is_none() && self.input.take_reached().is_none() {
+            self.input.step_early()?;
+        }
+        Ok(self.waiting.borrow().resumes == Some(true))
     }
 
     /// Tells the readers their positions in a completed checkpoint.
@@ -208,6 +236,8 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
             times: self.times.begin(self.context.plan().highest_parallelism()),
             resume_at: None,
             seen: false,
+            is_behind: false,
+            outage: None,
             last_record: self.context.processing_time(),
             silent_until: Timestamp::MIN,
             member: self.context.aligned().map(AlignedSubtask::open_split),
@@ -262,7 +292,13 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
             End::NoTime => return Err(self.refuse_time()),
         }
         self.align(&mut split, count > 0);
-        match reading.map_err(|reason| self.read_error(&split, reason))? {
+        let reading = reading.map_err(|reason| self.read_error(&split, reason))?;
+        if count == 0 {
+            self.note_silence(&mut split)?;
+        } else {
+            split.outage = None;
+        }
+        match reading {
             Reading::More => {
                 split.resume_at = None;
                 if count == 0 {
@@ -276,7 +312,10 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
                 split.resume_at = Some(split.silent_until);
                 self.open.push_back(split);
             }
-            Reading::Ended => self.close_split(split)?,
+            Reading::Ended => {
+                self.ended.iter_mut().for_each(|ended| ended.push(blame(&self.operator, || split.reader.split())));
+                self.close_split(split)?;
+            }
         }
         Ok(())
     }
@@ -338,8 +377,9 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> TakeTurns for SplitTask<S, W,
 
 impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> Task for SplitTask<S, W, N> {
     fn run(&mut self) -> Result<(), Stopped> {
-        if self.context.had_finished() {
+        if self.context.had_finished() && !self.resumes()? {
             self.input.drain()?;
+            self.keep_ended();
             return self.target.say(vec![Control::FinishedBefore]);
         }
         self.next_interval = self.context.processing_time().saturating_add(self.times.clock().interval_ms());
@@ -361,10 +401,16 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> Task for SplitTask<S, W, N> {
                 }
             }
             match self.next_split() {
+                _ if self.context.is_suspending() => self.wait(Timestamp::MAX)?,
                 Ok(()) => self.read()?,
                 Err(until) => self.wait(until)?,
             }
         }
+        if let Some(ended) = &mut self.ended {
+            // A drain ends the open splits where they are.
+            ended.extend(self.open.iter().map(|split| blame(&self.operator, || split.reader.split())));
+        }
+        self.keep_ended();
         self.say_end()
     }
 

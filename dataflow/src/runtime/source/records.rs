@@ -87,7 +87,7 @@ impl<T: Data, F: LineFormat<T>> Source for RecordSource<T, F> {
     }
 }
 
-fn too_long(bytes_max: u64) -> BadLine {
+pub(super) fn too_long(bytes_max: u64) -> BadLine {
     BadLine::new(None, format!("the line is longer than {bytes_max} bytes"))
 }
 

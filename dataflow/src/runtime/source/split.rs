@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::Reading;
+use super::{Reading, StateUpgrade};
 use crate::function::OutputTag;
 use crate::record::{Data, Timestamp};
 use crate::user_error::UserError;
@@ -79,6 +79,42 @@ pub trait Source: Clone + Send + Sync + 'static {
     /// # Errors
     /// The split cannot be read; the job fails.
     fn reader(&self, split: Self::Split) -> Result<Self::Reader, UserError>;
+
+    /// Learns the job's id, before [`reader`](Self::reader) or [`confirm`](Self::confirm) is called on this clone.
+    ///
+    /// The id tells an earlier attempt, which a reader may evict, from another job with the same savepoint.
+    fn set_job(&mut self, _job: &str) {}
+
+    /// Returns whether the job's end must call [`confirm`](Self::confirm). Snapshots then retain ended splits too.
+    fn confirms(&self) -> bool {
+        false
+    }
+
+    /// Tells the system the positions in the job's last checkpoint, however the job ends.
+    ///
+    /// The call comes after the sinks have committed, and may be repeated. Ended splits precede the others.
+    ///
+    /// # Errors
+    /// The system did not take the positions. The job fails, and retains the checkpoint.
+    fn confirm(&self, _splits: Vec<Self::Split>) -> Result<(), UserError> {
+        Ok(())
+    }
+
+    /// Returns how to read the snapshots of an earlier version, which had other types for its splits or its state.
+    fn upgrade(&self) -> Option<StateUpgrade<Self::Split, <Self::Enumerator as SplitEnumerator>::State>> {
+        None
+    }
+}
+
+/// What a reader knows about the records behind its position.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SplitStatus {
+    /// No record waits. Only such a split becomes idle.
+    CaughtUp,
+    /// Records wait, or may wait.
+    Behind,
+    /// The system cannot be reached, and the reader keeps trying. `tidemill status` shows the text.
+    Unavailable(String),
 }
 
 /// The result of one split discovery.
@@ -107,6 +143,12 @@ pub trait SplitEnumerator {
     /// # Errors
     /// Discovery cannot continue; the job fails.
     fn discover(&mut self) -> Result<Discovery<Self::Split>, UserError>;
+
+    /// Returns whether a changed program names input that the restored state lacks. Discovery then resumes, even if it
+    /// was done.
+    fn has_new_input(&self) -> bool {
+        false
+    }
 }
 
 /// Reads one split.
@@ -127,6 +169,11 @@ pub trait SplitReader {
 
     /// Returns the split with its current read position. A reader created from it emits exactly the remaining records.
     fn split(&self) -> Self::Split;
+
+    /// Explains a read that emitted nothing. Must not block.
+    fn status(&self) -> SplitStatus {
+        SplitStatus::CaughtUp
+    }
 
     /// Learns that a checkpoint is complete. `split` is the position at its barrier; no restart reads anything earlier.
     ///
@@ -150,6 +197,11 @@ pub trait SourceOutput<T> {
     /// Returns whether the task has other work, such as a checkpoint. Downstream operators may be slow, so check
     /// between records and return [`Reading::More`] if true.
     fn is_interrupted(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the job takes its event times from [`emit_at`](Self::emit_at), so that a record without one is bad.
+    fn needs_time(&self) -> bool {
         false
     }
 

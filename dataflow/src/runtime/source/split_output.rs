@@ -104,6 +104,10 @@ impl<T, N: Push<T>, C: SplitTimes<T>> SourceOutput<T> for Output<'_, N, C> {
         self.context.has_mail() || (self.count >= RECORDS_PER_SMALL_STEP && self.context.wanted_trigger().is_some())
     }
 
+    fn needs_time(&self) -> bool {
+        C::FROM_SOURCE
+    }
+
     fn output<S: Data>(&mut self, tag: &OutputTag<S>, record: S) {
         self.target.sides.emit(tag, record, NO_TIME);
     }

@@ -21,6 +21,9 @@ pub trait Times<T>: Clone + Send + Sync + 'static {
 
 /// Tracks one split's event time.
 pub trait SplitTimes<T> {
+    /// Whether the time is the one that the source emitted.
+    const FROM_SOURCE: bool = false;
+
     /// Returns the event time for a record emitted with `time`, and any watermark to send immediately.
     fn on_record(&mut self, record: &T, time: Timestamp) -> (Timestamp, Option<Timestamp>);
 
@@ -59,6 +62,9 @@ impl<T> SplitTimes<T> for NoTimes {
 
 /// Chooses a record's event time at its source: a closure over the record, or [`SourceTime`].
 pub trait AssignTime<T> {
+    /// Whether the time is the one that the source emitted.
+    const FROM_SOURCE: bool = false;
+
     /// Returns the event time of a record that the source emitted with the time `emitted`.
     fn time(&mut self, record: &T, emitted: Timestamp) -> Timestamp;
 }
@@ -75,6 +81,8 @@ impl<T, F: FnMut(&T) -> Timestamp> AssignTime<T> for F {
 pub struct SourceTime;
 
 impl<T> AssignTime<T> for SourceTime {
+    const FROM_SOURCE: bool = true;
+
     #[inline(always)]
     fn time(&mut self, _record: &T, emitted: Timestamp) -> Timestamp {
         emitted
@@ -119,6 +127,8 @@ where
 }
 
 impl<T, F: AssignTime<T>, G: WatermarkGenerator<T>> SplitTimes<T> for WithTimes<F, G> {
+    const FROM_SOURCE: bool = F::FROM_SOURCE;
+
     #[inline(always)]
     fn on_record(&mut self, record: &T, time: Timestamp) -> (Timestamp, Option<Timestamp>) {
         let time = self.assigner.time(record, time);

@@ -22,7 +22,7 @@ use crate::runtime::checkpoint::{Notices, TaskCheckpoints};
 use crate::runtime::clock::ProcessingClock;
 use crate::runtime::mailbox::{Mail, TaskWaker};
 use crate::runtime::network::{ChannelId, ConnectionLost};
-use crate::runtime::progress::ProgressCounters;
+use crate::runtime::progress::{OutageReport, ProgressCounters};
 use crate::runtime::watermark_group::AlignedSubtask;
 use crate::state::StateBackend;
 
@@ -248,6 +248,10 @@ impl TaskContext {
     #[inline]
     pub(crate) fn count_out(&self, records: u64) {
         self.inner.environment.progress.count_out(records);
+    }
+
+    pub(crate) fn outage_report(&self) -> OutageReport {
+        self.inner.environment.progress.outage_report()
     }
 
     pub(crate) fn hand_out(&self, collected: CollectedRecords) {

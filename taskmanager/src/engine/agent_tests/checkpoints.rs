@@ -11,7 +11,12 @@ impl Bench {
     fn checkpoint(&mut self, action: CheckpointAction, checkpoint: u64, attempts: &[ExecutionAttemptId]) -> String {
         let checkpoint = CheckpointId(checkpoint);
         let attempts = attempts.to_vec();
-        self.directed(TaskManagerCommand::Checkpoint(CheckpointCommand { action, checkpoint, attempts }))
+        self.directed(TaskManagerCommand::Checkpoint(CheckpointCommand {
+            action,
+            checkpoint,
+            attempts,
+            suspends: false,
+        }))
     }
 
     fn acknowledged(&mut self, executor: ExecutorId, attempt: ExecutionAttemptId, checkpoint: u64) -> String {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidemill_model::checkpoint::{CheckpointAction, CheckpointCommand, CheckpointReport};
+use tidemill_model::checkpoint::{CheckpointAction, CheckpointCommand, CheckpointKind, CheckpointReport};
 use tidemill_model::execution::{ExecutionState, Failure, FailureKind, TerminalState};
 use tidemill_model::id::{AttemptNumber, CheckpointId, ExecutionAttemptId, TaskManagerId};
 use tidemill_model::job::{JobStatus, StopMode};
@@ -272,8 +272,10 @@ impl JobMaster {
                 groups.entry((slot.task_manager, attempt.attempt)).or_default().push(attempt);
             }
         }
+        let suspends =
+            action == CheckpointAction::Trigger(CheckpointKind::Savepoint) && self.job.stop == Some(StopMode::Suspend);
         for ((task_manager, _), attempts) in groups {
-            let command = TaskManagerCommand::Checkpoint(CheckpointCommand { action, checkpoint, attempts });
+            let command = TaskManagerCommand::Checkpoint(CheckpointCommand { action, checkpoint, attempts, suspends });
             self.send(task_manager, command, actions);
         }
     }

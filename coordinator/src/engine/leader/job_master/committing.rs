@@ -111,9 +111,13 @@ impl JobMaster {
         Some(Failure { message: format!("{}; the job was cancelled before that succeeded", cause.message), ..cause })
     }
 
-    /// Explains why the commit is delayed; `None` if it is not.
+    /// Explains why the records or the commit are delayed; `None` if they are not.
     #[must_use]
     pub fn waiting_reason(&self) -> Option<String> {
+        if self.job.status == JobStatus::Running {
+            let mut task_managers = self.job.schedule.as_ref()?.task_managers.keys();
+            return task_managers.find_map(|id| self.hosts.outage(*id)).map(str::to_owned);
+        }
         if self.job.status != JobStatus::Committing {
             return None;
         }

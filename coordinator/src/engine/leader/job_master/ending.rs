@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidemill_model::execution::{ExecutionState, Failure, Finalization, Schedule};
+use tidemill_model::execution::{ExecutionState, Failure, FailureKind, Finalization, Schedule};
 use tidemill_model::id::{ExecutionAttemptId, TaskManagerId};
 use tidemill_model::job::JobStatus;
 use tidemill_model::protocol::{FinalizationKind, FinalizationReport, TaskManagerCommand};
@@ -151,19 +151,34 @@ impl JobMaster {
         }
         match self.teardown.finalizing.outcome.take() {
             Some(Ok(())) => return self.end(ending, actions),
-            Some(Err(failure)) => {
-                tracing::warn!(job_id = %self.job.spec.id, %failure, "staged output could not be removed");
-                return self.end(ending, actions);
-            }
+            Some(Err(failure)) => return self.end_unfinalized(ending, failure, actions),
             None => self.finalize(FinalizationKind::Abort, actions),
         }
         if self.teardown.finalizing.running_on.is_none() {
             let give_up_at = *self.teardown.finalizing.give_up_at.get_or_insert(now + self.settings.reconcile_timeout);
             if now >= give_up_at {
-                tracing::warn!(job_id = %self.job.spec.id, "no task manager is left to remove staged output");
-                self.end(ending, actions);
+                let message = "no task manager is left to do it".to_owned();
+                let failure = Failure { kind: FailureKind::TaskManagerLost, vertex: None, operator: None, message };
+                self.end_unfinalized(ending, failure, actions);
             }
         }
+    }
+
+    /// Ends a job whose finalization failed. Its newest checkpoint may hold the only copy of some output, so the job
+    /// fails and retains it.
+    fn end_unfinalized(&mut self, ending: Ending, failure: Failure, actions: &mut Vec<JobMasterAction>) {
+        let job = self.job.spec.id;
+        tracing::warn!(job_id = %job, %failure, "staged output was neither published nor removed");
+        let Some(checkpoint) = self.job.checkpoints.latest().filter(|_| !self.job.fails_with_checkpoints()) else {
+            return self.end(ending, actions);
+        };
+        let problem = format!("cannot complete the output of checkpoint {checkpoint}: {}", failure.message);
+        let cause = if let JobStatus::Failing(first) = &self.job.status {
+            Failure { message: format!("{}; {problem}", first.message), ..first.clone() }
+        } else {
+            Failure { message: problem, ..failure }
+        };
+        self.decide(CommandBody::EndUnpublished { job, cause, history_size: self.settings.history_size }, actions);
     }
 
     /// Sends the finalization to one task manager. Prefers the fewest failed finalizations, then the job's own task

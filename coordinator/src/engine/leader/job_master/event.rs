@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidemill_model::checkpoint::{AbortReason, CheckpointReport, SubtaskState};
 use tidemill_model::execution::{AttemptReport, TaskManagerLocation};
 use tidemill_model::id::{CheckpointId, ExecutionVertexId, TaskManagerId, TaskManagerName};
-use tidemill_model::protocol::{ExecutorProcess, FinalizationReport, TaskManagerCommand};
+use tidemill_model::protocol::{ExecutorProcess, FinalizationReport, Progress, TaskManagerCommand};
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::Timestamp;
 
@@ -77,10 +77,7 @@ pub enum JobMasterEvent {
     },
     Progressed {
         task_manager: TaskManagerId,
-        /// Records emitted by sources so far.
-        records_in: u64,
-        /// Records received by sinks so far.
-        records_out: u64,
+        progress: Progress,
     },
     /// A command for this job was applied. This master or a client's request proposed it.
     Applied {

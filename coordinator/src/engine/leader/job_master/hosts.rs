@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidemill_model::execution::{Schedule, TaskManagerLocation};
 use tidemill_model::id::{AttemptNumber, TaskManagerId};
+use tidemill_model::protocol::Progress;
 
 use crate::engine::replicated::JobState;
 
@@ -15,8 +16,7 @@ pub(super) struct Hosts {
     /// Task managers that may hold processes or files of the job.
     used: BTreeSet<TaskManagerId>,
     process_ids: BTreeMap<(TaskManagerId, AttemptNumber), u32>,
-    /// Records emitted by sources and records taken by sinks.
-    progress: BTreeMap<TaskManagerId, (u64, u64)>,
+    progress: BTreeMap<TaskManagerId, Progress>,
 }
 
 impl Hosts {
@@ -88,12 +88,21 @@ impl Hosts {
     }
 
     /// Returns whether the counts changed.
-    pub(super) fn note_progress(&mut self, task_manager: TaskManagerId, records: (u64, u64)) -> bool {
-        self.progress.insert(task_manager, records) != Some(records)
+    pub(super) fn note_progress(&mut self, task_manager: TaskManagerId, progress: Progress) -> bool {
+        let counts = |progress: &Progress| (progress.records_in, progress.records_out);
+        let new = counts(&progress);
+        self.progress.insert(task_manager, progress).as_ref().map(counts) != Some(new)
+    }
+
+    /// Returns what a source or sink on the task manager waits for.
+    pub(super) fn outage(&self, task_manager: TaskManagerId) -> Option<&str> {
+        self.progress.get(&task_manager)?.outage.as_deref()
     }
 
     /// Sums the progress of all task managers.
     pub(super) fn records(&self) -> (u64, u64) {
-        self.progress.values().fold((0, 0), |(all_in, all_out), (one_in, one_out)| (all_in + one_in, all_out + one_out))
+        self.progress
+            .values()
+            .fold((0, 0), |(all_in, all_out), one| (all_in + one.records_in, all_out + one.records_out))
     }
 }

@@ -40,8 +40,8 @@ impl ResourceManager {
             TaskManagerMessage::Heartbeat { sequence, progress } => {
                 let command = TaskManagerCommand::HeartbeatAnswer { sequence, avoided: self.pool.avoided(id) };
                 actions.push(ResourceManagerAction::Send { session, task_manager: id, command });
-                for (job, records_in, records_out) in progress {
-                    let event = JobMasterEvent::Progressed { task_manager: id, records_in, records_out };
+                for (job, progress) in progress {
+                    let event = JobMasterEvent::Progressed { task_manager: id, progress };
                     actions.push(ResourceManagerAction::Tell(job, event));
                 }
             }

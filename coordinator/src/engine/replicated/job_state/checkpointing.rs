@@ -163,6 +163,12 @@ impl JobState {
             || (wanted || self.suspended_at.is_some()) && !matches!(end, JobStatus::Finished(_))
     }
 
+    /// Tells whether the job is failing, and will retain its checkpoints.
+    #[must_use]
+    pub fn fails_with_checkpoints(&self) -> bool {
+        matches!(&self.status, JobStatus::Failing(cause) if self.keeps_checkpoints(&JobStatus::Failed(cause.clone())))
+    }
+
     /// Tells whether staged output outlives a job that ends without finishing. A retained checkpoint refers to staged
     /// files by name, whereas a savepoint contains their content.
     #[must_use]

@@ -141,7 +141,7 @@ async fn an_overloaded_job_master_does_not_end_the_leadership() {
     let hello = TaskManagerHello { location: task_manager(1), slots, process_id, fence, reports_jobs };
     let session = first.open_session(hello, outbound).await.expect("it leads");
     // One heartbeat produces more messages than the job master's mailbox holds.
-    let progress = vec![(loud.id, 0, 0); 2 * MAILBOX_CAPACITY];
+    let progress = vec![(loud.id, tidemill_model::protocol::Progress::default()); 2 * MAILBOX_CAPACITY];
     session.deliver(TaskManagerMessage::Heartbeat { sequence: 1, progress }).await.expect("it leads");
 
     assert_eq!(first.task_managers().await.len(), 1, "the resource manager lives");

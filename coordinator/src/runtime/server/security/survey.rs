@@ -4,17 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures::future::join_all;
 use tidemill_model::time::Instant;
 use tidemill_proto::pb;
-use tidemill_proto::pb::raft_client::RaftClient;
 use tonic::Status;
 
-use crate::runtime::raft::Member;
+use crate::runtime::raft::identify_all;
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::Node;
-
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Task managers report each second.
 const REPORT_LIFETIME: Duration = Duration::from_secs(10);
@@ -103,13 +99,6 @@ impl Node {
 
     pub(super) async fn identify_members(&self) -> Vec<(String, Option<pb::IdentifyResponse>)> {
         let members = self.replica().map(|replica| replica.log.members()).unwrap_or_default();
-        let ask = |member: Member| async move { (member.name, self.identify_at(&member.raft_address).await) };
-        join_all(members.into_values().map(ask)).await
-    }
-
-    async fn identify_at(&self, address: &str) -> Option<pb::IdentifyResponse> {
-        let mut client = RaftClient::new(self.channels().shared(address).ok()?);
-        let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.identify(pb::IdentifyRequest {})).await;
-        Some(answer.ok()?.ok()?.into_inner())
+        identify_all(members.into_values().collect::<Vec<_>>(), self.channels()).await
     }
 }

@@ -143,7 +143,7 @@ impl Job {
 }
 
 pub(super) fn command(action: CheckpointAction, id: u64, deployment: &JobDeployment) -> CheckpointCommand {
-    CheckpointCommand { action, checkpoint: CheckpointId(id), attempts: deployment.start.clone() }
+    CheckpointCommand { action, checkpoint: CheckpointId(id), attempts: deployment.start.clone(), suspends: false }
 }
 
 /// Waits until every attempt has acknowledged a checkpoint, or has finished before it.

@@ -136,7 +136,7 @@ fn checkpoint_of_full_channels(kind: CheckpointKind, unaligned_after: Option<Dur
     let before = emitted.load(Ordering::Relaxed);
     let action = CheckpointAction::Trigger(kind);
     let checkpoint = CheckpointId(1);
-    executor.checkpoint(&CheckpointCommand { action, checkpoint, attempts: deployment.start.clone() });
+    executor.checkpoint(&CheckpointCommand { action, checkpoint, attempts: deployment.start.clone(), suspends: false });
     drop(release);
     let mut sink = None;
     let mut acknowledged = 0;

@@ -29,8 +29,30 @@ pub trait BatchSink<T>: Clone + Send + Sync + 'static {
     /// Sends a batch, and answers for each item in order. Runs on a Tokio runtime, and is dropped at the time-out.
     ///
     /// # Errors
-    /// The request failed. A new clone repeats it, unless the error is [`permanent`](crate::runtime::sink::permanent).
+    /// The request failed. A new clone repeats it, unless the error is [`permanent`](crate::runtime::sink::permanent),
+    /// or comes from [`refused_batch`] or [`retry_after`].
     fn send(&mut self, batch: &[Self::Item]) -> impl Future<Output = Result<Vec<Answer>, UserError>> + Send;
+}
+
+/// An answer of the destination that concerns a whole batch.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BatchAnswer {
+    #[error("{0}")]
+    Refused(String),
+    #[error("{1}")]
+    Later(Duration, String),
+}
+
+/// Declares that a destination refused a whole batch, because of items that it does not name.
+///
+/// The lane sends each half by itself, until single items are refused.
+pub fn refused_batch(reason: impl Into<String>) -> UserError {
+    Box::new(BatchAnswer::Refused(reason.into()))
+}
+
+/// Declares that a destination wants the same request again, no sooner than after `pause`.
+pub fn retry_after(pause: Duration, reason: impl Into<String>) -> UserError {
+    Box::new(BatchAnswer::Later(pause, reason.into()))
 }
 
 /// The destination's answer for one item.

@@ -3,18 +3,21 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::contract::{Answer, BatchSink};
+use super::contract::{Answer, BatchAnswer, BatchSink};
 use crate::runtime::clock::Stopwatch;
+use crate::runtime::progress::OutageReport;
 use crate::user_error::{UserError, failure_kind, permanent};
 
 /// The first and the longest pause between two requests.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(super) struct Retry {
     pub(super) timeout: Duration,
     pub(super) retry_for: Duration,
     pub(super) skips_refused: bool,
+    pub(super) operator: String,
+    pub(super) outage: OutageReport,
 }
 
 impl Retry {
@@ -23,36 +26,60 @@ impl Retry {
         self,
         sink: &mut F,
         unused: &F,
-        mut batch: Vec<F::Item>,
+        batch: Vec<F::Item>,
     ) -> Result<i64, UserError> {
-        let (watch, mut pause, mut skipped) = (Stopwatch::start(), PAUSE.0, 0);
+        let (mut parts, mut skipped) = (vec![batch], 0);
+        while let Some(mut part) = parts.pop() {
+            self.deliver_part::<T, F>(sink, unused, &mut part, &mut skipped).await?;
+            self.outage.set(None);
+            if !part.is_empty() {
+                parts.extend([part.split_off(part.len().div_ceil(2)), part]);
+            }
+        }
+        Ok(skipped)
+    }
+
+    /// Repeats a request until the part is empty, or is refused as a whole and must be halved.
+    async fn deliver_part<T, F: BatchSink<T>>(
+        &self,
+        sink: &mut F,
+        unused: &F,
+        part: &mut Vec<F::Item>,
+        skipped: &mut i64,
+    ) -> Result<(), UserError> {
+        let (watch, mut pause) = (Stopwatch::start(), PAUSE.0);
         loop {
-            let answers = tokio::time::timeout(self.timeout, sink.send(&batch)).await;
-            let reason = match answers.unwrap_or_else(|_| Err(format!("no answer in {:?}", self.timeout).into())) {
-                Ok(answers) => match self.sort_out::<T, F>(&mut batch, answers, &mut skipped)? {
-                    Some(reason) => reason,
-                    None => return Ok(skipped),
-                },
-                Err(error) if !failure_kind(error.as_ref()).recoverable() => return Err(error),
-                Err(error) => {
+            let answers = tokio::time::timeout(self.timeout, sink.send(part)).await;
+            let answers = answers.unwrap_or_else(|_| Err(format!("no answer in {:?}", self.timeout).into()));
+            let (reason, wanted) = match answers.map_err(|error| error.downcast::<BatchAnswer>().map(|whole| *whole)) {
+                Ok(answers) => (self.sort_out::<T, F>(part, answers, skipped)?, pause),
+                Err(Ok(BatchAnswer::Refused(_))) if part.len() > 1 => return Ok(()),
+                Err(Ok(BatchAnswer::Refused(reason))) => {
+                    (self.sort_out::<T, F>(part, vec![Answer::Refused(reason)], skipped)?, pause)
+                }
+                Err(Ok(BatchAnswer::Later(wanted, reason))) => (Some(reason), wanted.max(pause)),
+                Err(Err(error)) if !failure_kind(error.as_ref()).recoverable() => return Err(error),
+                Err(Err(error)) => {
                     *sink = unused.clone();
-                    error.to_string()
+                    (Some(error.to_string()), pause)
                 }
             };
+            let Some(reason) = reason else { return Ok(()) };
             let left = self.retry_for.saturating_sub(watch.elapsed());
             if left.is_zero() {
-                let (items, time) = (batch.len(), self.retry_for);
+                let (items, time) = (part.len(), self.retry_for);
                 let advice = "check the destination, or raise BatchOptions::retry_for";
                 return Err(format!("send {items} items, repeated for {time:?}: {reason}; {advice}").into());
             }
-            tokio::time::sleep(pause.min(left)).await;
+            self.outage.set(Some(format!("{}: {reason}; the request is repeated", self.operator)));
+            tokio::time::sleep(wanted.min(left)).await;
             pause = (pause * 2).min(PAUSE.1);
         }
     }
 
     /// Retains the items to repeat. Returns a reason for repeating, or `None` if no item is left.
     fn sort_out<T, F: BatchSink<T>>(
-        self,
+        &self,
         batch: &mut Vec<F::Item>,
         answers: Vec<Answer>,
         skipped: &mut i64,

@@ -49,6 +49,32 @@ pub trait MarkedSink<T>: Clone + Send + Sync + 'static {
     fn gathering(&self) -> Gathering {
         Gathering::default()
     }
+
+    /// Describes where records and marks go, such as `table public.orders`. Snapshots store the text, and their
+    /// unwritten records are refused by any other destination.
+    ///
+    /// A sink that returns a text gets an empty `write` with the mark 0 after its first `take_over`. Every restore
+    /// then checks that the destination still has the marks. With `None`, marks that are missing may go unnoticed.
+    ///
+    /// # Errors
+    /// The destination cannot be read.
+    fn destination(&mut self) -> Result<Option<String>, UserError> {
+        Ok(None)
+    }
+
+    /// Returns a position in a log of marks, at or before the mark that this clone wrote last. Snapshots store it.
+    fn bookmark(&self) -> Option<u64> {
+        None
+    }
+
+    /// Does the work of [`mark`](Self::mark) from a stored [`bookmark`](Self::bookmark). May return any mark that is
+    /// at least `enough`.
+    ///
+    /// # Errors
+    /// The destination cannot be read.
+    fn mark_from(&mut self, writer: &str, _bookmark: u64, _enough: u64) -> Result<Option<u64>, UserError> {
+        self.mark(writer)
+    }
 }
 
 /// Delays a [`MarkedSink`]'s writes until one of two limits is reached, for destinations that prefer large writes.

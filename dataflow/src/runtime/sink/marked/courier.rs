@@ -12,14 +12,16 @@ use crate::runtime::mailbox::TaskWaker;
 use crate::runtime::spawn::{TaskKind, spawn};
 use crate::user_error::{UserError, failure_kind, panic_message};
 
-/// Writes staged bytes with their mark.
-pub(super) type WriteMarked = Box<dyn FnMut(&[u8], u64) -> Result<(), UserError> + Send>;
+/// Writes staged bytes with their mark, and returns the sink's bookmark.
+pub(super) type WriteMarked = Box<dyn FnMut(&[u8], u64) -> Result<Option<u64>, UserError> + Send>;
 
 /// How far the thread has come.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Progress {
     /// The destination's newest mark, or 0.
     pub(super) written: u64,
+    /// The sink's bookmark after that write.
+    pub(super) bookmark: Option<u64>,
     /// The number of unwritten transactions, including the current one.
     pub(super) waiting: usize,
 }
@@ -29,6 +31,7 @@ struct Orders {
     /// Unwritten transactions. The task's pacing bounds their number.
     transactions: VecDeque<Vec<Piece>>,
     written: u64,
+    bookmark: Option<u64>,
     failure: Option<(FailureKind, String)>,
     is_closed: bool,
 }
@@ -58,7 +61,8 @@ impl Courier {
 
     pub(super) fn progress(&self) -> Result<Progress, (FailureKind, String)> {
         let orders = self.0.lock();
-        orders.failure.clone().map_or(Ok(Progress { written: orders.written, waiting: orders.transactions.len() }), Err)
+        let Orders { written, bookmark, .. } = *orders;
+        orders.failure.clone().map_or(Ok(Progress { written, bookmark, waiting: orders.transactions.len() }), Err)
     }
 }
 
@@ -86,8 +90,8 @@ impl Shared {
             let outcome = catch_unwind(AssertUnwindSafe(|| deliver(&mut write, &pieces)));
             let mut orders = self.lock();
             match outcome {
-                Ok(Ok(mark)) => {
-                    orders.written = mark;
+                Ok(Ok(written)) => {
+                    (orders.written, orders.bookmark) = written;
                     orders.transactions.pop_front();
                 }
                 Ok(Err(error)) => orders.failure = Some((failure_kind(error.as_ref()), error.to_string())),
@@ -100,8 +104,8 @@ impl Shared {
     }
 }
 
-/// Writes pieces in one transaction, and returns its mark.
-fn deliver(write: &mut WriteMarked, pieces: &[Piece]) -> Result<u64, UserError> {
+/// Writes pieces in one transaction, and returns its mark and bookmark.
+fn deliver(write: &mut WriteMarked, pieces: &[Piece]) -> Result<(u64, Option<u64>), UserError> {
     let read =
         |piece: &Piece| piece.read().map_err(|error| format!("read staged records from the local disk: {error}"));
     let staged = if let [only] = pieces {
@@ -115,7 +119,7 @@ fn deliver(write: &mut WriteMarked, pieces: &[Piece]) -> Result<u64, UserError> 
     };
     let mark = pieces.last().map_or(0, |piece| piece.mark);
     FailPoint::SinkCommitPre.hit();
-    write(&staged, mark)?;
+    let bookmark = write(&staged, mark)?;
     FailPoint::SinkCommitPost.hit();
-    Ok(mark)
+    Ok((mark, bookmark))
 }

@@ -93,7 +93,10 @@ pub(super) fn has_old_line_ends(head: &[u8]) -> bool {
 pub(super) const SHOWS_LINE_ENDS: usize = HEAD_BYTES;
 
 /// Decompresses `bytes` and transcodes them to UTF-8.
-fn decode(bytes: impl Read + Send + 'static, encoding: Option<&'static Encoding>) -> io::Result<Box<dyn Read + Send>> {
+pub(super) fn decode(
+    bytes: impl Read + Send + 'static,
+    encoding: Option<&'static Encoding>,
+) -> io::Result<Box<dyn Read + Send>> {
     let (form, bytes) = look(bytes)?;
     let (form, bytes): (_, Box<dyn Read + Send>) = match form {
         Form::Packed(packing) => {

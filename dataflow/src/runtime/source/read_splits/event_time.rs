@@ -2,9 +2,9 @@
 
 use super::SplitTask;
 use super::open_split::OpenSplit;
-use crate::push::{Push, Stopped};
+use crate::push::{Push, Stopped, blame};
 use crate::record::{Control, END_OF_TIME, Timestamp};
-use crate::runtime::source::{Source, Times};
+use crate::runtime::source::{Source, SplitReader, SplitStatus, Times};
 
 /// Name of the state that holds the highest event time reached.
 pub(super) const LATEST_TIME: &str = "$latest-time";
@@ -36,6 +36,24 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         Ok(())
     }
 
+    /// Asks why a split emitted nothing. Records that wait must hold event time back, or they would arrive late.
+    pub(super) fn note_silence(&mut self, split: &mut OpenSplit<S::Reader, W::Split>) -> Result<(), Stopped> {
+        let status = blame(&self.operator, || split.reader.status());
+        let was_behind = std::mem::replace(&mut split.is_behind, status != SplitStatus::CaughtUp);
+        if let SplitStatus::Unavailable(reason) = status {
+            let report = split.outage.get_or_insert_with(|| self.context.outage_report());
+            report.set(Some(format!("{}: {reason}", self.operator)));
+        } else {
+            split.outage = None;
+        }
+        if self.timed && split.is_behind && !was_behind {
+            split.member.iter().for_each(|member| member.set_idle(false));
+            let said = self.target.watermarks.set_idle(split.number, false);
+            self.target.say(said)?;
+        }
+        Ok(())
+    }
+
     /// Reports a split's watermark to the source's alignment group.
     pub(super) fn align(&self, split: &mut OpenSplit<S::Reader, W::Split>, seen: bool) {
         if split.member.is_none() {
@@ -55,8 +73,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         let idle_after_ms = self.times.clock().idle_after_ms();
         self.next_interval = now.saturating_add(self.times.clock().interval_ms());
         for split in &mut self.open {
-            // A paused split is not idle.
-            if std::mem::take(&mut split.seen) || split.is_paused() {
+            if std::mem::take(&mut split.seen) || split.is_paused() || split.is_behind {
                 split.last_record = now;
             }
             split.ask(&self.operator);

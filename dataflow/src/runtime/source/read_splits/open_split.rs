@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use crate::push::blame;
 use crate::record::Timestamp;
+use crate::runtime::progress::OutageReport;
 use crate::runtime::source::SplitTimes;
 use crate::runtime::watermark_group::GroupMember;
 
@@ -21,6 +22,10 @@ pub(super) struct OpenSplit<R, C> {
     /// Time until which the split is known to have no records, from an empty read or a requested wait. Time spent
     /// waiting for its turn does not count.
     pub(super) silent_until: Timestamp,
+    /// Whether the reader last said that records may wait.
+    pub(super) is_behind: bool,
+    /// `None` unless the reader's system is unavailable.
+    pub(super) outage: Option<OutageReport>,
     /// Membership in the source's alignment group, if any.
     pub(super) member: Option<GroupMember>,
     /// A polled watermark not yet sent downstream, which the alignment group may already have.

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Timestamp};
 use crate::runtime::exchange::gate::InputTask;
+use crate::runtime::source::enumerate::RESUMES;
 
 /// Queued splits, and whether more are expected.
 pub(super) struct Waiting<S> {
@@ -18,12 +19,14 @@ pub(super) struct Waiting<S> {
     held: usize,
     /// Whether the enumerator last reported that all currently known splits are assigned.
     complete: bool,
+    /// Whether the enumerator's first element announced new input. `None` before that element.
+    pub(super) resumes: Option<bool>,
 }
 
 impl<S> Waiting<S> {
     /// Creates a queue with the restored splits.
     pub(super) fn new(splits: VecDeque<S>) -> Self {
-        Self { splits, held: 0, complete: false }
+        Self { splits, held: 0, complete: false, resumes: None }
     }
 
     /// Returns whether all currently known splits have arrived and been opened. A split still in the queue may start at
@@ -49,10 +52,12 @@ impl<S> Push<S> for Rc<RefCell<Waiting<S>>> {
         let mut waiting = self.borrow_mut();
         waiting.splits.push_back(split);
         waiting.held += 1;
+        waiting.resumes.get_or_insert(false);
         Ok(())
     }
 
     fn control(&mut self, control: Control) -> Result<(), Stopped> {
+        self.borrow_mut().resumes.get_or_insert(control == RESUMES);
         match control {
             Control::Idle | Control::EndOfInput => self.borrow_mut().complete = true,
             Control::Active => self.borrow_mut().complete = false,

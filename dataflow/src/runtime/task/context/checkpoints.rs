@@ -67,6 +67,13 @@ impl TaskContext {
         self.notices().draining()
     }
 
+    /// Returns whether the barrier at which the job stops has passed. A source must then emit nothing, because the next
+    /// job would repeat it.
+    #[inline]
+    pub(crate) fn is_suspending(&self) -> bool {
+        self.notices().stops_at(self.inner.checkpoints.passed.get()) && !self.is_draining()
+    }
+
     /// Returns whether operators must snapshot their state at barriers.
     pub(crate) fn takes_checkpoints(&self) -> bool {
         self.checkpoints().is_some()

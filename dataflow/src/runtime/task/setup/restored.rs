@@ -15,6 +15,11 @@ impl TaskSetup {
         self.restored.as_ref().and_then(|restored| restored.other_parallelism(id))
     }
 
+    /// Returns whether a restored value has the type `T`, by its name.
+    pub(crate) fn is_stored_as<T>(&self, id: &StateId) -> bool {
+        self.restored.as_ref().is_some_and(|restored| restored.is_stored_as::<T>(id))
+    }
+
     /// Passes each restored section in this sub-task's key groups to `take`.
     pub(crate) fn restore_keyed(
         &self,
@@ -49,6 +54,11 @@ impl TaskSetup {
             take(file.value.decode().map_err(|source| self.unreadable(id, &types, source))?, &file)?;
         }
         Ok(())
+    }
+
+    /// Returns the sub-task's restored snapshots. `None` on a fresh start.
+    pub(crate) fn restored(&self) -> Option<&Restored> {
+        self.restored.as_ref()
     }
 
     /// Returns whether to ignore a savepoint's watermarks, because the program deliberately reads earlier records.

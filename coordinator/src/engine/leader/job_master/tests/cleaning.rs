@@ -134,3 +134,15 @@ fn a_job_that_fails_before_its_first_checkpoint_was_completed_leaves_no_files() 
     let ended = harness.finalized(1, FinalizationKind::Abort, None);
     assert!(ended.ends_with("release slots\ndelete the folder\n"), "{ended}");
 }
+
+#[test]
+fn a_cancelled_job_that_cannot_publish_fails_and_retains_its_checkpoint() {
+    let mut harness = Harness::run(checkpointed());
+    harness.complete(1);
+    let body = CommandBody::CancelJob { job: harness.spec.id };
+    harness.step(JobMasterEvent::Applied { body, stamp: Timestamp(9), response: Response::Done });
+    ALL.iter().for_each(|&(v, s)| drop(harness.change(v, s, ExecutionState::Terminal(TerminalState::Canceled))));
+    let ended = [1, 2].map(|host| harness.finalized(host, FinalizationKind::Abort, Some(FailureKind::Io))).concat();
+    assert!(!ended.contains("delete the folder"), "{ended}");
+    assert_eq!((harness.status(), harness.latest()), ("FAILED", Some(1)), "{ended}");
+}

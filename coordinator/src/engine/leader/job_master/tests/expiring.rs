@@ -12,7 +12,8 @@ fn a_checkpoint_that_takes_too_long_fails_a_job_that_stands_still_and_not_one_th
     harness.tick_after(SECOND);
     for checkpoint in 2..6 {
         harness.tick_after(SECOND * 4);
-        let slow = JobMasterEvent::Progressed { task_manager: host(0), records_in: checkpoint, records_out: 0 };
+        let progress = tidemill_model::protocol::Progress { records_in: checkpoint, ..Default::default() };
+        let slow = JobMasterEvent::Progressed { task_manager: host(0), progress };
         harness.step(slow);
         let aborted = harness.tick_after(SECOND);
         let next = [format!("abort checkpoint {checkpoint}"), format!("trigger checkpoint {}", checkpoint + 1)];

@@ -31,8 +31,8 @@ fn a_job_is_suspended_by_the_entry_that_completes_its_savepoint() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     expect![[r#"
-        tm-1 <- trigger savepoint checkpoint 2 v0[0]#0 v1[0]#0
-        tm-2 <- trigger savepoint checkpoint 2 v0[1]#0 v1[1]#0
+        tm-1 <- trigger stop checkpoint 2 v0[0]#0 v1[0]#0
+        tm-2 <- trigger stop checkpoint 2 v0[1]#0 v1[1]#0
     "#]]
     .assert_eq(&harness.want_stop(StopMode::Suspend));
     ALL[..3].iter().for_each(|&place| assert_eq!(harness.acknowledge(place, 0, 2), ""));
@@ -165,5 +165,5 @@ fn the_wish_to_stop_outlives_a_leader_and_a_failure() {
             harness.register(n, reports)
         })
         .collect();
-    assert!(registered.contains("trigger savepoint checkpoint"), "{registered}");
+    assert!(registered.contains("trigger stop checkpoint"), "{registered}");
 }
