@@ -2,29 +2,94 @@
 
 #[cfg(feature = "avro")]
 pub(crate) mod avro;
+pub(crate) mod csv;
 pub(crate) mod lines;
 #[cfg(feature = "parquet")]
 pub(crate) mod parquet;
 
-use tidemill::UserError;
+use serde::{Deserialize, Serialize};
+use tidemill::{BadRecord, BadRecords, UserError};
 
 use crate::location::InputFile;
 
-pub(crate) type Records<T> = Box<dyn Iterator<Item = Result<T, UserError>>>;
+/// The records of a part. The outer error concerns the whole file, and the inner error one record.
+pub(crate) type Records<T> = Box<dyn Iterator<Item = Result<Result<T, BadRecord>, UserError>>>;
 
 /// A format that a source can read.
 pub trait ReadFormat<T>: Clone + Send + Sync + 'static {
+    /// Whether a file without bytes is a file of this format.
+    const MAY_BE_EMPTY: bool = true;
+
     /// Returns the number of parts that can be read independently.
     fn parts(&self, _file: &InputFile) -> Result<usize, UserError> {
         Ok(1)
     }
 
     fn read(&self, file: &InputFile, part: usize) -> Result<Records<T>, UserError>;
+
+    /// Returns the policy that applies unless the source has one.
+    fn bad_records(&self) -> BadRecords {
+        BadRecords::Fail
+    }
 }
 
-/// A format that a sink can write.
+/// A format that a sink can write. Records are encoded when they are staged, so no checkpoint holds one that misfits.
 pub trait WriteFormat<T>: Clone + Send + Sync + 'static {
-    fn extension(&self) -> &str;
+    /// Describes the files of this record and the following ones.
+    fn begin(&mut self, first: &T) -> Result<FileKind, UserError>;
 
-    fn write(&mut self, records: impl Iterator<Item = Result<T, UserError>>) -> Result<Vec<u8>, UserError>;
+    fn encode(&mut self, record: &T, out: &mut Vec<u8>) -> Result<(), UserError>;
+}
+
+/// All that is needed to make a file of encoded records. Snapshots store it, so a program's format may change.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum FileKind {
+    Text {
+        extension: String,
+        heading: Vec<u8>,
+    },
+    /// With Avro's schema.
+    Avro(String),
+    /// With the JSON of a `tidemill_types::Schema`.
+    Parquet(String),
+}
+
+impl FileKind {
+    pub(crate) fn extension(&self) -> &str {
+        match self {
+            Self::Text { extension, .. } => extension,
+            Self::Avro(_) => "avro",
+            Self::Parquet(_) => "parquet",
+        }
+    }
+
+    pub(crate) fn write(&self, records: &[&[u8]]) -> Result<Vec<u8>, UserError> {
+        match self {
+            Self::Text { extension, heading } => lines::write(extension, heading, records),
+            #[cfg(feature = "avro")]
+            Self::Avro(schema) => avro::write(schema, records),
+            #[cfg(feature = "parquet")]
+            Self::Parquet(schema) => parquet::write(schema, records),
+            #[cfg(not(all(feature = "avro", feature = "parquet")))]
+            _ => Err(format!("the program lacks the feature `{}` of tidemill-files", self.extension()).into()),
+        }
+    }
+}
+
+/// Describes a record of a binary format that does not fit its type. `row` counts from 1.
+#[cfg(any(feature = "avro", feature = "parquet"))]
+fn bad_row(file: &InputFile, row: u64, error: tidemill_types::Error) -> BadRecord {
+    let field = Some(error.field).filter(|field| !field.is_empty());
+    BadRecord { file: file.name(), byte: 0, line: Some(row), field, reason: error.reason, text: String::new() }
+}
+
+/// Joins the records of blocks or batches.
+#[cfg(any(feature = "avro", feature = "parquet"))]
+fn flatten<T: 'static>(
+    batches: impl Iterator<Item = Result<Vec<Result<T, BadRecord>>, UserError>> + 'static,
+) -> Records<T> {
+    Box::new(batches.flat_map(|batch| {
+        let (records, error) = batch.map_or_else(|error| (Vec::new(), Some(error)), |records| (records, None));
+        records.into_iter().map(Ok).chain(error.map(Err))
+    }))
 }

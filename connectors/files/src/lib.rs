@@ -6,18 +6,22 @@
 
 mod format;
 mod journal;
+mod listing;
 mod location;
+mod partition;
 mod sink;
 mod source;
 
 #[cfg(feature = "avro")]
 pub use format::avro::AvroFiles;
+pub use format::csv::CsvFiles;
 pub use format::lines::Lines;
 #[cfg(feature = "parquet")]
 pub use format::parquet::Parquet;
 pub use location::Location;
 pub use sink::FolderSink;
 pub use source::FolderSource;
+pub use tidemill_types::TimeUnit;
 
 /// Doc tests for the manual.
 #[cfg(doctest)]

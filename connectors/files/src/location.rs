@@ -2,15 +2,18 @@
 
 use std::io::{self, BufReader, Read};
 use std::ops::Range;
-use std::sync::{Arc, LazyLock};
+use std::os::unix::fs::FileExt;
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use bytes::Bytes;
 use futures::TryStreamExt;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, ObjectStore};
-use tidemill::{UserError, permanent};
+use tidemill::{TextInput, UserError, permanent};
 use tokio::runtime::{Builder, Runtime};
+
+use crate::listing::{FoundFile, local_version};
 
 /// The size of one request when a file is read from start to end.
 const READ_BYTES: usize = 8 * 1024 * 1024;
@@ -40,38 +43,27 @@ impl Location {
 
     pub(crate) fn open(&self) -> Result<Store, UserError> {
         let invalid = |reason: UserError| permanent(format!("open {}: {reason}", self.url));
-        let (objects, root): (Arc<dyn ObjectStore>, _) = match self.url.split_once("://").unwrap_or(("file", &self.url))
-        {
-            ("file", path) if path.starts_with('/') => (Arc::new(LocalFileSystem::new().with_fsync(true)), path),
-            #[cfg(feature = "s3")]
-            ("s3", rest) => {
-                let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-                (Arc::new(self.bucket(bucket).map_err(|error| invalid(error.into()))?), prefix)
-            }
-            _ => return Err(invalid("use an absolute path, or s3://bucket/prefix with the feature `s3`".into())),
-        };
+        let (objects, base, root): (Arc<dyn ObjectStore>, _, _) =
+            match self.url.split_once("://").unwrap_or(("file", &self.url)) {
+                ("file", path) if path.starts_with('/') => {
+                    (Arc::new(LocalFileSystem::new().with_fsync(true)), String::new(), path)
+                }
+                #[cfg(feature = "s3")]
+                ("s3", rest) => {
+                    let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+                    // One request uploads a whole file.
+                    let patience = std::env::var_os("AWS_TIMEOUT")
+                        .is_none()
+                        .then(|| ("AWS_TIMEOUT".to_owned(), "300s".to_owned()));
+                    let options: Vec<_> = patience.into_iter().chain(self.options.clone()).collect();
+                    let objects =
+                        tidemill_storage::open_bucket(bucket, &options).map_err(|reason| invalid(reason.into()))?;
+                    (objects, format!("s3://{bucket}"), prefix)
+                }
+                _ => return Err(invalid("use an absolute path, or s3://bucket/prefix with the feature `s3`".into())),
+            };
         let runtime = RUNTIME.as_ref().map_err(|error| format!("start a thread for files: {error}"))?;
-        Ok(Store { objects, root: Path::parse(root).map_err(|error| invalid(error.into()))?, runtime })
-    }
-
-    #[cfg(feature = "s3")]
-    fn bucket(&self, name: &str) -> object_store::Result<object_store::aws::AmazonS3> {
-        // Fails only if the program has chosen a provider already.
-        #[allow(deprecated, reason = "ring exchanges no post-quantum keys, but its rival needs cmake")]
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        // One request uploads a whole file.
-        let options = object_store::ClientOptions::new().with_timeout(std::time::Duration::from_secs(300));
-        let mut builder = object_store::aws::AmazonS3Builder::new().with_client_options(options.with_allow_http(true));
-        for (variable, value) in std::env::vars().filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty())
-        {
-            if let Ok(key) = variable.to_ascii_lowercase().parse() {
-                builder = builder.with_config(key, value);
-            }
-        }
-        for (variable, value) in &self.options {
-            builder = builder.with_config(variable.to_ascii_lowercase().parse()?, value);
-        }
-        builder.with_bucket_name(name).build()
+        Ok(Store { objects, base, root: Path::parse(root).map_err(|error| invalid(error.into()))?, runtime })
     }
 }
 
@@ -84,11 +76,38 @@ impl<S: AsRef<str>> From<S> for Location {
 #[derive(Clone)]
 pub(crate) struct Store {
     pub(crate) objects: Arc<dyn ObjectStore>,
+    /// What precedes a path in its URL. Empty for the local file system.
+    pub(crate) base: String,
     pub(crate) root: Path,
     runtime: &'static Runtime,
 }
 
+/// Tells whether an error of a store would recur.
+pub(crate) fn is_lasting(error: &(dyn std::error::Error + 'static)) -> bool {
+    let mut causes = std::iter::successors(Some(error), |error| error.source());
+    causes.any(|cause| {
+        let text = cause.to_string();
+        cause.is::<object_store::path::Error>()
+            || cause.downcast_ref::<io::Error>().is_some_and(|error| {
+                [io::ErrorKind::PermissionDenied, io::ErrorKind::InvalidData].contains(&error.kind())
+            })
+            || ["NoSuchBucket", "InvalidObjectState", "AccessDenied"]
+                .iter()
+                .any(|code| text.contains(&format!("<Code>{code}</Code>")))
+    })
+}
+
+/// Gives an error of a store its action, its remedy and its class.
+pub(crate) fn store_error(action: &str, error: &(dyn std::error::Error + 'static)) -> UserError {
+    let text = format!("cannot {action}: {error}; check the path, the store and the task managers' rights");
+    if is_lasting(error) { permanent(text) } else { text.into() }
+}
+
 impl Store {
+    pub(crate) fn is_local(&self) -> bool {
+        self.base.is_empty()
+    }
+
     pub(crate) fn wait<R>(&self, request: impl Future<Output = R>) -> R {
         self.runtime.block_on(request)
     }
@@ -104,40 +123,76 @@ impl Store {
     }
 }
 
+/// A file's size and version, and the bytes that were asked for.
+type Answer = (u64, Option<String>, Bytes);
+
 /// A file that is being read.
 #[derive(Clone)]
 pub struct InputFile {
     pub(crate) store: Store,
-    pub(crate) path: Path,
-    pub(crate) size: u64,
-    /// Set after a request has failed. The formats' errors do not tell that from a damaged file.
-    pub(crate) outage: Arc<std::sync::OnceLock<String>>,
+    pub(crate) found: FoundFile,
+    pub(crate) encoding: Option<String>,
+    /// Set after a request has failed for a while. The formats' errors do not tell that from a damaged file.
+    pub(crate) outage: Arc<OnceLock<String>>,
 }
 
 impl InputFile {
+    pub(crate) fn name(&self) -> String {
+        format!("{}/{}", self.store.base, self.found.path)
+    }
+
+    pub(crate) fn text(&self) -> Result<TextInput, UserError> {
+        TextInput::new(self.name(), self.reader(0), self.encoding.as_deref())
+    }
+
     pub(crate) fn range(&self, range: Range<u64>) -> io::Result<Bytes> {
-        if range.end > self.size {
+        if range.end > self.found.size {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         if range.is_empty() {
             return Ok(Bytes::new());
         }
-        let options = GetOptions { range: Some(range.into()), ..GetOptions::default() };
-        let read = self.store.wait(async {
-            let found = self.store.objects.get_opts(&self.path, options).await?;
-            Ok((found.meta.size, found.bytes().await?))
-        });
-        match read {
-            Ok((size, bytes)) if size == self.size => Ok(bytes),
-            Ok(_) | Err(object_store::Error::NotFound { .. }) => {
-                Err(io::Error::other("it changed after the job listed it"))
-            }
+        let is_same =
+            |size, version| size == self.found.size && (self.found.version.is_none() || version == self.found.version);
+        match if self.store.is_local() { self.local_range(range) } else { self.remote_range(range) } {
+            Ok(Some((size, version, bytes))) if is_same(size, version.clone()) => Ok(bytes),
+            Ok(_) => Err(io::Error::other("it changed after the job listed it")),
+            Err(error) if is_lasting(error.as_ref()) => Err(io::Error::other(error)),
             Err(error) => Err(io::Error::other(self.outage.get_or_init(|| error.to_string()).clone())),
         }
     }
 
+    fn local_range(&self, range: Range<u64>) -> Result<Option<Answer>, UserError> {
+        let read = || -> io::Result<Answer> {
+            let (file, mut bytes) = (
+                std::fs::File::open(self.name())?,
+                vec![0; (range.end - range.start).try_into().map_err(io::Error::other)?],
+            );
+            file.read_exact_at(&mut bytes, range.start)?;
+            file.metadata().map(|metadata| (metadata.len(), Some(local_version(&metadata)), bytes.into()))
+        };
+        match read() {
+            Err(error) if [io::ErrorKind::NotFound, io::ErrorKind::UnexpectedEof].contains(&error.kind()) => Ok(None),
+            read => Ok(Some(read?)),
+        }
+    }
+
+    fn remote_range(&self, range: Range<u64>) -> Result<Option<Answer>, UserError> {
+        // The condition comes before the range, which a shorter file would refuse.
+        let options =
+            GetOptions { range: Some(range.into()), if_match: self.found.version.clone(), ..GetOptions::default() };
+        let read = self.store.wait(async {
+            let found = self.store.objects.get_opts(&Path::parse(&self.found.path)?, options).await?;
+            Ok((found.meta.size, self.found.version.clone(), found.bytes().await?))
+        });
+        match read {
+            Err(object_store::Error::NotFound { .. } | object_store::Error::Precondition { .. }) => Ok(None),
+            read => Ok(Some(read?)),
+        }
+    }
+
     pub(crate) fn reader(&self, offset: u64) -> BufReader<Cursor> {
-        let capacity = usize::try_from(self.size).map_or(READ_BYTES, |size| size.min(READ_BYTES));
+        let capacity = usize::try_from(self.found.size).map_or(READ_BYTES, |size| size.min(READ_BYTES));
         BufReader::with_capacity(capacity, Cursor { file: self.clone(), offset })
     }
 }
@@ -149,7 +204,7 @@ pub(crate) struct Cursor {
 
 impl Read for Cursor {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let bytes = self.file.range(self.offset..self.file.size.min(self.offset + buffer.len() as u64))?;
+        let bytes = self.file.range(self.offset..self.file.found.size.min(self.offset + buffer.len() as u64))?;
         let length = (&bytes[..]).read(buffer)?;
         self.offset += length as u64;
         Ok(length)

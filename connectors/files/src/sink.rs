@@ -1,18 +1,23 @@
 //! The sink: records stay staged until they are many or old, and then become whole files.
-//!
-//! A staged record is its folder and its value in MessagePack with field names. Checkpoints and savepoints store it.
 
-use std::collections::BTreeMap;
+mod staged;
+
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use object_store::path::Path;
-use serde::de::IgnoredAny;
-use tidemill::{Data, Gathering, MarkedSink, UserError, permanent};
+use tidemill::{Counter, Data, Gathering, MarkedSink, UserError, permanent};
 
+use self::staged::{Files, Stager};
 use crate::Location;
 use crate::format::WriteFormat;
 use crate::journal::Journal;
+use crate::location::store_error;
+use crate::partition::folder_name;
+
+/// Most staged bytes for one write. A file is one upload and one copy, for which S3 allows 5 GB.
+const ROLLING_BYTES_MAX: usize = 2 << 30;
 
 type ChooseFolder<T> = Arc<dyn Fn(&T, i64) -> Result<String, UserError> + Send + Sync>;
 
@@ -21,10 +26,11 @@ type ChooseFolder<T> = Arc<dyn Fn(&T, i64) -> Result<String, UserError> + Send +
 #[must_use]
 pub struct FolderSink<T, F> {
     location: Location,
-    format: F,
+    stager: Stager<F>,
     folder: ChooseFolder<T>,
     gathering: Gathering,
-    is_checked: bool,
+    /// `None`: a record that cannot be written fails the job.
+    skipped: Option<Counter>,
     /// `None` until a name is taken over.
     journal: Option<Journal>,
 }
@@ -34,34 +40,39 @@ impl<T: Data, F: WriteFormat<T>> FolderSink<T, F> {
     pub fn new(location: impl Into<Location>, format: F) -> Self {
         Self {
             location: location.into(),
-            format,
+            stager: Stager::new(format),
             folder: Arc::new(|_, _| Ok(String::new())),
             gathering: Gathering { bytes: 128 * 1024 * 1024, age: Duration::from_secs(60) },
-            is_checked: false,
+            skipped: None,
             journal: None,
         }
     }
 
     /// Writes once a sub-task has staged so many bytes, or its oldest record has waited so long.
     ///
-    /// The defaults are 128 MiB and one minute. Compression makes files much smaller than their staged records.
+    /// The defaults are 128 MiB and one minute; 2 GiB are the most. Compression makes files much smaller than their staged records.
     pub fn rolling(self, bytes: usize, age: Duration) -> Self {
-        Self { gathering: Gathering { bytes, age }, ..self }
+        Self { gathering: Gathering { bytes: bytes.min(ROLLING_BYTES_MAX), age }, ..self }
     }
 
     /// Chooses a relative folder, such as `country=de/shop=7`, from each record and its event time.
     pub fn folder(self, folder: impl Fn(&T, i64) -> String + Send + Sync + 'static) -> Self {
-        let checked = move |record: &T, time| {
-            let name = folder(record, time);
-            if Path::parse(&name).is_err()
-                || name.split('/').any(|part| part.starts_with(['.', '_']) || part.len() > 255)
-            {
-                let advice = "use parts of 1 to 255 printable bytes that begin with neither a dot nor an underscore";
-                return Err(permanent(format!("FolderSink::folder chose {name:?}; {advice}")));
-            }
-            Ok(name)
+        Self { folder: Arc::new(move |record, time| checked(folder(record, time))), ..self }
+    }
+
+    /// Adds a level of folders such as `country=de`. The value may be any text: it is escaped as in Hive.
+    pub fn partition_by<V: Display>(self, field: &str, value: impl Fn(&T) -> V + Send + Sync + 'static) -> Self {
+        let (outer, field) = (Arc::clone(&self.folder), field.to_owned());
+        let folder = move |record: &T, time| {
+            let path = format!("{}/{}", outer(record, time)?, folder_name(&field, &value(record).to_string()));
+            checked(path.trim_start_matches('/').to_owned())
         };
-        Self { folder: Arc::new(checked), ..self }
+        Self { folder: Arc::new(folder), ..self }
+    }
+
+    /// Skips and counts records that do not fit the format, or have no valid folder. By default, they fail the job.
+    pub fn skip_refused(self, counter: Counter) -> Self {
+        Self { skipped: Some(counter), ..self }
     }
 
     /// Puts each record into a folder like `date=2026-03-01`, by its event time in UTC.
@@ -74,40 +85,59 @@ impl<T: Data, F: WriteFormat<T>> FolderSink<T, F> {
     }
 
     fn unavailable(&self, error: &UserError) -> UserError {
-        format!("write to {}: {error}; check the store and the task managers' rights", self.location.url).into()
+        store_error(&format!("write to {}", self.location.url), error.as_ref())
     }
 
-    /// Turns staged records into one file for each folder.
-    fn files(&mut self, mut staged: &[u8]) -> Result<Vec<(String, Vec<u8>)>, UserError> {
-        let mut encode = || -> Result<_, UserError> {
-            let mut folders: BTreeMap<String, Vec<&[u8]>> = BTreeMap::new();
-            while !staged.is_empty() {
-                folders.entry(rmp_serde::from_read(&mut staged)?).or_default().push(staged);
-                rmp_serde::from_read::<_, IgnoredAny>(&mut staged)?;
+    /// Turns staged records into files, each with its folder and the end of its name.
+    fn files(&self, mut staged: &[u8]) -> Result<Vec<(String, String, Vec<u8>)>, UserError> {
+        let (upgraded, mut files, mut written) = (self.stager.upgrade(&mut staged)?, Files::new(), Vec::new());
+        [&upgraded[..], staged].into_iter().try_for_each(|staged| staged::sort_into(staged, &mut files))?;
+        for (index, (kind, folders)) in files.into_iter().enumerate() {
+            let ending =
+                format!("{}.{}", if index == 0 { String::new() } else { format!("-{index}") }, kind.extension());
+            for (folder, records) in folders {
+                written.push((folder.trim_matches('/').to_owned(), ending.clone(), kind.write(&records)?));
             }
-            let record = |bytes: &[u8]| Ok(rmp_serde::from_slice(bytes)?);
-            folders
-                .into_iter()
-                .map(|(name, records)| Ok((name, self.format.write(records.into_iter().map(record))?)))
-                .collect()
-        };
-        encode().map_err(|error| {
-            permanent(format!(
-                "encode a file for {}: {error}; make the record's type fit the format",
-                self.location.url
-            ))
-        })
+        }
+        Ok(written)
     }
+}
+
+fn checked(folder: String) -> Result<String, UserError> {
+    let is_unusable =
+        |part: &str| part.starts_with('.') || part.starts_with('_') && !part.contains('=') || part.len() > 255;
+    if Path::parse(&folder).is_err() || folder.split('/').any(is_unusable) {
+        let advice =
+            "use parts of 1 to 255 printable bytes that begin with neither a dot nor an underscore, or partition_by";
+        return Err(permanent(format!("FolderSink::folder chose {folder:?}; {advice}")));
+    }
+    Ok(folder)
 }
 
 impl<T: Data, F: WriteFormat<T>> MarkedSink<T> for FolderSink<T, F> {
     fn stage(&mut self, record: T, time: i64, staged: &mut Vec<u8>) -> Result<(), UserError> {
-        let start = staged.len();
-        rmp_serde::encode::write(staged, &(self.folder)(&record, time)?)?;
-        rmp_serde::encode::write_named(staged, &record)
-            .map_err(|error| permanent(format!("stage a record: {error}")))?;
-        // Try the format, before a checkpoint stores records that cannot be written.
-        if std::mem::replace(&mut self.is_checked, true) { Ok(()) } else { self.files(&staged[start..]).map(drop) }
+        let url = &self.location.url;
+        let misfit = |error: UserError| {
+            let text = format!("cannot encode a record for {url}: {error}");
+            // A format may have failed to reach its registry.
+            if tidemill::is_permanent(&error) {
+                permanent(format!("{text}; make the record's type fit the format"))
+            } else {
+                text.into()
+            }
+        };
+        self.stager.begin(&record, staged).map_err(misfit)?;
+        let outcome =
+            (self.folder)(&record, time).and_then(|folder| self.stager.stage(&folder, &record, staged).map_err(misfit));
+        match (outcome, &self.skipped) {
+            (Err(error), Some(counter)) if tidemill::is_permanent(&error) => counter.add(1),
+            (outcome, _) => outcome?,
+        }
+        Ok(())
+    }
+
+    fn destination(&mut self) -> Result<Option<String>, UserError> {
+        self.location.open().map(|store| Some(format!("folder {}/{}", store.base, store.root)))
     }
 
     fn mark(&mut self, writer: &str) -> Result<Option<u64>, UserError> {
@@ -121,10 +151,12 @@ impl<T: Data, F: WriteFormat<T>> MarkedSink<T> for FolderSink<T, F> {
     }
 
     fn write(&mut self, staged: &[u8], mark: u64) -> Result<(), UserError> {
-        let files = self.files(staged)?.into_iter();
+        let unusable =
+            |error| permanent(format!("cannot make files of the staged records for {}: {error}", self.location.url));
+        let files = self.files(staged).map_err(unusable)?.into_iter();
         let journal = self.journal.as_mut().ok_or_else(|| permanent("the sink has no name; call take_over first"))?;
-        let name = format!("part-{}-{mark:010}.{}", journal.writer, self.format.extension());
-        let files = files.map(|(folder, bytes)| (format!("{}/{name}", folder.trim_matches('/')), bytes));
+        let name = format!("part-{}-{mark:010}", journal.writer);
+        let files = files.map(|(folder, ending, bytes)| (format!("{folder}/{name}{ending}"), bytes));
         journal.commit(files, mark).map_err(|error| self.unavailable(&error))
     }
 

@@ -1,23 +1,24 @@
-//! The source: lists a folder once, and reads its files part by part.
+//! The source: lists a folder once or again and again, and reads its files part by part.
+
+mod enumerator;
 
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-use object_store::ObjectStoreExt;
-use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use tidemill::{
-    Boundedness, Data, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, UserError, permanent,
+    BadRecord, BadRecords, Boundedness, Counter, Data, OutputTag, Reading, Source, SourceOutput, SplitReader,
+    StateUpgrade, UserError, permanent,
 };
 
+use self::enumerator::{FolderListing, Parts};
 use crate::format::{ReadFormat, Records};
+use crate::listing::FoundFile;
 use crate::location::{InputFile, Location, Store};
 
 const RECORDS_PER_READ: usize = 1024;
-
-/// A file's path in its store, and its size.
-type Listed = (String, u64);
 
 /// The records of one file, or of all files below a folder. Names that begin with `.` or `_` are left out.
 #[derive(Clone)]
@@ -25,6 +26,11 @@ type Listed = (String, u64);
 pub struct FolderSource<T, F> {
     location: Location,
     format: F,
+    /// `None`: the folder is listed once.
+    watch_interval: Option<Duration>,
+    /// `None`: the format's policy.
+    bad: Option<BadRecords>,
+    encoding: Option<String>,
     store: OnceLock<Store>,
     records: PhantomData<T>,
 }
@@ -32,7 +38,28 @@ pub struct FolderSource<T, F> {
 impl<T: Data, F: ReadFormat<T>> FolderSource<T, F> {
     /// Reads the files that exist when the job starts.
     pub fn new(location: impl Into<Location>, format: F) -> Self {
-        Self { location: location.into(), format, store: OnceLock::new(), records: PhantomData }
+        let (location, store) = (location.into(), OnceLock::new());
+        Self { location, format, watch_interval: None, bad: None, encoding: None, store, records: PhantomData }
+    }
+
+    /// Lists the folder at this interval, without end, and reads each new file once. Files must appear whole.
+    pub fn watch(self, interval: Duration) -> Self {
+        Self { watch_interval: Some(interval.max(Duration::from_millis(10))), ..self }
+    }
+
+    /// Skips and counts records that do not fit the type. By default, they fail the job, as a damaged file always does.
+    pub fn skip_bad_records(self, counter: Counter) -> Self {
+        Self { bad: Some(BadRecords::Skip(counter)), ..self }
+    }
+
+    /// Sends records that do not fit the type to a side output of the source. A row's number stands for its line.
+    pub fn divert_bad_records(self, tag: &OutputTag<BadRecord>) -> Self {
+        Self { bad: Some(BadRecords::Divert(tag.clone())), ..self }
+    }
+
+    /// Names the encoding of text files, such as `windows-1252`. A byte order mark takes precedence.
+    pub fn encoding(self, name: &str) -> Self {
+        Self { encoding: Some(name.to_owned()), ..self }
     }
 
     fn store(&self) -> Result<&Store, UserError> {
@@ -42,118 +69,123 @@ impl<T: Data, F: ReadFormat<T>> FolderSource<T, F> {
         }
     }
 
-    fn file(&self, (path, size): &Listed) -> Result<InputFile, UserError> {
-        Ok(InputFile { store: self.store()?.clone(), path: Path::parse(path)?, size: *size, outage: Arc::default() })
-    }
-
-    /// Lists the files, the last name first.
-    fn list(&self) -> Result<Vec<Listed>, UserError> {
-        let (store, url) = (self.store()?, &self.location.url);
-        let failed = |error| format!("list {url}: {error}; check the store and the task managers' rights");
-        let mut files = store.list("").map_err(failed)?;
-        if files.is_empty() {
-            files.push(match store.wait(store.objects.head(&store.root)) {
-                Err(object_store::Error::NotFound { .. }) => {
-                    return Err(permanent(format!("{url} has no files; check the path")));
-                }
-                found => found.map_err(failed)?,
-            });
-        }
-        let is_hidden = |path: &Path| {
-            path.prefix_match(&store.root).into_iter().flatten().any(|part| part.as_ref().starts_with(['.', '_']))
-        };
-        // Some tools mark folders with empty objects.
-        files.retain(|file| file.size > 0 && !is_hidden(&file.location));
-        files.sort_by(|one, other| other.location.cmp(&one.location));
-        Ok(files.into_iter().map(|file| (file.location.into(), file.size)).collect())
+    fn file(&self, found: &FoundFile) -> Result<InputFile, UserError> {
+        Ok(InputFile {
+            store: self.store()?.clone(),
+            found: found.clone(),
+            encoding: self.encoding.clone(),
+            outage: Arc::default(),
+        })
     }
 }
 
 fn unreadable(file: &InputFile, error: &UserError) -> UserError {
     match file.outage.get() {
-        Some(outage) => format!("read {}: {outage}; check the store and the task managers' rights", file.path).into(),
-        None => permanent(format!("read {}: {error}; check the file, the format and the record's type", file.path)),
+        Some(outage) => {
+            format!("cannot read {}: {outage}; check the store and the task managers' rights", file.name()).into()
+        }
+        None => {
+            permanent(format!("cannot read {}: {error}; check the file, the format and the record's type", file.name()))
+        }
     }
 }
 
 /// A part of a file, and its read position. Snapshots store this type.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct FilePart {
-    file: Listed,
+pub struct PartPosition {
+    file: FoundFile,
+    part: usize,
+    /// The records that were emitted, skipped or diverted.
+    handled: u64,
+}
+
+impl fmt::Debug for PartPosition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "/{}, part {}, after {} records", self.file.path, self.part, self.handled)
+    }
+}
+
+/// The [`PartPosition`] of snapshots from 4fdad5b.
+#[derive(Clone, Serialize, Deserialize)]
+struct FilePart {
+    file: (String, u64),
     part: usize,
     emitted: u64,
 }
 
-impl fmt::Debug for FilePart {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}, part {}, after {} records", self.file.0, self.part, self.emitted)
-    }
+fn without_version((path, size): (String, u64)) -> FoundFile {
+    FoundFile { path, size, version: None }
 }
 
 impl<T: Data, F: ReadFormat<T>> Source for FolderSource<T, F> {
     type Out = T;
-    type Split = FilePart;
+    type Split = PartPosition;
     type Enumerator = Parts<T, F>;
     type Reader = PartReader<T>;
 
     fn boundedness(&self) -> Boundedness {
-        Boundedness::Bounded
+        if self.watch_interval.is_some() { Boundedness::Unbounded } else { Boundedness::Bounded }
     }
 
-    fn enumerator(&self, _readers: u32, restored: Option<Vec<Listed>>) -> Result<Parts<T, F>, UserError> {
-        Ok(Parts { left: restored.map_or_else(|| self.list(), Ok)?, source: self.clone() })
+    fn open_splits_max(&self) -> usize {
+        1
     }
 
-    fn reader(&self, split: FilePart) -> Result<PartReader<T>, UserError> {
+    fn enumerator(&self, _readers: u32, restored: Option<FolderListing>) -> Result<Parts<T, F>, UserError> {
+        Parts::new(self.clone(), restored)
+    }
+
+    fn reader(&self, split: PartPosition) -> Result<PartReader<T>, UserError> {
         let file = self.file(&split.file)?;
         let records = self.format.read(&file, split.part).map_err(|error| unreadable(&file, &error))?;
-        Ok(PartReader { file, records, decoded: 0, split })
+        Ok(PartReader {
+            file,
+            records,
+            bad: self.bad.clone().unwrap_or_else(|| self.format.bad_records()),
+            decoded: 0,
+            split,
+        })
+    }
+
+    fn upgrade(&self) -> Option<StateUpgrade<PartPosition, FolderListing>> {
+        let split =
+            |FilePart { file, part, emitted }| PartPosition { file: without_version(file), part, handled: emitted };
+        Some(StateUpgrade::new(split, |left: Vec<(String, u64)>| {
+            FolderListing::once(left.into_iter().map(without_version).collect())
+        }))
     }
 }
 
-/// The enumerator of the files' parts.
-pub struct Parts<T, F> {
-    source: FolderSource<T, F>,
-    left: Vec<Listed>,
-}
-
-impl<T: Data, F: ReadFormat<T>> SplitEnumerator for Parts<T, F> {
-    type Split = FilePart;
-    type State = Vec<Listed>;
-
-    fn state(&self) -> Vec<Listed> {
-        self.left.clone()
-    }
-
-    fn discover(&mut self) -> Result<Discovery<FilePart>, UserError> {
-        let Some(listed) = self.left.pop() else { return Ok(Discovery::Done) };
-        let file = self.source.file(&listed)?;
-        let parts = self.source.format.parts(&file).map_err(|error| unreadable(&file, &error))?;
-        Ok(Discovery::Splits((0..parts).map(|part| FilePart { file: listed.clone(), part, emitted: 0 }).collect()))
-    }
-}
-
-/// The reader of one part. After a restore, it decodes and discards the records that were emitted before.
+/// The reader of one part. After a restore, it decodes and discards the records that were handled before.
 pub struct PartReader<T> {
     file: InputFile,
     records: Records<T>,
+    bad: BadRecords,
     decoded: u64,
-    split: FilePart,
+    split: PartPosition,
 }
 
 impl<T> SplitReader for PartReader<T> {
     type Out = T;
-    type Split = FilePart;
+    type Split = PartPosition;
 
     fn read<O: SourceOutput<T>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
         for _ in 0..RECORDS_PER_READ {
             let Some(record) = self.records.next() else { return Ok(Reading::Ended) };
             let record = record.map_err(|error| unreadable(&self.file, &error))?;
             self.decoded += 1;
-            if self.decoded > self.split.emitted {
-                self.split.emitted = self.decoded;
-                out.emit(record);
+            match (record, &self.bad) {
+                _ if self.decoded <= self.split.handled => {}
+                (Ok(record), _) => out.emit(record),
+                (Err(bad), BadRecords::Fail) => {
+                    return Err(permanent(format!(
+                        "cannot {bad}; FolderSource::skip_bad_records or divert_bad_records lets the job go on"
+                    )));
+                }
+                (Err(_), BadRecords::Skip(counter)) => counter.add(1),
+                (Err(bad), BadRecords::Divert(tag)) => out.output(tag, bad),
             }
+            self.split.handled = self.split.handled.max(self.decoded);
             if out.is_interrupted() {
                 break;
             }
@@ -161,7 +193,12 @@ impl<T> SplitReader for PartReader<T> {
         Ok(Reading::More)
     }
 
-    fn split(&self) -> FilePart {
+    fn split(&self) -> PartPosition {
         self.split.clone()
+    }
+
+    /// A reader that is silent is passing the records of an earlier attempt, or bad records.
+    fn status(&self) -> tidemill::SplitStatus {
+        tidemill::SplitStatus::Behind
     }
 }

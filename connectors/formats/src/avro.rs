@@ -4,18 +4,29 @@ use std::collections::btree_map::{BTreeMap, Entry};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use apache_avro::reader::datum::GenericDatumReader;
-use apache_avro::writer::datum::GenericDatumWriter;
-use apache_avro::{Schema, from_value};
 use tidemill::{Data, Decode, DecodeError, Encode, UserError, permanent};
+use tidemill_types::{Conversion, Schema, TimeUnit, Type, Value, from_value, read_long};
 
-use crate::registry::{Registry, SubjectWriter, unframe};
+use crate::registry::{Kind, Registry, SubjectWriter, unframe};
 
 /// Bare Avro messages, all of one schema.
 #[derive(Debug, Clone)]
 pub struct Avro<T> {
     schema: Arc<Schema>,
+    reader_schema: Option<Arc<Schema>>,
+    integer_times: Option<TimeUnit>,
+    /// Whether a schema of plain bytes leaves out their length, as in Confluent's messages.
+    has_raw_bytes: bool,
+    /// `None` before the first record.
+    conversion: Option<Conversion>,
     records: PhantomData<T>,
+}
+
+/// Parses a schema of the program's own, which must follow the specification in full.
+fn parse_strictly(schema: &str, references: &[String]) -> Result<Arc<Schema>, UserError> {
+    let invalid = |error: &dyn std::fmt::Display| permanent(format!("cannot parse the Avro schema: {error}"));
+    apache_avro::Schema::parse_str_with_list(schema, references).map_err(|error| invalid(&error))?;
+    Schema::avro(schema, references).map(Arc::new).map_err(|error| invalid(&error))
 }
 
 impl<T> Avro<T> {
@@ -24,29 +35,67 @@ impl<T> Avro<T> {
     /// # Errors
     /// The schema is invalid.
     pub fn new(schema: &str) -> Result<Self, UserError> {
-        let schema = Schema::parse_str(schema).map_err(|error| format!("parse Avro schema: {error}"))?;
-        Ok(Self { schema: Arc::new(schema), records: PhantomData })
+        let schema =
+            Schema::avro(schema, &[]).map_err(|error| permanent(format!("cannot parse the Avro schema: {error}")))?;
+        Ok(Self::with(Arc::new(schema)))
+    }
+
+    fn with(schema: Arc<Schema>) -> Self {
+        Self {
+            schema,
+            reader_schema: None,
+            integer_times: None,
+            has_raw_bytes: false,
+            conversion: None,
+            records: PhantomData,
+        }
+    }
+
+    /// Sets the unit of integer fields that meet a time, and lets reading round down. The default is exact milliseconds.
+    #[must_use]
+    pub fn integer_times(self, unit: TimeUnit) -> Self {
+        Self { integer_times: Some(unit), ..self }
+    }
+
+    fn is_raw(&self) -> bool {
+        self.has_raw_bytes && self.schema.types[self.schema.root] == Type::Bytes
     }
 }
 
 impl<T: Data> Decode<T> for Avro<T> {
-    fn decode(&mut self, mut bytes: &[u8]) -> Result<Option<T>, DecodeError> {
-        let value = GenericDatumReader::builder(&self.schema).build().and_then(|reader| reader.read_value(&mut bytes));
-        match value.and_then(|value| from_value(&value)) {
-            Ok(record) if bytes.is_empty() => Ok(Some(record)),
-            Ok(_) => Err(DecodeError::Malformed(format!("read Avro: {} bytes follow the value", bytes.len()))),
-            Err(error) => Err(DecodeError::Malformed(format!("read Avro: {error}"))),
+    fn decode(&mut self, bytes: &[u8]) -> Result<Option<T>, DecodeError> {
+        let mut bytes = bytes;
+        let malformed = |reason: &dyn std::fmt::Display| DecodeError::Malformed(format!("read Avro: {reason}"));
+        let value = if self.is_raw() {
+            Ok(Value::Bytes(std::mem::take(&mut bytes).into()))
+        } else {
+            self.schema.decode(&mut bytes)
+        };
+        let mut value = value.map_err(|error| malformed(&error))?;
+        if !bytes.is_empty() {
+            return Err(malformed(&format_args!("{} bytes follow the value", bytes.len())));
         }
+        if let Some(schema) = &self.reader_schema {
+            value = schema.resolve(value).map_err(|error| malformed(&error))?;
+        }
+        let conversion = self.conversion.get_or_insert_with(|| Conversion::of::<T>().counting(self.integer_times));
+        from_value(value, conversion).map(Some).map_err(|error| malformed(&error))
     }
 }
 
 impl<T: Data> Encode<T> for Avro<T> {
     fn encode(&mut self, record: &T, bytes: &mut Vec<u8>) -> Result<(), UserError> {
+        let (start, conversion) =
+            (bytes.len(), self.conversion.get_or_insert_with(|| Conversion::of::<T>().counting(self.integer_times)));
         let written =
-            GenericDatumWriter::builder(&self.schema).build().and_then(|writer| writer.write_ser(bytes, record));
+            conversion.to_value(record).and_then(|value| self.schema.encode(&value, self.integer_times, bytes));
         written
-            .map(drop)
-            .map_err(|error| permanent(format!("write Avro: {error}; make the record's type fit the schema")))
+            .map_err(|error| permanent(format!("cannot write Avro: {error}; make the record's type fit the schema")))?;
+        if self.is_raw() {
+            let length: usize = read_long(&mut &bytes[start..])?;
+            bytes.drain(start..bytes.len() - length);
+        }
+        Ok(())
     }
 }
 
@@ -54,35 +103,69 @@ impl<T: Data> Encode<T> for Avro<T> {
 #[derive(Clone)]
 pub struct AvroReader<T> {
     registry: Registry,
+    reader_schema: Option<Arc<Schema>>,
+    integer_times: Option<TimeUnit>,
     formats: BTreeMap<u32, Avro<T>>,
+}
+
+impl<T> AvroReader<T> {
+    /// Gives each message the fields, aliases, defaults and symbols of this schema.
+    ///
+    /// # Errors
+    /// The schema is invalid.
+    pub fn reader_schema(self, schema: &str) -> Result<Self, UserError> {
+        Ok(Self { reader_schema: Some(parse_strictly(schema, &[])?), ..self })
+    }
+
+    /// Does what [`Avro::integer_times`] does.
+    #[must_use]
+    pub fn integer_times(self, unit: TimeUnit) -> Self {
+        Self { integer_times: Some(unit), ..self }
+    }
 }
 
 impl<T: Data> Decode<T> for AvroReader<T> {
     fn decode(&mut self, bytes: &[u8]) -> Result<Option<T>, DecodeError> {
         let (id, bytes) = unframe(bytes)?;
-        let unusable =
-            |error| permanent(format!("schema {id}: {error}; only Avro schemas without references are read"));
-        match self.formats.entry(id) {
+        let format = match self.formats.entry(id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                new.insert(Avro::new(&self.registry.schema(id)?).map_err(unusable).map_err(DecodeError::Failed)?)
+                let found = self.registry.schema(id, Kind::Avro)?;
+                let schema = Schema::avro(&found.text, &found.references)
+                    .map_err(|error| DecodeError::Malformed(format!("schema {id}: {error}")))?;
+                let (reader_schema, integer_times) = (self.reader_schema.clone(), self.integer_times);
+                new.insert(Avro { reader_schema, integer_times, has_raw_bytes: true, ..Avro::with(Arc::new(schema)) })
             }
-        }
-        .decode(bytes)
+        };
+        format.decode(bytes)
+    }
+}
+
+impl<T> SubjectWriter<Avro<T>> {
+    /// Does what [`Avro::integer_times`] does.
+    #[must_use]
+    pub fn integer_times(mut self, unit: TimeUnit) -> Self {
+        self.format.integer_times = Some(unit);
+        self
     }
 }
 
 impl Registry {
     /// Creates a format that reads Avro messages of any schema in this registry.
     pub fn avro_reader<T>(&self) -> AvroReader<T> {
-        AvroReader { registry: self.clone(), formats: BTreeMap::new() }
+        AvroReader { registry: self.clone(), reader_schema: None, integer_times: None, formats: BTreeMap::new() }
     }
 
     /// Creates a format that writes Avro messages. A topic's subject is usually `TOPIC-value` or `TOPIC-key`.
     ///
     /// # Errors
-    /// The schema is invalid.
+    /// The schema is invalid. A schema with references is checked at the first record.
     pub fn avro_writer<T>(&self, subject: &str, schema: &str) -> Result<SubjectWriter<Avro<T>>, UserError> {
-        Ok(self.writer(subject, ("AVRO", schema), &[], Avro::new(schema)?))
+        let parsed = if self.has_references() { Arc::default() } else { parse_strictly(schema, &[])? };
+        let prepare = |format: &mut Avro<T>, schema: &str, references: &[String]| {
+            format.schema = parse_strictly(schema, references)?;
+            Ok(Vec::new())
+        };
+        Ok(self.writer(subject, Kind::Avro, schema, Avro { has_raw_bytes: true, ..Avro::with(parsed) }, prepare))
     }
 }

@@ -5,12 +5,15 @@
 #![deny(missing_docs)]
 
 mod avro;
+mod json;
 mod protobuf;
 mod registry;
 
 pub use avro::{Avro, AvroReader};
+pub use json::JsonReader;
 pub use protobuf::{Protobuf, ProtobufReader};
 pub use registry::{Registry, SubjectWriter};
+pub use tidemill_types::TimeUnit;
 
 /// Doc tests for the manual.
 #[cfg(doctest)]

@@ -1,21 +1,36 @@
 //! Protobuf messages of types that `prost` has generated.
 
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::marker::PhantomData;
 
-use prost::{Message, decode_length_delimiter};
-use tidemill::{Decode, DecodeError, Encode, UserError};
+use prost::Message;
+use tidemill::{Decode, DecodeError, Encode, UserError, permanent};
+use tidemill_types::{read_long, write_long};
 
-use crate::registry::{Registry, SubjectWriter, unframe};
+use crate::registry::{Kind, Registry, SubjectWriter, unframe};
 
 /// Bare Protobuf messages.
 #[derive(Debug, Clone, Default)]
-pub struct Protobuf<T>(PhantomData<T>);
+pub struct Protobuf<T> {
+    /// The type's name in a registry's schemas. `None`: the name of `T`.
+    message: Option<String>,
+    records: PhantomData<T>,
+}
 
 impl<T> Protobuf<T> {
     /// Creates the format for messages of type `T`.
     #[must_use]
     pub fn new() -> Self {
-        Self(PhantomData)
+        Self { message: None, records: PhantomData }
+    }
+
+    /// Tells whether a full name in a schema is this type's. `prost` writes `HTTPRequest` as `HttpRequest`.
+    fn is_named(&self, full: &str) -> bool {
+        let plain = |name: &str| name.rsplit(['.', ':']).next().unwrap_or_default().replace('_', "").to_lowercase();
+        match &self.message {
+            Some(name) => full == name || full.ends_with(&format!(".{name}")),
+            None => plain(full) == plain(std::any::type_name::<T>()),
+        }
     }
 }
 
@@ -35,29 +50,125 @@ impl<T: Message + Clone + 'static> Encode<T> for Protobuf<T> {
     }
 }
 
-/// Reads Protobuf messages that begin with a schema's id.
-#[derive(Debug, Clone)]
-pub struct ProtobufReader<T>(Protobuf<T>);
+/// The full name of each message type in a schema, by its indexes.
+type Messages = BTreeMap<Vec<usize>, String>;
 
-impl<T: Message + Default + Clone + 'static> Decode<T> for ProtobufReader<T> {
-    fn decode(&mut self, bytes: &[u8]) -> Result<Option<T>, DecodeError> {
-        let (_, mut bytes) = unframe(bytes)?;
-        // Skip the type's path in its schema: a count and the indexes, in zigzag encoding.
-        for _ in 0..decode_length_delimiter(&mut bytes).map_err(malformed)? / 2 {
-            decode_length_delimiter(&mut bytes).map_err(malformed)?;
+fn messages(schema: &str) -> Result<Messages, String> {
+    let file = protox_parse::parse("schema.proto", schema)
+        .map_err(|error| format!("cannot parse the Protobuf schema: {error}"))?;
+    let (mut found, mut open) = (Messages::new(), vec![(Vec::new(), file.package().to_owned(), &file.message_type)]);
+    while let Some((path, scope, types)) = open.pop() {
+        for (index, message) in types.iter().enumerate() {
+            let (path, name) = (
+                [&path[..], &[index]].concat(),
+                format!("{scope}.{}", message.name()).trim_start_matches('.').to_owned(),
+            );
+            found.insert(path.clone(), name.clone());
+            open.push((path, name, &message.nested_type));
         }
-        self.0.decode(bytes)
+    }
+    Ok(found)
+}
+
+/// Reads the Protobuf messages of one type that begin with a schema's id. Other types are bad records.
+#[derive(Debug, Clone)]
+pub struct ProtobufReader<T> {
+    registry: Registry,
+    format: Protobuf<T>,
+    schemas: BTreeMap<u32, Messages>,
+    /// The start of the last message, which is known to mean `T`.
+    accepted: Vec<u8>,
+}
+
+impl<T> ProtobufReader<T> {
+    /// Names the type in the schemas, such as `shop.Payment`. The default is the name of `T`.
+    #[must_use]
+    pub fn message(mut self, name: impl Into<String>) -> Self {
+        self.format.message = Some(name.into());
+        self
+    }
+
+    /// Checks a message's type, and returns the bytes behind its indexes.
+    fn check<'a>(&mut self, whole: &'a [u8]) -> Result<&'a [u8], DecodeError> {
+        let (id, mut bytes) = unframe(whole)?;
+        let schema = match self.schemas.entry(id) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                new.insert(messages(&self.registry.schema(id, Kind::Protobuf)?.text).map_err(DecodeError::Malformed)?)
+            }
+        };
+        // No indexes stand for the first type.
+        let path = read_long::<usize>(&mut bytes).and_then(|count| {
+            if count == 0 { Ok(vec![0]) } else { (0..count).map(|_| read_long(&mut bytes)).collect() }
+        });
+        let name = path.ok().and_then(|path| schema.get(&path));
+        let name = name.ok_or_else(|| DecodeError::Malformed(format!("the message names no type of schema {id}")))?;
+        if self.format.is_named(name) {
+            self.accepted = whole[..whole.len() - bytes.len()].to_vec();
+            return Ok(bytes);
+        }
+        let reason = format!(
+            "the message is a {name} of schema {id}, not a {}",
+            self.format.message.as_deref().unwrap_or(std::any::type_name::<T>())
+        );
+        // The Rust type may only have another name. Skipping would then drop every message.
+        if self.format.message.is_none() && !schema.values().any(|name| self.format.is_named(name)) {
+            return Err(DecodeError::Failed(permanent(format!(
+                "{reason}; name the wanted type with ProtobufReader::message"
+            ))));
+        }
+        Err(DecodeError::Malformed(reason))
     }
 }
 
+impl<T: Message + Default + Clone + 'static> Decode<T> for ProtobufReader<T> {
+    fn decode(&mut self, bytes: &[u8]) -> Result<Option<T>, DecodeError> {
+        let known = bytes.strip_prefix(&self.accepted[..]).filter(|_| !self.accepted.is_empty());
+        let bytes = known.map_or_else(|| self.check(bytes), Ok)?;
+        self.format.decode(bytes)
+    }
+}
+
+impl<T> SubjectWriter<Protobuf<T>> {
+    /// Names the type in the schema, such as `shop.Payment`. The default is the name of `T`, or the schema's only type.
+    #[must_use]
+    pub fn message(mut self, name: impl Into<String>) -> Self {
+        self.format.message = Some(name.into());
+        self
+    }
+}
+
+/// Returns the indexes that tell a message's type.
+fn indexes<T>(format: &mut Protobuf<T>, schema: &str, _references: &[String]) -> Result<Vec<u8>, UserError> {
+    let all = messages(schema).map_err(permanent)?;
+    let mut paths: Vec<_> = all.iter().filter(|(_, name)| format.is_named(name)).map(|(path, _)| path).collect();
+    if paths.is_empty() && format.message.is_none() {
+        paths.extend(all.keys().filter(|path| path.len() == 1));
+    }
+    let [path] = paths[..] else {
+        return Err(permanent(format!(
+            "the record's type is not one of {:?}; name it with SubjectWriter::message",
+            all.values()
+        )));
+    };
+    let (path, mut bytes) = (if *path == [0] { &[] } else { &path[..] }, Vec::new());
+    [path.len()].iter().chain(path).for_each(|number| write_long(*number as u64, &mut bytes));
+    Ok(bytes)
+}
+
 impl Registry {
-    /// Creates a format that reads every message as a `T`. It needs no request, because fields have numbers.
+    /// Creates a format that reads the messages whose type is named like `T`.
     pub fn protobuf_reader<T>(&self) -> ProtobufReader<T> {
-        ProtobufReader(Protobuf::new())
+        ProtobufReader {
+            registry: self.clone(),
+            format: Protobuf::new(),
+            schemas: BTreeMap::new(),
+            accepted: Vec::new(),
+        }
     }
 
-    /// Creates a format that writes Protobuf messages. `T` must be the first message in the text `schema`.
+    /// Creates a format that writes Protobuf messages of a type in the text `schema`.
     pub fn protobuf_writer<T>(&self, subject: &str, schema: &str) -> SubjectWriter<Protobuf<T>> {
-        self.writer(subject, ("PROTOBUF", schema), &[0], Protobuf::new())
+        self.writer(subject, Kind::Protobuf, schema, Protobuf::new(), indexes)
     }
 }

@@ -1,34 +1,93 @@
 //! A schema registry with Confluent's API. A message begins with a zero byte and its schema's id.
 
+mod writer;
+
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::fmt;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use reqwest::blocking::Client;
-use reqwest::{StatusCode, Url};
+use reqwest::{Certificate, StatusCode, Url};
 use serde_json::{Value, json};
-use tidemill::{DecodeError, Encode, UserError, permanent};
+use tidemill::{DecodeError, UserError, permanent};
 
-type Password = Arc<dyn Fn() -> Result<String, UserError> + Send + Sync>;
+pub use self::writer::SubjectWriter;
 
-/// The API's error codes for an unknown subject and an unknown schema.
-const UNKNOWN: [u64; 2] = [40401, 40403];
+type Secret = Arc<dyn Fn() -> Result<String, UserError> + Send + Sync>;
+
+/// The API's error codes for an unknown subject, version and schema.
+const UNKNOWN: [u64; 3] = [40401, 40402, 40403];
+
+/// How long an id counts as unknown. A registry's replica may learn of it later.
+const UNKNOWN_TIME: Duration = Duration::from_secs(10);
+
+/// Most ids that are remembered as unknown. Damaged messages may have any id.
+const UNKNOWN_MAX: usize = 1000;
+
+/// Most levels of references.
+const REFERENCE_DEPTH_MAX: usize = 32;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Avro,
+    Protobuf,
+    Json,
+}
+
+impl Kind {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Avro => "AVRO",
+            Self::Protobuf => "PROTOBUF",
+            Self::Json => "JSON",
+        }
+    }
+}
+
+pub(crate) struct RegisteredSchema {
+    kind: String,
+    pub(crate) text: String,
+    /// The texts of the Avro schemas that it refers to, each after its own references.
+    pub(crate) references: Vec<String>,
+}
+
+/// What a process has learnt, shared so that it asks once and not once per partition.
+#[derive(Default)]
+struct Cache {
+    schemas: BTreeMap<u32, Arc<RegisteredSchema>>,
+    unknown: BTreeMap<u32, Instant>,
+}
 
 /// The address of a schema registry. It creates the formats that use it.
 #[derive(Clone)]
 #[must_use]
 pub struct Registry {
     url: String,
-    login: Option<(String, Password)>,
+    /// The user, or `None` for a token; and the password or token.
+    login: Option<(Option<String>, Secret)>,
+    roots: Option<PathBuf>,
     registers: bool,
-    /// Schemas by id, shared so that a process asks once and not once per partition.
-    schemas: Arc<Mutex<BTreeMap<u32, String>>>,
+    /// The references of the writers' schemas, as the API has them.
+    references: Vec<Value>,
+    cache: Arc<Mutex<Cache>>,
+    client: Arc<Mutex<Option<Client>>>,
+}
+
+impl fmt::Debug for Registry {
+    /// Leaves out the URL, which may hold a password.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Registry").finish_non_exhaustive()
+    }
 }
 
 impl Registry {
     /// Takes the URL below which `/subjects` and `/schemas` lie.
     pub fn new(url: impl Into<String>) -> Self {
-        Self { url: url.into(), login: None, registers: false, schemas: Arc::default() }
+        let (cache, client) = (Arc::default(), Arc::default());
+        Self { url: url.into(), login: None, roots: None, registers: false, references: Vec::new(), cache, client }
     }
 
     /// Logs in with a password that a task asks for before each request.
@@ -37,7 +96,17 @@ impl Registry {
         user: &str,
         password: impl Fn() -> Result<String, UserError> + Send + Sync + 'static,
     ) -> Self {
-        Self { login: Some((user.to_owned(), Arc::new(password))), ..self }
+        Self { login: Some((Some(user.to_owned()), Arc::new(password))), ..self }
+    }
+
+    /// Logs in with a bearer token that a task asks for before each request.
+    pub fn bearer_token(self, token: impl Fn() -> Result<String, UserError> + Send + Sync + 'static) -> Self {
+        Self { login: Some((None, Arc::new(token))), ..self }
+    }
+
+    /// Trusts the certificates in this PEM file on each task manager, beside the system's certificates.
+    pub fn root_certificate(self, path: impl Into<PathBuf>) -> Self {
+        Self { roots: Some(path.into()), client: Arc::default(), ..self }
     }
 
     /// Lets writers register their schema. By default, the subject must have it already.
@@ -45,29 +114,58 @@ impl Registry {
         Self { registers: true, ..self }
     }
 
+    /// Lets the schemas of the following writers use `name`, which a version of another subject defines.
+    pub fn reference(mut self, name: &str, subject: &str, version: u32) -> Self {
+        self.references.push(json!({ "name": name, "subject": subject, "version": version }));
+        self
+    }
+
+    pub(crate) fn has_references(&self) -> bool {
+        !self.references.is_empty()
+    }
+
+    fn client(&self) -> Result<Client, UserError> {
+        let mut shared = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(client) = &*shared {
+            return Ok(client.clone());
+        }
+        // Fails only if the program has chosen a provider already.
+        #[allow(deprecated, reason = "ring exchanges no post-quantum keys, but its rival needs cmake")]
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let mut builder = Client::builder();
+        if let Some(path) = &self.roots {
+            let read = || Ok::<_, UserError>(Certificate::from_pem_bundle(&std::fs::read(path)?)?);
+            builder = builder.tls_certs_merge(read().map_err(|error| {
+                format!("cannot read certificates in {}: {error}; put a PEM file on every task manager", path.display())
+            })?);
+        }
+        Ok(shared.insert(builder.build()?).clone())
+    }
+
     /// Sends a GET request, or a POST request with a body. Returns `None` if the subject or schema is unknown.
-    fn ask(&self, path: &[&str], body: Option<&Value>) -> Result<Option<Value>, UserError> {
+    fn ask(&self, path: &[&str], query: Option<&str>, body: Option<&Value>) -> Result<Option<Value>, UserError> {
         let invalid = || permanent("the schema registry's URL is invalid; write it as http://host:port");
         let mut url = Url::parse(&self.url).map_err(|_| invalid())?;
         url.path_segments_mut().map_err(|()| invalid())?.pop_if_empty().extend(path);
-        let action = format!("ask the schema registry at {}{}", url.origin().ascii_serialization(), url.path());
+        url.set_query(query);
+        let action = format!("cannot ask the schema registry at {}{}", url.origin().ascii_serialization(), url.path());
         let failed = |error: reqwest::Error| {
             let cause = std::iter::successors(error.source(), |&cause| cause.source()).last().unwrap_or(&error);
             format!("{action}: {cause}; check the registry and its URL")
         };
-        // Fails only if the program has chosen a provider already.
-        #[allow(deprecated, reason = "ring exchanges no post-quantum keys, but its rival needs cmake")]
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let client = Client::builder().build().map_err(failed)?;
-        let mut request = match body {
-            Some(body) => {
-                client.post(url).header("Content-Type", "application/vnd.schemaregistry.v1+json").body(body.to_string())
-            }
-            None => client.get(url),
+        let request = match body {
+            Some(body) => self
+                .client()?
+                .post(url)
+                .header("Content-Type", "application/vnd.schemaregistry.v1+json")
+                .body(body.to_string()),
+            None => self.client()?.get(url),
         };
-        if let Some((user, password)) = &self.login {
-            request = request.basic_auth(user, Some(password()?));
-        }
+        let request = match &self.login {
+            Some((Some(user), password)) => request.basic_auth(user, Some(password()?)),
+            Some((None, token)) => request.bearer_auth(token()?.trim()),
+            None => request,
+        };
         let response = request.send().map_err(failed)?;
         let (status, text) = (response.status(), response.text().map_err(failed)?);
         let answer: Value = serde_json::from_str(&text).unwrap_or_default();
@@ -81,26 +179,58 @@ impl Registry {
         }
     }
 
-    pub(crate) fn schema(&self, id: u32) -> Result<String, DecodeError> {
-        let mut schemas = self.schemas.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(schema) = schemas.get(&id) {
-            return Ok(schema.clone());
+    /// Appends the texts of referenced schemas, each once and after its own references.
+    fn resolve(&self, references: &[Value], depth: usize, texts: &mut Vec<String>) -> Result<(), UserError> {
+        for reference in references {
+            let (subject, version) =
+                (reference["subject"].as_str().unwrap_or_default(), reference["version"].to_string());
+            let answer = self
+                .ask(&["subjects", subject, "versions", &version], Some("deleted=true"), None)?
+                .filter(|_| depth < REFERENCE_DEPTH_MAX);
+            let answer = answer.ok_or_else(|| {
+                permanent(format!(
+                    "version {version} of subject {subject:?} is referred to, but missing or in a circle"
+                ))
+            })?;
+            let text = answer["schema"].as_str().unwrap_or_default().to_owned();
+            if !texts.contains(&text) {
+                self.resolve(answer["references"].as_array().map_or(&[], Vec::as_slice), depth + 1, texts)?;
+                texts.push(text);
+            }
         }
-        let answer = self.ask(&["schemas", "ids", &id.to_string()], None).map_err(DecodeError::Failed)?;
-        let answer = answer.ok_or_else(|| DecodeError::Malformed(format!("the registry has no schema {id}")))?;
-        Ok(schemas.entry(id).or_insert_with(|| answer["schema"].as_str().unwrap_or_default().to_owned()).clone())
+        Ok(())
     }
 
-    /// Creates a writer that puts `path` between the schema's id and each message.
-    pub(crate) fn writer<E>(
-        &self,
-        subject: &str,
-        (kind, schema): (&str, &str),
-        path: &'static [u8],
-        format: E,
-    ) -> SubjectWriter<E> {
-        let schema = json!({ "schemaType": kind, "schema": schema });
-        SubjectWriter { registry: self.clone(), subject: subject.to_owned(), schema, id: None, path, format }
+    /// Returns a schema. A message with an unknown id, or the id of another kind of schema, is malformed.
+    pub(crate) fn schema(&self, id: u32, wanted: Kind) -> Result<Arc<RegisteredSchema>, DecodeError> {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        cache.unknown.retain(|_, since| since.elapsed() < UNKNOWN_TIME);
+        if !cache.schemas.contains_key(&id) && !cache.unknown.contains_key(&id) {
+            match self.fetch(id).map_err(DecodeError::Failed)? {
+                Some(schema) => drop(cache.schemas.insert(id, Arc::new(schema))),
+                None if cache.unknown.len() < UNKNOWN_MAX => drop(cache.unknown.insert(id, Instant::now())),
+                None => {}
+            }
+        }
+        match cache.schemas.get(&id) {
+            Some(schema) if schema.kind == wanted.name() => Ok(Arc::clone(schema)),
+            Some(schema) => Err(DecodeError::Malformed(format!(
+                "schema {id} is of the kind {}, not {}",
+                schema.kind,
+                wanted.name()
+            ))),
+            None => Err(DecodeError::Malformed(format!("the registry has no schema {id}"))),
+        }
+    }
+
+    fn fetch(&self, id: u32) -> Result<Option<RegisteredSchema>, UserError> {
+        let Some(answer) = self.ask(&["schemas", "ids", &id.to_string()], None, None)? else { return Ok(None) };
+        let (kind, mut references) =
+            (answer["schemaType"].as_str().unwrap_or(Kind::Avro.name()).to_owned(), Vec::new());
+        if kind == Kind::Avro.name() {
+            self.resolve(answer["references"].as_array().map_or(&[], Vec::as_slice), 0, &mut references)?;
+        }
+        Ok(Some(RegisteredSchema { kind, text: answer["schema"].as_str().unwrap_or_default().to_owned(), references }))
     }
 }
 
@@ -109,47 +239,5 @@ pub(crate) fn unframe(bytes: &[u8]) -> Result<(u32, &[u8]), DecodeError> {
     match bytes.split_first_chunk::<5>() {
         Some(([0, id @ ..], rest)) if id[0] < 0x80 => Ok((u32::from_be_bytes(*id), rest)),
         _ => Err(DecodeError::Malformed("the message does not begin with a schema registry's id".to_owned())),
-    }
-}
-
-/// Writes messages behind the id that a registry's subject has for their schema.
-#[derive(Clone)]
-pub struct SubjectWriter<E> {
-    registry: Registry,
-    subject: String,
-    schema: Value,
-    /// `None` before the first record.
-    id: Option<u32>,
-    path: &'static [u8],
-    format: E,
-}
-
-impl<E> SubjectWriter<E> {
-    #[cold]
-    fn find_id(&self) -> Result<u32, UserError> {
-        let Self { registry, subject, schema, .. } = self;
-        let look_up = || registry.ask(&["subjects", subject], Some(schema));
-        let mut answer = look_up()?;
-        if answer.is_none() && registry.registers {
-            // Sub-tasks register at the same time, and a registry may refuse all but the first.
-            let registered = registry.ask(&["subjects", subject, "versions"], Some(schema));
-            answer = registered.or_else(|error| look_up()?.map(Some).ok_or(error))?;
-        }
-        answer.and_then(|answer| answer["id"].as_u64()?.try_into().ok()).ok_or_else(|| {
-            permanent(format!(
-                "subject {subject:?} lacks the job's schema; register it, or use Registry::auto_register"
-            ))
-        })
-    }
-}
-
-impl<T, E: Encode<T>> Encode<T> for SubjectWriter<E> {
-    fn encode(&mut self, record: &T, bytes: &mut Vec<u8>) -> Result<(), UserError> {
-        let id = self.id.map_or_else(|| self.find_id(), Ok)?;
-        self.id = Some(id);
-        bytes.push(0);
-        bytes.extend_from_slice(&id.to_be_bytes());
-        bytes.extend_from_slice(self.path);
-        self.format.encode(record, bytes)
     }
 }

@@ -1,12 +1,26 @@
 //! Avro's object container files.
 
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Read};
 use std::marker::PhantomData;
 
-use apache_avro::{Codec, DeflateSettings, Reader, Schema, Writer, from_value};
-use tidemill::{Data, UserError};
+use apache_avro::{Codec, DeflateSettings};
+use tidemill::{BadRecord, Data, UserError, permanent};
+use tidemill_types::{
+    Conversion, FieldNames, Schema, TimeUnit, Type, Value, from_value, read_long, write_bytes, write_long,
+};
 
-use super::{ReadFormat, Records, WriteFormat};
-use crate::location::InputFile;
+use super::{FileKind, ReadFormat, Records, WriteFormat, bad_row};
+use crate::location::{Cursor, InputFile};
+use crate::partition::FolderField;
+
+const MAGIC: &[u8] = b"Obj\x01";
+
+/// The bytes of records in a written block, before compression.
+const BLOCK_BYTES: usize = 256 * 1024;
+
+/// Most records in a block that take no bytes.
+const EMPTY_RECORDS_MAX: usize = 1 << 20;
 
 /// Avro files. Fields are matched by their serde names. Written files are compressed with deflate.
 #[derive(Debug, Clone)]
@@ -14,18 +28,32 @@ use crate::location::InputFile;
 pub struct AvroFiles<T> {
     /// `None`: the format can only read.
     schema: Option<String>,
+    reader_schema: Option<String>,
+    integer_times: Option<TimeUnit>,
+    /// `None` before the first written record.
+    writing: Option<(Schema, Conversion)>,
     records: PhantomData<T>,
 }
 
 impl<T> AvroFiles<T> {
     /// Creates the format for reading. Each file brings its own schema.
     pub fn new() -> Self {
-        Self { schema: None, records: PhantomData }
+        Self { schema: None, reader_schema: None, integer_times: None, writing: None, records: PhantomData }
     }
 
     /// Creates the format for writing, with a schema in JSON.
     pub fn with_schema(schema: impl Into<String>) -> Self {
-        Self { schema: Some(schema.into()), records: PhantomData }
+        Self { schema: Some(schema.into()), ..Self::new() }
+    }
+
+    /// Gives each file's records the fields, aliases, defaults and symbols of this schema.
+    pub fn reader_schema(self, schema: impl Into<String>) -> Self {
+        Self { reader_schema: Some(schema.into()), ..self }
+    }
+
+    /// Sets the unit of integer fields that meet a time, and lets reading round down. The default is exact milliseconds.
+    pub fn integer_times(self, unit: TimeUnit) -> Self {
+        Self { integer_times: Some(unit), ..self }
     }
 }
 
@@ -35,23 +63,148 @@ impl<T> Default for AvroFiles<T> {
     }
 }
 
+fn long<N: TryFrom<i128>>(input: &mut impl Read) -> Result<N, UserError> {
+    let mut bytes = Vec::new();
+    while bytes.last().is_none_or(|last| *last >= 0x80) && bytes.len() < 10 {
+        bytes.extend(take(input, 1)?);
+    }
+    Ok(read_long(&mut &bytes[..])?)
+}
+
+/// Reads so many bytes. A damaged length allocates no more than the file has.
+fn take(input: &mut impl Read, length: u64) -> Result<Vec<u8>, UserError> {
+    let mut bytes = Vec::new();
+    if input.take(length).read_to_end(&mut bytes)? as u64 == length {
+        Ok(bytes)
+    } else {
+        Err("the file is cut off".into())
+    }
+}
+
+fn bytes(input: &mut impl Read) -> Result<Vec<u8>, UserError> {
+    let length = long(input)?;
+    take(input, length)
+}
+
+/// A file behind its header.
+struct Blocks {
+    file: InputFile,
+    input: BufReader<Cursor>,
+    codec: Codec,
+    marker: Vec<u8>,
+    schema: Schema,
+    reader_schema: Option<Schema>,
+    /// The fields of the record and of the folders, if the folders add any.
+    extended: Option<(FieldNames, Vec<FolderField>)>,
+    conversion: Conversion,
+    rows: u64,
+}
+
+impl Blocks {
+    fn open(file: &InputFile, reader_schema: Option<Schema>, conversion: Conversion) -> Result<Self, UserError> {
+        let (mut input, mut header) = (file.reader(0), BTreeMap::new());
+        if take(&mut input, 4)? != MAGIC {
+            return Err("it is no Avro file".into());
+        }
+        while let Some(count) = Some(long::<i64>(&mut input)?).filter(|count| *count != 0) {
+            if count < 0 {
+                long::<u64>(&mut input)?;
+            }
+            for _ in 0..count.unsigned_abs() {
+                header.insert(bytes(&mut input)?, String::from_utf8_lossy(&bytes(&mut input)?).into_owned());
+            }
+        }
+        let codec = header.get(&b"avro.codec"[..]).map_or("null", String::as_str);
+        let codec = codec.parse().map_err(|_| format!("the codec {codec} is not supported; use deflate or snappy"))?;
+        let schema = Schema::avro(header.get(&b"avro.schema"[..]).ok_or("the file has no schema")?, &[])?;
+        let own = reader_schema.as_ref().unwrap_or(&schema);
+        let extended = if let Type::Record(names, _) = &own.types[own.root] {
+            FolderField::extend(names, file, &conversion.shape)
+        } else {
+            None
+        };
+        let marker = take(&mut input, 16)?;
+        Ok(Self { file: file.clone(), input, codec, marker, schema, reader_schema, extended, conversion, rows: 0 })
+    }
+
+    /// Returns the next block's records, which may be none. Returns `None` at the file's end.
+    fn next<T: Data>(&mut self) -> Result<Option<Vec<Result<T, BadRecord>>>, UserError> {
+        if self.input.fill_buf()?.is_empty() {
+            return Ok(None);
+        }
+        let (count, mut block): (usize, _) = (long(&mut self.input)?, bytes(&mut self.input)?);
+        if take(&mut self.input, 16)? != self.marker {
+            return Err("a block lacks its marker; the file is damaged".into());
+        }
+        if !block.is_empty() {
+            self.codec.decompress(&mut block)?;
+        }
+        let (mut rest, mut records) = (&block[..], Vec::new());
+        for _ in 0..count.min(block.len() + EMPTY_RECORDS_MAX) {
+            self.rows += 1;
+            let value = self.schema.decode(&mut rest).map_err(|error| format!("record {}: {error}", self.rows))?;
+            let resolved = if let Some(schema) = &self.reader_schema { schema.resolve(value) } else { Ok(value) };
+            let record = resolved.and_then(|value| match (value, &self.extended) {
+                (Value::Row(_, mut values), Some((names, folders))) => {
+                    values.extend(folders.iter().map(FolderField::value));
+                    from_value(Value::Row(names, values), &self.conversion)
+                }
+                (value, _) => from_value(value, &self.conversion),
+            });
+            records.push(record.map_err(|error| bad_row(&self.file, self.rows, error)));
+        }
+        if !rest.is_empty() || records.len() < count {
+            return Err(format!("a block does not hold the {count} records that it announces").into());
+        }
+        Ok(Some(records))
+    }
+}
+
 impl<T: Data> ReadFormat<T> for AvroFiles<T> {
+    const MAY_BE_EMPTY: bool = false;
+
     fn read(&self, file: &InputFile, _part: usize) -> Result<Records<T>, UserError> {
-        Ok(Box::new(Reader::new(file.reader(0))?.map(|value| Ok(from_value(&value?)?))))
+        let reader_schema = self.reader_schema.as_ref().map(|text| Schema::avro(text, &[])).transpose()?;
+        let mut blocks = Blocks::open(file, reader_schema, Conversion::of::<T>().counting(self.integer_times))?;
+        Ok(super::flatten(std::iter::from_fn(move || blocks.next().transpose())))
     }
 }
 
 impl<T: Data> WriteFormat<T> for AvroFiles<T> {
-    fn extension(&self) -> &str {
-        "avro"
+    fn begin(&mut self, _first: &T) -> Result<FileKind, UserError> {
+        let text = self.schema.as_ref().ok_or_else(|| permanent("writing needs AvroFiles::with_schema"))?;
+        if self.writing.is_none() {
+            apache_avro::Schema::parse_str(text).map_err(permanent)?;
+            self.writing = Some((Schema::avro(text, &[]).map_err(permanent)?, Conversion::of::<T>()));
+        }
+        Ok(FileKind::Avro(text.clone()))
     }
 
-    fn write(&mut self, records: impl Iterator<Item = Result<T, UserError>>) -> Result<Vec<u8>, UserError> {
-        let schema = Schema::parse_str(self.schema.as_ref().ok_or("writing needs AvroFiles::with_schema")?)?;
-        let mut writer = Writer::with_codec(&schema, Vec::new(), Codec::Deflate(DeflateSettings::default()))?;
-        for record in records {
-            writer.append_ser(record?)?;
-        }
-        Ok(writer.into_inner()?)
+    fn encode(&mut self, record: &T, out: &mut Vec<u8>) -> Result<(), UserError> {
+        let (schema, conversion) = self.writing.as_ref().ok_or("the file has not begun")?;
+        conversion.to_value(record).and_then(|value| schema.encode(&value, self.integer_times, out)).map_err(permanent)
     }
+}
+
+pub(super) fn write(schema: &str, mut records: &[&[u8]]) -> Result<Vec<u8>, UserError> {
+    let (mut file, marker) = (MAGIC.to_vec(), uuid::Uuid::new_v4().into_bytes());
+    write_long(2, &mut file);
+    ["avro.schema", schema, "avro.codec", "deflate"].iter().for_each(|text| write_bytes(text.as_bytes(), &mut file));
+    file.push(0);
+    file.extend_from_slice(&marker);
+    while !records.is_empty() {
+        let (mut block, mut count) = (Vec::new(), 0_u32);
+        while block.len() < BLOCK_BYTES
+            && (count as usize) < EMPTY_RECORDS_MAX
+            && let Some(record) = records.split_off_first()
+        {
+            block.extend_from_slice(record);
+            count += 1;
+        }
+        Codec::Deflate(DeflateSettings::default()).compress(&mut block)?;
+        write_long(count, &mut file);
+        write_bytes(&block, &mut file);
+        file.extend_from_slice(&marker);
+    }
+    Ok(file)
 }

@@ -1,17 +1,16 @@
-//! Text files with one message per line, plain or compressed.
+//! Text files with one message per line. Reading uses the decompression and the encodings of the built-in sources.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::Write;
 
-use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
-use tidemill::{Decode, Encode, UserError};
+use tidemill::{BadRecord, Data, Decode, Encode, UserError, permanent};
+use tidemill_types::{Conversion, Shape, Value};
 
-use super::{ReadFormat, Records, WriteFormat};
+use super::{FileKind, ReadFormat, Records, WriteFormat};
 use crate::location::InputFile;
+use crate::partition::FolderField;
 
-const LINE_BYTES_MAX: u64 = 64 * 1024 * 1024;
-
-/// One record per line, in a format such as `tidemill::Json`. The endings `.gz` and `.zst` mean compression.
+/// One record per line, in a format such as `tidemill::Json`.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Lines<F> {
@@ -25,60 +24,73 @@ impl<F> Lines<F> {
         Self { format, extension: "txt".to_owned() }
     }
 
-    /// Sets the ending of written files, such as `jsonl.gz`. The default is `txt`.
+    /// Sets the ending of written files. `.gz` and `.zst` compress them, as in `jsonl.gz`. The default is `txt`.
     pub fn extension(self, extension: &str) -> Self {
         Self { extension: extension.trim_start_matches('.').to_owned(), ..self }
     }
 }
 
-impl<T: 'static, F: Decode<T>> ReadFormat<T> for Lines<F> {
+impl<T: Data, F: Decode<T>> ReadFormat<T> for Lines<F> {
     fn read(&self, file: &InputFile, _part: usize) -> Result<Records<T>, UserError> {
-        let mut text: Box<dyn BufRead> = match file.path.extension() {
-            Some("gz") => Box::new(BufReader::new(MultiGzDecoder::new(file.reader(0)))),
-            Some("zst") => Box::new(BufReader::new(zstd::Decoder::with_buffer(file.reader(0))?)),
-            _ => Box::new(file.reader(0)),
+        let (lines, name, shape) = (file.text()?.messages(self.format.clone())?, file.name(), Shape::of::<T>());
+        let mut folders = FolderField::of(&file.found.path, &shape);
+        folders
+            .retain(|field| field.value() != Value::Null && matches!(shape.field(&field.0), Some(Shape::Optional(_))));
+        if folders.is_empty() {
+            return Ok(Box::new(lines));
+        }
+        // A message format cannot be given further fields, so a field that it leaves `None` must not pass.
+        let conversion = Conversion::with(shape);
+        let check = move |record: T| {
+            let Ok(Value::Struct(_, fields)) = conversion.to_value(&record) else { return Ok(record) };
+            let is_missing =
+                |folder: &&FolderField| fields.iter().all(|(name, value)| *name != folder.0 || *value == Value::Null);
+            let Some(field) = folders.iter().find(is_missing).map(|folder| folder.0.clone()) else { return Ok(record) };
+            let reason = "only the folder's name has its value; read the files with JsonOptions or CsvFiles".to_owned();
+            Err(BadRecord { file: name.clone(), byte: 0, line: None, field: Some(field), reason, text: String::new() })
         };
-        let (mut format, mut line, mut number) = (self.format.clone(), Vec::new(), 0_u64);
-        let mut next = move || -> Result<Option<T>, UserError> {
-            loop {
-                line.clear();
-                number += 1;
-                match text.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? as u64 {
-                    0 => return Ok(None),
-                    LINE_BYTES_MAX => return Err(format!("line {number} exceeds 64 MiB").into()),
-                    _ => {}
-                }
-                let bytes = line.strip_suffix(b"\r\n").or(line.strip_suffix(b"\n")).unwrap_or(&line);
-                if !bytes.is_empty()
-                    && let Some(record) = format.decode(bytes).map_err(|error| format!("line {number}: {error}"))?
-                {
-                    return Ok(Some(record));
-                }
-            }
-        };
-        Ok(Box::new(std::iter::from_fn(move || next().transpose())))
+        Ok(Box::new(lines.map(move |line| line.map(|line| line.and_then(&check)))))
     }
 }
 
 impl<T, F: Encode<T>> WriteFormat<T> for Lines<F> {
-    fn extension(&self) -> &str {
-        &self.extension
+    fn begin(&mut self, _first: &T) -> Result<FileKind, UserError> {
+        text_kind(&self.extension, Vec::new())
     }
 
-    fn write(&mut self, records: impl Iterator<Item = Result<T, UserError>>) -> Result<Vec<u8>, UserError> {
-        let mut text = Vec::new();
-        for record in records {
-            self.format.encode(&record?, &mut text)?;
-            text.push(b'\n');
+    fn encode(&mut self, record: &T, out: &mut Vec<u8>) -> Result<(), UserError> {
+        let start = out.len();
+        self.format.encode(record, out)?;
+        if out[start..].contains(&b'\n') || out[start..].ends_with(b"\r") {
+            return Err(permanent("a line break would make two records of one"));
         }
-        Ok(match self.extension.rsplit('.').next() {
-            Some("gz") => {
-                let mut packer = GzEncoder::new(Vec::new(), flate2::Compression::default());
-                packer.write_all(&text)?;
-                packer.finish()?
-            }
-            Some("zst") => zstd::bulk::compress(&text, zstd::DEFAULT_COMPRESSION_LEVEL)?,
-            _ => text,
-        })
+        out.push(b'\n');
+        Ok(())
     }
+}
+
+pub(super) fn text_kind(extension: &str, heading: Vec<u8>) -> Result<FileKind, UserError> {
+    let last = extension.rsplit('.').next().unwrap_or_default().to_lowercase();
+    if ["7z", "br", "bz2", "deflate", "gzip", "lz4", "snappy", "xz", "zip", "zstd"].contains(&last.as_str())
+        || extension.contains('/')
+    {
+        return Err(permanent(format!(
+            "files cannot be written with the ending {extension:?}; compress with gz or zst"
+        )));
+    }
+    Ok(FileKind::Text { extension: extension.to_owned(), heading })
+}
+
+pub(super) fn write(extension: &str, heading: &[u8], records: &[&[u8]]) -> Result<Vec<u8>, UserError> {
+    let mut text = heading.to_vec();
+    records.iter().for_each(|record| text.extend_from_slice(record));
+    Ok(match extension.to_lowercase().rsplit('.').next() {
+        Some("gz") => {
+            let mut packer = GzEncoder::new(Vec::new(), flate2::Compression::default());
+            packer.write_all(&text)?;
+            packer.finish()?
+        }
+        Some("zst") => zstd::bulk::compress(&text, zstd::DEFAULT_COMPRESSION_LEVEL)?,
+        _ => text,
+    })
 }

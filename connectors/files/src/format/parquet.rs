@@ -1,44 +1,68 @@
 //! Parquet files. A row group is one part.
 
-use std::io::Read;
+mod arrays;
+mod columns;
+mod read;
+mod values;
+
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use arrow_schema::{DataType, Field, Schema, TimeUnit};
-use bytes::{Buf, Bytes};
+use arrow_array::RecordBatch;
+use arrow_array::cast::AsArray;
 use parquet::arrow::ArrowWriter;
-use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
 use parquet::basic::Compression;
-use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
-use parquet::file::reader::{ChunkReader, Length};
-use serde_arrow::schema::{SchemaLike, TracingOptions};
-use tidemill::{Data, UserError};
+use tidemill::{Data, UserError, permanent};
+use tidemill_types::{Conversion, Schema, TimeUnit};
 
-use super::{ReadFormat, Records, WriteFormat};
+use self::columns::Choice;
+use super::{FileKind, ReadFormat, Records, WriteFormat};
 use crate::location::InputFile;
 
 /// Records that are converted to columns at a time.
-const BATCH_RECORDS: usize = 8192;
+const BATCH_RECORDS: usize = 4096;
 
 /// Parquet files whose columns are the fields of the struct `T`. Written files are compressed with Snappy.
+///
+/// Options name a nested field with dots, as in `order.time`.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Parquet<T> {
-    timestamps: Vec<String>,
+    choices: Vec<(String, Choice)>,
+    integer_times: Option<TimeUnit>,
+    /// `None` before the first written record.
+    writing: Option<(Schema, Conversion)>,
     records: PhantomData<T>,
 }
 
 impl<T> Parquet<T> {
     /// Creates the format.
     pub fn new() -> Self {
-        Self { timestamps: Vec::new(), records: PhantomData }
+        Self { choices: Vec::new(), integer_times: None, writing: None, records: PhantomData }
     }
 
     /// Writes an `i64` field of milliseconds since the epoch as a timestamp in UTC.
     pub fn timestamp(mut self, field: impl Into<String>) -> Self {
-        self.timestamps.push(field.into());
+        self.choices.push((field.into(), Choice::Timestamp));
         self
+    }
+
+    /// Writes a time of `chrono` in nanoseconds, which reach from 1677 to 2262. The default is microseconds.
+    pub fn nanoseconds(mut self, field: impl Into<String>) -> Self {
+        self.choices.push((field.into(), Choice::Nanoseconds));
+        self
+    }
+
+    /// Writes a number as a decimal of up to 38 digits. A `Decimal` has the precision 38 and the scale 9 by default.
+    pub fn decimal(mut self, field: impl Into<String>, precision: u8, scale: u8) -> Self {
+        self.choices.push((field.into(), Choice::Decimal { precision, scale }));
+        self
+    }
+
+    /// Sets the unit of integer fields that meet a time, and lets reading round down. The default is exact milliseconds.
+    pub fn integer_times(self, unit: TimeUnit) -> Self {
+        Self { integer_times: Some(unit), ..self }
     }
 }
 
@@ -48,98 +72,48 @@ impl<T> Default for Parquet<T> {
     }
 }
 
-/// A file with one range in memory, so that a row group costs one request instead of one per page.
-struct Fetched {
-    file: InputFile,
-    start: u64,
-    bytes: Bytes,
-}
-
-impl Fetched {
-    fn from(&self, start: u64) -> Option<Bytes> {
-        let offset = usize::try_from(start.checked_sub(self.start)?).ok()?;
-        (offset < self.bytes.len()).then(|| self.bytes.slice(offset..))
-    }
-}
-
-impl Length for Fetched {
-    fn len(&self) -> u64 {
-        self.file.size
-    }
-}
-
-impl ChunkReader for Fetched {
-    type T = Box<dyn Read>;
-
-    fn get_read(&self, start: u64) -> Result<Self::T, ParquetError> {
-        Ok(match self.from(start) {
-            Some(bytes) => Box::new(bytes.reader()),
-            None => Box::new(self.file.reader(start)),
-        })
-    }
-
-    fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes, ParquetError> {
-        match self.from(start).filter(|bytes| bytes.len() >= length) {
-            Some(bytes) => Ok(bytes.slice(..length)),
-            None => Ok(self.file.range(start..start.saturating_add(length as u64))?),
-        }
-    }
-}
-
-fn footer(file: &InputFile) -> Result<ArrowReaderMetadata, ParquetError> {
-    let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
-    ArrowReaderMetadata::load(&Fetched { file: file.clone(), start: 0, bytes: Bytes::new() }, options)
-}
-
 impl<T: Data> ReadFormat<T> for Parquet<T> {
+    const MAY_BE_EMPTY: bool = false;
+
     fn parts(&self, file: &InputFile) -> Result<usize, UserError> {
-        Ok(footer(file)?.metadata().num_row_groups())
+        Ok(read::footer(file)?.metadata().num_row_groups())
     }
 
     fn read(&self, file: &InputFile, part: usize) -> Result<Records<T>, UserError> {
-        let footer = footer(file)?;
-        let columns = footer.metadata().row_groups().get(part).ok_or("a row group is missing")?.columns();
-        let ranges = columns.iter().map(|column| column.byte_range());
-        let (start, end) =
-            ranges.fold((u64::MAX, 0), |(low, high), (start, length)| (low.min(start), high.max(start + length)));
-        let fetched = Fetched { file: file.clone(), start, bytes: file.range(start..end)? };
-        let batches =
-            ParquetRecordBatchReaderBuilder::new_with_metadata(fetched, footer).with_row_groups(vec![part]).build()?;
-        let batches = batches.map(|batch| Ok(serde_arrow::from_record_batch::<Vec<T>>(&batch?)?));
-        Ok(Box::new(batches.flat_map(|batch| match batch {
-            Ok(records) => records.into_iter().map(Ok).collect(),
-            Err(error) => vec![Err(error)],
-        })))
+        read::row_group(file, part, Conversion::of::<T>().counting(self.integer_times))
     }
 }
 
 impl<T: Data> WriteFormat<T> for Parquet<T> {
-    fn extension(&self) -> &str {
-        "parquet"
+    fn begin(&mut self, first: &T) -> Result<FileKind, UserError> {
+        let (schema, _) = match &self.writing {
+            Some(writing) => writing,
+            None => {
+                let conversion = Conversion::of::<T>().counting(self.integer_times);
+                let schema =
+                    conversion.to_value(first).and_then(|first| columns::schema(&conversion, &first, &self.choices));
+                self.writing.insert((schema.map_err(permanent)?, conversion))
+            }
+        };
+        Ok(FileKind::Parquet(serde_json::to_string(schema)?))
     }
 
-    fn write(&mut self, mut records: impl Iterator<Item = Result<T, UserError>>) -> Result<Vec<u8>, UserError> {
-        let options = TracingOptions::default().map_as_struct(false).enums_without_data_as_strings(true);
-        let mut fields = Vec::<Field>::from_type::<T>(options.from_type_budget(10_000))?;
-        for name in &self.timestamps {
-            let field = fields.iter_mut().find(|field| field.name() == name && *field.data_type() == DataType::Int64);
-            let field = field.ok_or_else(|| format!("Parquet::timestamp names {name:?}, which is no i64 field"))?;
-            field.set_data_type(DataType::Timestamp(TimeUnit::Millisecond, Some("UTC".into())));
-        }
-        let schema = Arc::new(Schema::new(fields));
-        if let Some(field) =
-            schema.flattened_fields().iter().find(|field| matches!(field.data_type(), DataType::Union(..)))
-        {
-            return Err(format!("field {} is an enum with data, which Parquet lacks", field.name()).into());
-        }
-        let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
-        let mut writer = ArrowWriter::try_new(Vec::new(), Arc::clone(&schema), Some(properties))?;
-        loop {
-            let batch = records.by_ref().take(BATCH_RECORDS).collect::<Result<Vec<T>, _>>()?;
-            if batch.is_empty() {
-                return Ok(writer.into_inner()?);
-            }
-            writer.write(&serde_arrow::to_record_batch(schema.fields(), &batch)?)?;
-        }
+    fn encode(&mut self, record: &T, out: &mut Vec<u8>) -> Result<(), UserError> {
+        let (schema, conversion) = self.writing.as_ref().ok_or("the file has not begun")?;
+        conversion.to_value(record).and_then(|value| schema.encode(&value, self.integer_times, out)).map_err(permanent)
     }
+}
+
+pub(super) fn write(schema: &str, records: &[&[u8]]) -> Result<Vec<u8>, UserError> {
+    let schema: Schema = serde_json::from_str(schema)?;
+    let batch = |records: &[&[u8]]| -> Result<RecordBatch, UserError> {
+        let rows = records.iter().map(|record| schema.decode(&mut &record[..])).collect::<Result<_, _>>()?;
+        Ok(arrays::column(&schema, "", schema.root, rows)?.1.as_struct().into())
+    };
+    let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
+    let mut writer = ArrowWriter::try_new(Vec::new(), Arc::clone(batch(&[])?.schema_ref()), Some(properties))?;
+    for records in records.chunks(BATCH_RECORDS) {
+        writer.write(&batch(records)?)?;
+    }
+    Ok(writer.into_inner()?)
 }

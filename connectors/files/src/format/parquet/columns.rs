@@ -1,0 +1,134 @@
+//! Derives the columns of written files from the record's type.
+
+use tidemill_types::{Conversion, Error, Field, FieldNames, Schema, Shape, TimeUnit, Type, Value};
+
+/// The user's wish for a field.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Choice {
+    Timestamp,
+    Nanoseconds,
+    Decimal { precision: u8, scale: u8 },
+}
+
+struct Columns<'a> {
+    schema: Schema,
+    /// The choices that have not met their field yet.
+    choices: Vec<(String, Choice)>,
+    conversion: &'a Conversion,
+}
+
+/// Returns the schema. A record tells which of a field's names is no alias.
+pub(super) fn schema(
+    conversion: &Conversion,
+    first: &Value<'_>,
+    choices: &[(String, Choice)],
+) -> Result<Schema, Error> {
+    let mut columns = Columns { schema: Schema::default(), choices: choices.to_vec(), conversion };
+    columns.schema.root = columns.add(&conversion.shape, Some(first), "")?;
+    if !matches!(columns.schema.types[columns.schema.root], Type::Record(..)) {
+        return Err(Error::new("the record is no struct"));
+    }
+    columns
+        .choices
+        .first()
+        .map_or(Ok(columns.schema), |(name, _)| Err(Error::new(format!("an option names {name:?}, which is no field"))))
+}
+
+impl Columns<'_> {
+    fn add(&mut self, shape: &Shape, sample: Option<&Value<'_>>, path: &str) -> Result<usize, Error> {
+        let item = if let Some(Value::List(items)) = sample { items.first() } else { None };
+        let of = match shape {
+            Shape::Optional(_) => {
+                Type::Union(vec![self.schema.add(Type::Null), self.add(shape.required(), sample, path)?])
+            }
+            Shape::List(shape) => Type::List(self.add(shape, item, path)?),
+            Shape::Map(key, value) if !matches!(**key, Shape::Optional(_)) => {
+                Type::Map { key: self.add(key, None, "")?, value: self.add(value, None, path)? }
+            }
+            Shape::Tuple(parts) => self.record(
+                parts.iter().enumerate().map(|(at, part)| (vec![at.to_string()], part)).collect(),
+                None,
+                path,
+            )?,
+            Shape::Struct(fields) => {
+                let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+                self.record(fields.iter().map(|field| (names(&field.names), &field.shape)).collect(), sample, path)?
+            }
+            Shape::Map(..) | Shape::Any | Shape::Unit => {
+                return Err(Error::new("its type has no fixed columns; use a struct without flatten, or a String"));
+            }
+            Shape::Enum(_, variants) if variants.iter().any(|(_, data)| *data != Shape::Unit) => {
+                return Err(Error::new("it is an enum with data, which Parquet lacks"));
+            }
+            Shape::Enum(..) | Shape::Text => self.chosen(shape, Type::Text, path)?,
+            Shape::Bool => Type::Bool,
+            Shape::Int { bits: 128, .. } => {
+                self.chosen(shape, Type::Decimal { precision: 38, scale: 0, size: None }, path)?
+            }
+            Shape::Int { bits, is_signed } => {
+                self.chosen(shape, Type::Int { bits: *bits, is_signed: *is_signed }, path)?
+            }
+            Shape::Epoch(_) => self.chosen(shape, Type::Int { bits: 64, is_signed: true }, path)?,
+            Shape::Float => self.chosen(shape, Type::Float, path)?,
+            Shape::Double => self.chosen(shape, Type::Double, path)?,
+            Shape::Decimal => self.chosen(shape, Type::Decimal { precision: 38, scale: 9, size: None }, path)?,
+            Shape::Bytes => Type::Bytes,
+            Shape::Uuid => Type::UuidBytes { is_fixed: true },
+            Shape::Date => Type::Date,
+            Shape::Time => self.chosen(shape, Type::Time(TimeUnit::Microseconds), path)?,
+            Shape::DateTime { is_utc } => {
+                self.chosen(shape, Type::Timestamp { unit: TimeUnit::Microseconds, is_utc: *is_utc }, path)?
+            }
+        };
+        Ok(self.schema.add(of))
+    }
+
+    fn record(
+        &mut self,
+        mut parts: Vec<(Vec<String>, &Shape)>,
+        sample: Option<&Value<'_>>,
+        path: &str,
+    ) -> Result<Type, Error> {
+        let (given, mut fields) =
+            (if let Some(Value::Struct(_, given)) = sample { given.as_slice() } else { &[] }, Vec::new());
+        for (names, shape) in &mut parts {
+            let find = |name: &String| given.iter().find(|(own, _)| own == name).map(|(_, value)| value);
+            names.sort_by_key(|name| find(name).is_none());
+            let name = &names[0];
+            let of = self.add(shape, find(name), format!("{path}.{name}").trim_start_matches('.'));
+            fields.push(Field { of: of.map_err(|error| error.within(name))?, default: None });
+        }
+        if fields.is_empty() {
+            return Err(Error::new("Parquet has no struct without fields"));
+        }
+        Ok(Type::Record(FieldNames::new(String::new(), parts.into_iter().map(|(names, _)| names).collect()), fields))
+    }
+
+    fn chosen(&mut self, shape: &Shape, otherwise: Type, path: &str) -> Result<Type, Error> {
+        let Some((_, choice)) = self.choices.extract_if(.., |(name, _)| name == path).last() else {
+            return Ok(otherwise);
+        };
+        let timestamp = |unit, is_utc| Type::Timestamp {
+            unit: if unit == TimeUnit::Seconds { TimeUnit::Milliseconds } else { unit },
+            is_utc,
+        };
+        Ok(match (choice, shape) {
+            (Choice::Timestamp, Shape::Int { bits: 64, .. }) => {
+                timestamp(self.conversion.integer_times.unwrap_or(TimeUnit::Milliseconds), true)
+            }
+            (Choice::Timestamp, Shape::Epoch(unit)) => timestamp(*unit, true),
+            (Choice::Timestamp, Shape::DateTime { .. }) => otherwise,
+            (Choice::Nanoseconds, Shape::DateTime { is_utc }) => timestamp(TimeUnit::Nanoseconds, *is_utc),
+            (Choice::Nanoseconds, Shape::Time) => Type::Time(TimeUnit::Nanoseconds),
+            (
+                Choice::Decimal { precision: precision @ 1..=38, scale },
+                Shape::Decimal | Shape::Text | Shape::Int { .. } | Shape::Float | Shape::Double,
+            ) if scale <= precision => Type::Decimal { precision: precision.into(), scale: scale.into(), size: None },
+            (Choice::Timestamp, _) => return Err(Error::new("Parquet::timestamp needs an i64")),
+            (Choice::Nanoseconds, _) => return Err(Error::new("Parquet::nanoseconds needs a time of chrono")),
+            (Choice::Decimal { .. }, _) => {
+                return Err(Error::new("Parquet::decimal needs a number, and a scale within 1 to 38 digits"));
+            }
+        })
+    }
+}

@@ -1,0 +1,170 @@
+//! Fetches and decodes those columns of a row group that the record's type has.
+
+use std::io::Read;
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow_array::RecordBatchReader;
+use arrow_schema::{DataType, FieldRef, Schema, TimeUnit};
+use bytes::{Buf, Bytes};
+use parquet::arrow::ProjectionMask;
+use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
+use parquet::basic::Type as Physical;
+use parquet::errors::ParquetError;
+use parquet::file::reader::{ChunkReader, Length};
+use tidemill::{Data, UserError};
+use tidemill_types::{Conversion, Value, from_value};
+
+use super::values::Column;
+use crate::format::{Records, bad_row, flatten};
+use crate::location::InputFile;
+use crate::partition::FolderField;
+
+/// Columns with a smaller gap between them share a request.
+const GAP_BYTES: u64 = 256 * 1024;
+
+/// The rows and the bytes that are decoded at a time.
+const BATCH: (u64, u64) = (1024, 8 * 1024 * 1024);
+
+/// A file with some ranges in memory, so that a column costs one request at most.
+struct Fetched {
+    file: InputFile,
+    ranges: Vec<(u64, Bytes)>,
+}
+
+impl Fetched {
+    fn new(file: &InputFile, mut wanted: Vec<Range<u64>>) -> Result<Self, UserError> {
+        wanted.sort_by_key(|range| range.start);
+        wanted.dedup_by(|next, range| {
+            let is_near = next.start <= range.end.saturating_add(GAP_BYTES);
+            range.end = if is_near { range.end.max(next.end) } else { range.end };
+            is_near
+        });
+        let ranges = wanted.into_iter().map(|range| Ok((range.start, file.range(range)?)));
+        Ok(Self { file: file.clone(), ranges: ranges.collect::<Result<_, UserError>>()? })
+    }
+
+    fn from(&self, start: u64) -> Option<Bytes> {
+        self.ranges.iter().find_map(|(own, bytes)| {
+            let offset = usize::try_from(start.checked_sub(*own)?).ok()?;
+            (offset < bytes.len()).then(|| bytes.slice(offset..))
+        })
+    }
+}
+
+impl Length for Fetched {
+    fn len(&self) -> u64 {
+        self.file.found.size
+    }
+}
+
+impl ChunkReader for Fetched {
+    type T = Box<dyn Read>;
+
+    fn get_read(&self, start: u64) -> Result<Self::T, ParquetError> {
+        Ok(match self.from(start) {
+            Some(bytes) => Box::new(bytes.reader()),
+            None => Box::new(self.file.reader(start)),
+        })
+    }
+
+    fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes, ParquetError> {
+        match self.from(start).filter(|bytes| bytes.len() >= length) {
+            Some(bytes) => Ok(bytes.slice(..length)),
+            None => Ok(self.file.range(start..start.saturating_add(length as u64))?),
+        }
+    }
+}
+
+pub(super) fn footer(file: &InputFile) -> Result<ArrowReaderMetadata, UserError> {
+    let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
+    let footer = ArrowReaderMetadata::load(&Fetched::new(file, Vec::new())?, options)?;
+    let is_int96 = || footer.parquet_schema().columns().iter().map(|column| column.physical_type() == Physical::INT96);
+    if !is_int96().any(|is_int96| is_int96) {
+        return Ok(footer);
+    }
+    let mut leaves = is_int96();
+    let fields: Vec<_> = footer.schema().fields().iter().map(|field| with_microseconds(field, &mut leaves)).collect();
+    let options = ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields)));
+    Ok(ArrowReaderMetadata::try_new(Arc::clone(footer.metadata()), options)?)
+}
+
+/// Reads INT96 as microseconds. Nanoseconds would wrap around before 1677 and after 2262.
+#[expect(clippy::wildcard_enum_match_arm, reason = "all other types are leaves")]
+fn with_microseconds(field: &FieldRef, is_int96: &mut dyn Iterator<Item = bool>) -> FieldRef {
+    let of = match field.data_type() {
+        DataType::Struct(fields) => {
+            DataType::Struct(fields.iter().map(|field| with_microseconds(field, is_int96)).collect())
+        }
+        DataType::List(item) => DataType::List(with_microseconds(item, is_int96)),
+        DataType::Map(entries, is_sorted) => DataType::Map(with_microseconds(entries, is_int96), *is_sorted),
+        _ if is_int96.next() == Some(true) => DataType::Timestamp(TimeUnit::Microsecond, None),
+        other => other.clone(),
+    };
+    Arc::new(field.as_ref().clone().with_data_type(of))
+}
+
+fn projection(
+    file: &InputFile,
+    footer: &ArrowReaderMetadata,
+    conversion: &Conversion,
+) -> Result<ProjectionMask, UserError> {
+    let Some(fields) = conversion.shape.fields() else { return Ok(ProjectionMask::all()) };
+    let (own, wanted): (_, Vec<_>) = (
+        Column::of_fields(footer.schema().fields()).names,
+        fields.iter().flat_map(|field| field.names.clone()).collect(),
+    );
+    let matches = FolderField::extend(&own, file, &conversion.shape)
+        .map_or_else(|| own.clone(), |(all, _)| all)
+        .matches(&wanted)?;
+    Ok(ProjectionMask::roots(footer.parquet_schema(), (0..own.fields.len()).filter(|at| matches[*at].is_some())))
+}
+
+pub(super) fn row_group<T: Data>(
+    file: &InputFile,
+    part: usize,
+    conversion: Conversion,
+) -> Result<Records<T>, UserError> {
+    let footer = footer(file)?;
+    let (mask, groups) = (projection(file, &footer, &conversion)?, footer.metadata().row_groups());
+    let group = groups.get(part).ok_or("a row group is missing")?;
+    let chunks =
+        || group.columns().iter().enumerate().filter(|(at, _)| mask.leaf_included(*at)).map(|(_, chunk)| chunk);
+    let range = |chunk: &parquet::file::metadata::ColumnChunkMetaData| -> Option<Range<u64>> {
+        let start: u64 = chunk
+            .dictionary_page_offset()
+            .filter(|offset| *offset > 0)
+            .unwrap_or(chunk.data_page_offset())
+            .try_into()
+            .ok()?;
+        Some(start..start.checked_add(chunk.compressed_size().try_into().ok()?)?)
+    };
+    let fetched = Fetched::new(file, chunks().map(range).collect::<Option<_>>().ok_or("the footer is damaged")?)?;
+    let (count, bytes) =
+        (u64::try_from(group.num_rows())?, chunks().map(|chunk| chunk.uncompressed_size().unsigned_abs()).sum::<u64>());
+    let before: u64 = groups[..part].iter().map(|group| group.num_rows().unsigned_abs()).sum();
+    let batch_rows = (BATCH.1 / (bytes / count.max(1)).max(1)).clamp(1, BATCH.0).try_into()?;
+    let builder = ParquetRecordBatchReaderBuilder::new_with_metadata(fetched, footer).with_projection(mask);
+    let mut batches = builder.with_row_groups(vec![part]).with_batch_size(batch_rows).build()?;
+    let columns = Column::of_fields(batches.schema().fields());
+    let (names, folders) = FolderField::extend(&columns.names, file, &conversion.shape)
+        .unwrap_or_else(|| (columns.names.clone(), Vec::new()));
+    let (file, mut read) = (file.clone(), 0);
+    let mut next = move || -> Result<_, UserError> {
+        let Some(batch) = batches.next().transpose()? else {
+            return if read == count {
+                Ok(None)
+            } else {
+                Err(format!("a row group announces {count} rows, but yields {read}").into())
+            };
+        };
+        let record = |row| {
+            let mut values = columns.fields(batch.columns(), row);
+            values.extend(folders.iter().map(FolderField::value));
+            read += 1;
+            from_value(Value::Row(&names, values), &conversion).map_err(|error| bad_row(&file, before + read, error))
+        };
+        Ok(Some((0..batch.num_rows()).map(record).collect()))
+    };
+    Ok(flatten(std::iter::from_fn(move || next().transpose())))
+}

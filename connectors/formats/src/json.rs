@@ -1,0 +1,37 @@
+//! JSON messages behind the id of a JSON Schema.
+
+use tidemill::{Data, Decode, DecodeError, Json};
+
+use crate::registry::{Kind, Registry, SubjectWriter, unframe};
+
+/// Reads JSON messages that begin with a schema's id. The record's type, not the schema, validates them.
+#[derive(Clone)]
+pub struct JsonReader<T> {
+    registry: Registry,
+    format: Json<T>,
+    /// The last message's id, which is known to be a JSON Schema's.
+    checked: Option<u32>,
+}
+
+impl<T: Data> Decode<T> for JsonReader<T> {
+    fn decode(&mut self, bytes: &[u8]) -> Result<Option<T>, DecodeError> {
+        let (id, bytes) = unframe(bytes)?;
+        if self.checked != Some(id) {
+            self.registry.schema(id, Kind::Json)?;
+            self.checked = Some(id);
+        }
+        self.format.decode(bytes)
+    }
+}
+
+impl Registry {
+    /// Creates a format that reads the messages of any JSON Schema in this registry.
+    pub fn json_reader<T>(&self) -> JsonReader<T> {
+        JsonReader { registry: self.clone(), format: Json::new(), checked: None }
+    }
+
+    /// Creates a format that writes JSON behind the id of a JSON Schema. Records are not validated against it.
+    pub fn json_writer<T>(&self, subject: &str, schema: &str) -> SubjectWriter<Json<T>> {
+        self.writer(subject, Kind::Json, schema, Json::new(), |_, _, _| Ok(Vec::new()))
+    }
+}

@@ -1,0 +1,87 @@
+//! Exact decimal numbers of any size, and the checks that another type holds them.
+
+use crate::Error;
+
+/// Most digits behind the point of a `rust_decimal::Decimal`.
+const RUST_DECIMAL_SCALE_MAX: i64 = 28;
+
+/// A number in its shortest form: `digits` times ten to the power of `exponent`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DecimalText {
+    is_negative: bool,
+    /// Without leading or trailing zeros. Empty for 0.
+    digits: String,
+    exponent: i64,
+}
+
+impl DecimalText {
+    /// Parses a text such as `-12.50` or `1e-3`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+        let unsigned = number.strip_prefix(['-', '+']).unwrap_or(number);
+        let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+        let all = [whole, fraction].concat();
+        if all.is_empty() || !all.bytes().all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
+        let trimmed = all.trim_end_matches('0');
+        let shift = i64::try_from(all.len() - trimmed.len()).ok()? - i64::try_from(fraction.len()).ok()?;
+        let (digits, exponent) = (trimmed.trim_start_matches('0').to_owned(), i64::from(exponent.parse::<i32>().ok()?));
+        let is_zero = digits.is_empty();
+        Some(Self {
+            is_negative: !is_zero && number.starts_with('-'),
+            digits,
+            exponent: if is_zero { 0 } else { exponent + shift },
+        })
+    }
+
+    /// Returns the number times ten to the power of `scale`, if that is an integer of 128 bits.
+    #[must_use]
+    pub fn scaled(&self, scale: i64) -> Option<i128> {
+        if self.digits.is_empty() {
+            return Some(0);
+        }
+        let factor = 10_i128.checked_pow((self.exponent + scale).try_into().ok()?)?;
+        let size = self.digits.parse::<i128>().ok()?.checked_mul(factor)?;
+        Some(if self.is_negative { -size } else { size })
+    }
+
+    /// Returns the float that prints as this text's number, if there is one.
+    #[must_use]
+    pub fn float(text: &str) -> Option<f64> {
+        let float: f64 = text.parse().ok()?;
+        (Self::parse(&format!("{float:e}"))? == Self::parse(text)?).then_some(float)
+    }
+
+    /// Writes an integer with so many of its digits behind the point.
+    #[must_use]
+    pub fn text(unscaled: i128, scale: usize) -> String {
+        let mut text = format!("{:0>1$}", unscaled.unsigned_abs(), scale + 1);
+        if scale > 0 {
+            text.insert(text.len() - scale, '.');
+        }
+        if unscaled < 0 { format!("-{text}") } else { text }
+    }
+
+    /// Tells whether `T` is `rust_decimal`'s number.
+    #[must_use]
+    pub fn is_rust_decimal<T>() -> bool {
+        std::any::type_name::<T>().trim_start_matches("core::option::Option<").starts_with("rust_decimal::")
+    }
+
+    /// Refuses a text that `rust_decimal` would round.
+    ///
+    /// # Errors
+    /// The number has too many digits.
+    pub fn check_rust_decimal(text: &str) -> Result<(), Error> {
+        let fits = |number: Self| {
+            let scale = (-number.exponent).clamp(0, RUST_DECIMAL_SCALE_MAX);
+            number.scaled(scale).is_some_and(|unscaled| unscaled.unsigned_abs() < 1 << 96)
+        };
+        if Self::parse(text).is_none_or(fits) {
+            return Ok(());
+        }
+        Err(Error::new(format!("{text:.80} has more digits than a Decimal; use a String")))
+    }
+}
