@@ -1,154 +1,159 @@
-//! Change capture: one reader copies a table, then follows its replication slot. A thread does the waiting.
+//! Change capture: one reader copies the tables, then follows their replication slot. A thread does the waiting.
 
 mod connection;
 mod copy;
 mod pgoutput;
 mod position;
+mod premises;
+mod publication;
+mod reader;
 mod slot;
 mod stream;
 mod value;
 mod worker;
 
 use std::hash::{BuildHasher, RandomState};
-use std::marker::PhantomData;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crossbeam_channel::{Receiver, TryRecvError, bounded};
-use tidemill::{Boundedness, Data, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, UserError};
+use tidemill::{Boundedness, Data, Discovery, Source, SplitEnumerator, StateUpgrade, UserError};
 
-use self::position::Position;
-use self::worker::{Event, Options, Worker};
-use crate::Change;
-use crate::database::{Database, explain};
+use self::position::{CapturePosition, Position};
+use self::reader::ChangeReader;
+use self::value::RowType;
+use self::worker::Options;
+use crate::{Change, Database};
 
-/// Most events between the thread and the task.
-const EVENTS_MAX: usize = 1024;
-
-/// The rows of a table, and then its changes in the order of their commits.
+/// The rows of several tables, and then their changes in the order of their commits. All share one slot.
 #[derive(Clone)]
 #[must_use]
-pub struct PostgresSource<T> {
-    options: Options,
-    rows: PhantomData<T>,
+pub struct PostgresTables<E> {
+    options: Options<E>,
 }
+
+/// The rows of a table, and then its changes in the order of their commits.
+pub type PostgresSource<T> = PostgresTables<Change<T>>;
 
 impl<T: Data> PostgresSource<T> {
     /// Captures a table, named as in SQL. The replication slot and a publication of the same name are created if missing.
     pub fn new(database: impl Into<Database>, table: impl Into<String>, slot: impl Into<String>) -> Self {
-        let (database, table, slot) = (database.into(), table.into(), slot.into());
-        let options = Options { database, table, publication: slot.clone(), slot, copies: true, piece_rows: 100_000 };
-        Self { options, rows: PhantomData }
+        Self::on_slot(database, slot).table(table, |change| change)
+    }
+}
+
+impl<E: Data> PostgresTables<E> {
+    /// Names the replication slot. It and a publication of the same name are created if missing.
+    pub fn on_slot(database: impl Into<Database>, slot: impl Into<String>) -> Self {
+        let (database, slot) = (database.into(), slot.into());
+        let options = Options {
+            database,
+            tables: Vec::new(),
+            publication: slot.clone(),
+            slot,
+            copies: true,
+            piece_rows: 100_000,
+            optional_columns: Vec::new(),
+            allows_dropped_partitions: false,
+            accepted: Vec::new(),
+            job: None,
+        };
+        Self { options }
     }
 
-    /// Names another publication, which must publish all changes of the table.
+    /// Adds a table, named as in SQL. `wrap` turns its changes into records; usually it is a variant of an enum.
+    pub fn table<T: Data>(
+        mut self,
+        name: impl Into<String>,
+        wrap: impl Fn(Change<T>) -> E + Send + Sync + 'static,
+    ) -> Self {
+        self.options.tables.push((name.into(), RowType::new(wrap)));
+        self
+    }
+
+    /// Names another publication, which must publish all changes of the tables.
     pub fn publication(mut self, name: impl Into<String>) -> Self {
         self.options.publication = name.into();
         self
     }
 
-    /// Leaves the existing rows out, and begins at the slot's position. The table then needs no primary key.
+    /// Leaves the existing rows out, and begins at the slot's position. An ordinary table then needs no primary key.
     pub fn changes_only(mut self) -> Self {
         self.options.copies = false;
         self
     }
 
-    /// Sets how many existing rows one transaction copies. The default is 100,000.
+    /// Sets the most existing rows that one transaction copies. The default is 100,000.
     pub fn snapshot_chunk_rows(mut self, rows: usize) -> Self {
         self.options.piece_rows = rows.max(1);
         self
     }
+
+    /// Lets a field be `None` or its default while its column is missing. By default, that fails the job.
+    pub fn allow_missing_column(mut self, column: impl Into<String>) -> Self {
+        self.options.optional_columns.push(column.into());
+        self
+    }
+
+    /// Lets partitions be dropped, detached or truncated, although no `Delete` tells of their rows.
+    pub fn allow_dropped_partitions(mut self) -> Self {
+        self.options.allows_dropped_partitions = true;
+        self
+    }
+
+    /// Goes on after one alteration of a table, its publication or the server. The job's error gives the code.
+    pub fn accept_alteration(mut self, code: impl Into<String>) -> Self {
+        self.options.accepted.push(code.into());
+        self
+    }
 }
 
-impl<T: Data> Source for PostgresSource<T> {
-    type Out = Change<T>;
-    type Split = Position;
+impl<E: Data> Source for PostgresTables<E> {
+    type Out = E;
+    type Split = CapturePosition;
     type Enumerator = OneSplit;
-    type Reader = ChangeReader<T>;
+    type Reader = ChangeReader<E>;
 
     fn boundedness(&self) -> Boundedness {
         Boundedness::Unbounded
     }
 
     fn enumerator(&self, _readers: u32, restored: Option<bool>) -> Result<OneSplit, UserError> {
-        let first = Position::new(RandomState::new().hash_one(0), self.options.copies);
-        Ok(OneSplit((restored != Some(true)).then_some(first)))
+        Ok(OneSplit((restored != Some(true)).then(|| CapturePosition::new(RandomState::new().hash_one(0)))))
     }
 
-    fn reader(&self, position: Position) -> Result<ChangeReader<T>, UserError> {
-        let ((sender, events), completed) = (bounded(EVENTS_MAX), Arc::<AtomicU64>::default());
-        let (options, start, link) = (self.options.clone(), position.clone(), Arc::downgrade(&completed));
-        std::thread::Builder::new().name("change capture".to_owned()).spawn(move || {
-            let action = format!("capture table {} with slot {}", options.table, options.slot);
-            let ended = Worker::connect(options, start, sender.clone(), link).and_then(|mut worker| {
-                slot::prepare(&mut worker)?;
-                copy::run(&mut worker)?;
-                stream::run(&mut worker)
-            });
-            if let Err(error) = ended {
-                // Sending fails only after the task has ended.
-                let _ = sender.send(Err(explain(&action, error)));
-            }
-        })?;
-        Ok(ChangeReader { events, position, completed })
+    fn reader(&self, position: CapturePosition) -> Result<ChangeReader<E>, UserError> {
+        ChangeReader::start(self.options.clone(), position, true)
+    }
+
+    fn set_job(&mut self, job: &str) {
+        self.options.job = Some(job.to_owned());
+    }
+
+    fn confirms(&self) -> bool {
+        true
+    }
+
+    fn confirm(&self, mut splits: Vec<CapturePosition>) -> Result<(), UserError> {
+        splits.pop().map_or(Ok(()), |position| reader::confirm(&self.options, position))
+    }
+
+    fn upgrade(&self) -> Option<StateUpgrade<CapturePosition, bool>> {
+        Some(StateUpgrade::new(Position::upgrade, |is_handed_out: bool| is_handed_out))
     }
 }
 
 /// Hands out the source's only split. `None` after that.
-pub struct OneSplit(Option<Position>);
+pub struct OneSplit(Option<CapturePosition>);
 
 impl SplitEnumerator for OneSplit {
-    type Split = Position;
+    type Split = CapturePosition;
     type State = bool;
 
     fn state(&self) -> bool {
         self.0.is_none()
     }
 
-    fn discover(&mut self) -> Result<Discovery<Position>, UserError> {
+    fn discover(&mut self) -> Result<Discovery<CapturePosition>, UserError> {
         // Never `Done`: sub-tasks without the split would finish, and could not take it after rescaling.
         Ok(self.0.take().map_or(Discovery::Wait(Duration::from_secs(3600)), |first| Discovery::Splits(vec![first])))
-    }
-}
-
-/// The task's end of the capture. Dropping it ends the thread.
-pub struct ChangeReader<T> {
-    events: Receiver<Result<Event<T>, UserError>>,
-    position: Position,
-    completed: Arc<AtomicU64>,
-}
-
-impl<T: Data> SplitReader for ChangeReader<T> {
-    type Out = Change<T>;
-    type Split = Position;
-
-    fn read<O: SourceOutput<Change<T>>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
-        for _ in 0..EVENTS_MAX {
-            let Event { step, change } = match self.events.try_recv() {
-                Ok(event) => event?,
-                Err(TryRecvError::Empty) => return Ok(Reading::Wait(Duration::from_millis(2))),
-                Err(TryRecvError::Disconnected) => {
-                    return Err("the capture's thread panicked; see the job's log".into());
-                }
-            };
-            if let Some((change, time)) = change {
-                out.emit_at(change, time);
-            }
-            self.position.advance(step);
-            if out.is_interrupted() {
-                break;
-            }
-        }
-        Ok(Reading::More)
-    }
-
-    fn split(&self) -> Position {
-        self.position.clone()
-    }
-
-    fn completed(&mut self, position: Position) -> Result<(), UserError> {
-        self.completed.store(position.lsn.unwrap_or(0), Ordering::Relaxed);
-        Ok(())
     }
 }

@@ -1,16 +1,19 @@
 //! How to reach a database: address, password and TLS.
 
-use std::error::Error;
+mod address;
+mod tls;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use postgres::{Client, Config};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
-use tidemill::{UserError, permanent};
+use rustls::ClientConfig;
+use tidemill::UserError;
 use tokio_postgres_rustls::MakeRustlsConnect;
+
+use self::address::Address;
+use crate::error::causes;
 
 pub(crate) const CONNECT_TIME: Duration = Duration::from_secs(30);
 
@@ -23,12 +26,14 @@ pub struct Database {
     address: String,
     /// `None`: the address has the password, or the server wants none.
     password: Option<Password>,
-    /// `None`: the system's certificates.
+    /// `None`: the address says how the server is verified.
     roots: Option<PathBuf>,
 }
 
 impl Database {
-    /// Takes a connection string, such as `postgresql://user@host/name` or `host=db user=tide sslmode=require`.
+    /// Takes a connection string, such as `postgresql://user@host/name` or `host=db user=tide sslmode=verify-full`.
+    ///
+    /// Among several hosts, the first that takes writes is used.
     pub fn new(address: impl Into<String>) -> Self {
         Self { address: address.into(), password: None, roots: None }
     }
@@ -49,69 +54,61 @@ impl Database {
         Self { password: Some(Arc::new(password)), ..self }
     }
 
-    /// Trusts the certificates in this PEM file on each task manager, instead of the system's certificates.
+    /// Verifies the server's certificate and name by this PEM file on each task manager, in every `sslmode`.
     pub fn root_certificate(self, path: impl Into<PathBuf>) -> Self {
         Self { roots: Some(path.into()), ..self }
     }
 
-    pub(crate) fn config(&self) -> Result<Config, UserError> {
-        let invalid = |error| permanent(format!("{}; write it as postgresql://user@host:port/name", causes(&error)));
-        let mut config: Config = self.address.parse().map_err(invalid)?;
-        if let Some(password) = &self.password {
-            config.password(password()?);
-        }
-        config.connect_timeout(config.get_connect_timeout().copied().unwrap_or(CONNECT_TIME));
-        config.keepalives_idle(config.get_keepalives_idle().min(CONNECT_TIME));
-        if config.get_application_name().is_none() {
-            config.application_name("tidemill");
-        }
-        Ok(config)
-    }
-
-    pub(crate) fn tls(&self) -> Result<ClientConfig, UserError> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match &self.roots {
-            Some(path) => CertificateDer::pem_file_iter(path).and_then(Iterator::collect).map_err(|error| {
-                format!("read certificates in {}: {error}; put a PEM file on every task manager", path.display())
-            })?,
-            None => rustls_native_certs::load_native_certs().certs,
-        });
-        #[allow(deprecated, reason = "ring exchanges no post-quantum keys, but its rival needs cmake")]
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-        Ok(builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth())
-    }
-
     pub(crate) fn connect(&self) -> Result<Client, UserError> {
-        let config = self.config()?;
-        config.connect(MakeRustlsConnect::new(self.tls()?)).map_err(|error| {
-            let (hosts, ports, reason) = (config.get_hosts(), config.get_ports(), causes(&error));
-            let advice = if reason.contains("certificate") {
-                "name the issuer with Database::root_certificate, or set sslmode=disable"
-            } else {
-                "check the server, the connection string and the password"
-            };
-            format!("connect to PostgreSQL at {hosts:?}, port {ports:?}: {reason}; {advice}").into()
-        })
+        self.find_server().map(|(client, _)| client)
     }
+
+    /// Connects to the first host that answers.
+    pub(crate) fn find_server(&self) -> Result<(Client, Server), UserError> {
+        let address = Address::parse(&self.address)?;
+        let (mode, tls) = tls::settings(&address, self.roots.as_deref())?;
+        let (password, hosts, mut failures) =
+            (self.password.as_ref().map(|ask| ask()).transpose()?, address.hosts(), Vec::new());
+        let has_standbys = hosts.len() > 1;
+        for mut config in hosts {
+            password.as_ref().map(|password| config.password(password));
+            config.ssl_mode(mode).connect_timeout(*address.config.get_connect_timeout().unwrap_or(&CONNECT_TIME));
+            config.keepalives_idle(config.get_keepalives_idle().min(CONNECT_TIME));
+            if config.get_application_name().is_none() {
+                config.application_name("tidemill");
+            }
+            match config.connect(MakeRustlsConnect::new(tls.clone())) {
+                Ok(client) => return Ok((client, Server { config, tls, has_standbys })),
+                Err(error) => {
+                    failures.push(format!(
+                        "{:?}, port {:?}: {}",
+                        config.get_hosts(),
+                        config.get_ports(),
+                        causes(&error)
+                    ));
+                }
+            }
+        }
+        let reason = failures.join("; ");
+        let advice = if reason.contains("certificate") {
+            "name the issuer with sslrootcert or Database::root_certificate"
+        } else {
+            "check the server, the connection string and the password"
+        };
+        Err(format!("cannot connect to PostgreSQL at {reason}; {advice}").into())
+    }
+}
+
+/// The host that answered.
+pub(crate) struct Server {
+    pub(crate) config: Config,
+    pub(crate) tls: ClientConfig,
+    /// Whether the address names further hosts.
+    pub(crate) has_standbys: bool,
 }
 
 impl<S: AsRef<str>> From<S> for Database {
     fn from(address: S) -> Self {
         Self::new(address.as_ref())
-    }
-}
-
-/// Joins an error with its causes. The client's own text is only "db error".
-pub(crate) fn causes(error: &postgres::Error) -> String {
-    let first: &dyn Error = error.as_db_error().map_or(error, |error| error as &dyn Error);
-    let all = std::iter::successors(Some(first), |&error| error.source());
-    all.map(|error| error.to_string().replace('\n', " ")).collect::<Vec<_>>().join(": ")
-}
-
-/// Gives an error of the client its action and its causes. Other errors are complete already.
-pub(crate) fn explain(action: &str, error: UserError) -> UserError {
-    match error.downcast_ref() {
-        Some(error) => format!("{action}: {}", causes(error)).into(),
-        None => error,
     }
 }

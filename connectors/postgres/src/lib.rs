@@ -7,13 +7,14 @@
 mod capture;
 mod change;
 mod database;
+mod error;
 mod sink;
 mod table;
 
-pub use capture::PostgresSource;
+pub use capture::{PostgresSource, PostgresTables};
 pub use change::Change;
 pub use database::Database;
-pub use sink::PostgresSink;
+pub use sink::{ChangeSink, PostgresSink};
 
 /// Doc tests for the manual.
 #[cfg(doctest)]

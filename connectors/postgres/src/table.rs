@@ -1,13 +1,65 @@
-//! A table's description from the catalogue.
+//! A table's description from the catalogue. All statements are unnamed, as connection pools demand.
 
-use postgres::Client;
+use postgres::types::Type;
+use postgres::{GenericClient, Row};
 use postgres_protocol::escape::escape_identifier;
 use tidemill::{UserError, permanent};
+
+/// How a type's text converts. A domain has the kind of its base type.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Bool,
+    Integer,
+    Float,
+    Json,
+    Bytes,
+    Timestamp,
+    /// The elements' kind, and the letter between them.
+    Array(Box<Kind>, char),
+    Text,
+}
+
+impl Kind {
+    pub(crate) fn find(client: &mut impl GenericClient, oid: u32) -> Result<Self, postgres::Error> {
+        match Type::from_oid(oid) {
+            Some(Type::BOOL) => return Ok(Self::Bool),
+            Some(Type::INT2 | Type::INT4 | Type::INT8) => return Ok(Self::Integer),
+            Some(Type::FLOAT4 | Type::FLOAT8) => return Ok(Self::Float),
+            Some(Type::JSON | Type::JSONB) => return Ok(Self::Json),
+            Some(Type::BYTEA) => return Ok(Self::Bytes),
+            Some(Type::TIMESTAMP | Type::TIMESTAMPTZ) => return Ok(Self::Timestamp),
+            Some(known) if !matches!(known.kind(), postgres::types::Kind::Array(_)) => return Ok(Self::Text),
+            Some(_) | None => {}
+        }
+        let find = "SELECT typbasetype, CASE WHEN typinput = 'pg_catalog.array_in'::regproc THEN typelem END,
+            typdelim::text FROM pg_catalog.pg_type WHERE oid = $1";
+        let Some(row) = client.query_typed(find, &[(&oid, Type::OID)])?.pop() else { return Ok(Self::Text) };
+        match (row.get(0), row.get(1)) {
+            (0, None) => Ok(Self::Text),
+            (0, Some(element)) => {
+                let delimiter = row.get::<_, &str>(2).chars().next().unwrap_or(',');
+                Ok(Self::Array(Box::new(Self::find(client, element)?), delimiter))
+            }
+            (base, _) => Self::find(client, base),
+        }
+    }
+}
 
 #[derive(Debug, Clone)]
 pub(crate) struct Column {
     pub(crate) name: String,
-    pub(crate) type_oid: u32,
+    pub(crate) number: i16,
+    pub(crate) kind: Kind,
+    /// The type, as SQL names it.
+    pub(crate) declared: String,
+    /// `s` for a stored and `v` for a virtual generated column.
+    pub(crate) generated: Option<char>,
+    /// Whether it is `GENERATED ALWAYS AS IDENTITY`.
+    pub(crate) is_always_identity: bool,
+    /// Whether rows that are older than the column show its default.
+    pub(crate) fills_old_rows: bool,
+    /// The transaction that last altered the column.
+    pub(crate) version: String,
 }
 
 #[derive(Debug, Clone)]
@@ -15,44 +67,87 @@ pub(crate) struct KeyColumn {
     pub(crate) name: String,
     /// The type and the collation, as they follow `::` in SQL.
     pub(crate) cast: String,
+    /// The quoted schema of the index's operators.
+    pub(crate) operators: String,
+    /// Whether equal values have equal texts.
+    pub(crate) is_literal: bool,
 }
 
+#[derive(Debug, Clone)]
 pub(crate) struct Table {
     pub(crate) oid: u32,
-    /// The name, quoted for SQL.
+    /// The name with its schema, quoted for SQL.
     pub(crate) name: String,
-    /// All columns but the generated, which can be neither written nor captured.
     pub(crate) columns: Vec<Column>,
     /// The primary key, or nothing.
     pub(crate) key: Vec<KeyColumn>,
+    pub(crate) is_key_deferrable: bool,
+    /// `relkind`: `r` for an ordinary table, and `p` for a partitioned table.
+    pub(crate) kind: String,
+    /// Whether one row can affect another: by triggers, foreign keys, rules or further unique indexes.
+    pub(crate) has_dependent_rows: bool,
 }
 
-const COLUMNS: &str = "SELECT attname, atttypid FROM pg_attribute
-    WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped AND attgenerated = '' ORDER BY attnum";
+const TABLE: &str = "SELECT c.oid, format('%I.%I', nspname, relname), relkind::text,
+        EXISTS (SELECT FROM pg_constraint WHERE conrelid = c.oid AND contype = 'p' AND condeferrable),
+        EXISTS (SELECT FROM pg_class AS part
+            WHERE part.oid = ANY (c.oid || ARRAY(SELECT relid::oid FROM pg_partition_tree(c.oid)))
+            AND (part.relhastriggers OR part.relhasrules OR EXISTS (SELECT FROM pg_index
+                WHERE indrelid = part.oid AND NOT indisprimary AND (indisunique OR indisexclusion))))
+    FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = relnamespace WHERE c.oid = to_regclass($1)";
 
-const KEY: &str = "SELECT attname,
-        format_type(atttypid, atttypmod) || coalesce(' COLLATE ' || nullif(attcollation, 0)::regcollation::text, '')
-    FROM pg_constraint, unnest(conkey) WITH ORDINALITY AS part(number, place), pg_attribute
-    WHERE conrelid = $1 AND contype = 'p' AND attrelid = conrelid AND attnum = number ORDER BY place";
+const COLUMNS: &str = "SELECT attname::text, attnum, atttypid, format_type(atttypid, atttypmod), attgenerated::text,
+        attidentity = 'a', EXISTS (SELECT FROM pg_attribute AS part WHERE part.attname = a.attname AND part.atthasmissing
+            AND part.attrelid = ANY ($1 || ARRAY(SELECT relid::oid FROM pg_partition_tree($1)))), xmin::text
+    FROM pg_attribute AS a WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
+
+const KEY: &str = "SELECT attname::text,
+        format_type(atttypid, atttypmod) || coalesce(' COLLATE ' || nullif(attcollation, 0)::regcollation::text, ''),
+        coalesce((SELECT oprnamespace::regnamespace::text FROM pg_opclass, pg_amop, pg_operator AS o
+            WHERE pg_opclass.oid = class AND amopfamily = opcfamily AND amoplefttype = opcintype
+            AND amoprighttype = opcintype AND amopstrategy = 3 AND o.oid = amopopr), 'pg_catalog'),
+        atttypid = ANY ('{int2,int4,int8,text,varchar,uuid}'::regtype[])
+            AND NOT EXISTS (SELECT FROM pg_collation WHERE oid = attcollation AND NOT collisdeterministic)
+    FROM pg_index, unnest(indkey::int2[], indclass::oid[]) WITH ORDINALITY AS part(number, class, place), pg_attribute
+    WHERE indrelid = $1 AND indisprimary AND place <= indnkeyatts AND attrelid = indrelid AND attnum = number
+    ORDER BY place";
 
 impl Table {
-    pub(crate) fn find(client: &mut Client, name: &str) -> Result<Self, UserError> {
-        let found = client.query_one("SELECT to_regclass($1)::oid, to_regclass($1)::text", &[&name])?;
-        let Some(oid) = found.get::<_, Option<u32>>(0) else {
+    pub(crate) fn find(client: &mut impl GenericClient, name: &str) -> Result<Self, UserError> {
+        let Some(found) = client.query_typed(TABLE, &[(&name, Type::TEXT)])?.pop() else {
             return Err(permanent(format!("table {name} does not exist; create it, or name it as schema.table")));
         };
-        let (columns, key) = (client.query(COLUMNS, &[&oid])?, client.query(KEY, &[&oid])?);
+        let oid: u32 = found.get(0);
+        let key = client.query_typed(KEY, &[(&oid, Type::OID)])?;
+        let columns = client.query_typed(COLUMNS, &[(&oid, Type::OID)])?;
+        let column = |row: &Row| {
+            Ok(Column {
+                name: row.get(0),
+                number: row.get(1),
+                kind: Kind::find(client, row.get(2))?,
+                declared: row.get(3),
+                generated: row.get::<_, &str>(4).chars().next(),
+                is_always_identity: row.get(5),
+                fills_old_rows: row.get(6),
+                version: row.get(7),
+            })
+        };
+        let key_column =
+            |row: &Row| KeyColumn { name: row.get(0), cast: row.get(1), operators: row.get(2), is_literal: row.get(3) };
         Ok(Self {
             oid,
             name: found.get(1),
-            columns: columns.iter().map(|row| Column { name: row.get(0), type_oid: row.get(1) }).collect(),
-            key: key.iter().map(|row| KeyColumn { name: row.get(0), cast: row.get(1) }).collect(),
+            columns: columns.iter().map(column).collect::<Result<_, postgres::Error>>()?,
+            key: key.iter().map(key_column).collect(),
+            kind: found.get(2),
+            is_key_deferrable: found.get(3),
+            has_dependent_rows: found.get(4),
         })
     }
 
-    /// Lists the key's columns for SQL, each behind `prefix`.
-    pub(crate) fn key_list(&self, prefix: &str) -> String {
-        list(prefix, self.key.iter().map(|column| &column.name))
+    /// Lists the key's columns for SQL.
+    pub(crate) fn key_list(&self) -> String {
+        list("", self.key.iter().map(|column| &column.name))
     }
 }
 

@@ -15,8 +15,9 @@ use postgres_protocol::message::frontend;
 use rustls::{ClientConnection, StreamOwned};
 use tidemill::{UserError, permanent};
 
-use super::worker::{TEXT_SETTINGS, TICK};
-use crate::database::{CONNECT_TIME, Database};
+use super::worker::{TEXT_SETTINGS, TICK, Worker};
+use crate::database::{CONNECT_TIME, Server};
+use crate::error::Class;
 
 /// The interval of status messages. They keep the server from ending the connection during back pressure.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,6 +27,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(120);
 
 /// The tag of `CopyBothResponse`, which begins the stream and which `postgres_protocol` cannot parse.
 const STREAM_BEGINS: u8 = b'W';
+
+/// Marks the server's errors that a restart cannot mend.
+const LASTING: ErrorKind = ErrorKind::Unsupported;
 
 trait Socket: Read + Write {}
 
@@ -40,16 +44,8 @@ pub(super) struct Connection {
     confirmed: (u64, Instant),
 }
 
-/// Refuses connection strings that only ordinary connections can follow, and returns the host.
-pub(super) fn host(config: &postgres::Config) -> Result<&String, UserError> {
-    match (config.get_hosts(), config.get_hostaddrs()) {
-        ([Host::Tcp(host)], []) if config.get_channel_binding() != Binding::Require => Ok(host),
-        _ => Err(permanent("change capture needs one TCP host; name it, without hostaddr or channel_binding=require")),
-    }
-}
-
-fn dial(database: &Database, config: &postgres::Config) -> Result<Box<dyn Socket>, UserError> {
-    let host = host(config)?;
+fn dial(Server { config, tls, .. }: &Server) -> Result<Box<dyn Socket>, UserError> {
+    let [Host::Tcp(host)] = config.get_hosts() else { return Err("the address has no TCP host".into()) };
     let mut connected = Err(io::Error::other("the host has no address"));
     for address in (host.as_str(), config.get_ports().first().copied().unwrap_or(5432)).to_socket_addrs()? {
         connected = connected.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIME));
@@ -65,7 +61,7 @@ fn dial(database: &Database, config: &postgres::Config) -> Result<Box<dyn Socket
         tcp.read_exact(&mut answer)?;
     }
     if answer == *b"S" {
-        let mut tls = ClientConnection::new(Arc::new(database.tls()?), host.clone().try_into()?)?;
+        let mut tls = ClientConnection::new(Arc::new(tls.clone()), host.clone().try_into()?)?;
         tls.complete_io(&mut tcp)?;
         tcp.set_read_timeout(Some(TICK))?;
         return Ok(Box::new(StreamOwned::new(tls, tcp)));
@@ -78,11 +74,28 @@ fn dial(database: &Database, config: &postgres::Config) -> Result<Box<dyn Socket
 }
 
 impl Connection {
-    /// Connects under an application name, and begins the stream with the command `start`.
-    pub(super) fn open(database: &Database, user: &str, name: &str, start: &str) -> Result<Self, UserError> {
-        let config = database.config()?;
+    /// Logs in to the worker's server, under its application name.
+    pub(super) fn open<E>(worker: &mut Worker<E>) -> Result<Self, UserError> {
+        let config = &worker.server.config;
+        if !matches!((config.get_hosts(), config.get_hostaddrs()), ([Host::Tcp(_)], []))
+            || config.get_channel_binding() == Binding::Require
+        {
+            return Err(permanent(
+                "change capture needs TCP hosts; name them, without hostaddr or channel_binding=require",
+            ));
+        }
+        let user: String = worker.client.query_one("SELECT session_user::text", &[])?.get(0);
+        let action = format!("open a replication connection for slot {}", worker.options.slot);
+        Self::log_in(&worker.server, &user, &worker.name).map_err(|error| {
+            let text = format!("cannot {action}: {error}; the role needs REPLICATION");
+            if is_lasting(error.as_ref()) { permanent(text) } else { text.into() }
+        })
+    }
+
+    fn log_in(server: &Server, user: &str, name: &str) -> Result<Self, UserError> {
+        let config = &server.config;
         let mut connection = Self {
-            socket: dial(database, &config)?,
+            socket: dial(server)?,
             received: BytesMut::new(),
             is_streaming: false,
             silence: Duration::ZERO,
@@ -99,7 +112,7 @@ impl Connection {
         connection.send(|out| frontend::startup_message(parameters.into_iter().chain(TEXT_SETTINGS), out))?;
         let password = config.get_password().unwrap_or_default();
         let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
-        while !connection.is_streaming {
+        loop {
             match connection.next()? {
                 Some(Message::AuthenticationCleartextPassword) => {
                     connection.send(|out| frontend::password_message(password, out))?
@@ -116,11 +129,29 @@ impl Connection {
                     connection.send(|out| frontend::sasl_response(scram.message(), out))?;
                 }
                 Some(Message::AuthenticationSaslFinal(body)) => scram.finish(body.data())?,
-                Some(Message::ReadyForQuery(_)) => connection.send(|out| frontend::query(start, out))?,
+                Some(Message::ReadyForQuery(_)) => return Ok(connection),
                 Some(_) | None => {}
             }
         }
-        Ok(connection)
+    }
+
+    /// Runs a command, and returns its row. A command that begins the stream returns nothing.
+    pub(super) fn query(&mut self, command: &str) -> Result<Vec<String>, UserError> {
+        let mut row = Vec::new();
+        self.send(|out| frontend::query(command, out)).map_err(broken)?;
+        while !self.is_streaming {
+            match self.next().map_err(broken)? {
+                Some(Message::DataRow(body)) => {
+                    let text = |range: Option<_>| {
+                        Ok(String::from_utf8_lossy(&body.buffer()[range.unwrap_or(0..0)]).into_owned())
+                    };
+                    row = body.ranges().map(text).collect()?;
+                }
+                Some(Message::ReadyForQuery(_)) => break,
+                Some(_) | None => {}
+            }
+        }
+        Ok(row)
     }
 
     fn send(&mut self, write: impl FnOnce(&mut BytesMut) -> io::Result<()>) -> io::Result<()> {
@@ -143,8 +174,12 @@ impl Connection {
         }
         match Message::parse(&mut self.received)? {
             Some(Message::ErrorResponse(body)) => {
-                let text = body.fields().find(|field| Ok(field.type_() == b'M'))?;
-                Err(io::Error::other(String::from_utf8_lossy(text.as_ref().map_or(&[], |text| text.value_bytes()))))
+                let field = |letter| -> io::Result<String> {
+                    let found = body.fields().find(|field| Ok(field.type_() == letter))?;
+                    Ok(String::from_utf8_lossy(found.as_ref().map_or(&[], |text| text.value_bytes())).into_owned())
+                };
+                let is_lasting = Class::of_state(&field(b'C')?) != Class::Passing;
+                Err(io::Error::new(if is_lasting { LASTING } else { ErrorKind::Other }, field(b'M')?))
             }
             Some(message) => Ok(Some(message)),
             None => self.fill().map(|()| None),
@@ -165,6 +200,10 @@ impl Connection {
             Err(error) => return Err(error),
         }
         if self.silence > SILENCE_MAX { Err(io::Error::other("the server stopped answering")) } else { Ok(()) }
+    }
+
+    pub(super) fn silence(&self) -> Duration {
+        self.silence
     }
 
     /// Returns the stream's next message, or `None` if none is complete yet.
@@ -192,6 +231,15 @@ impl Connection {
     }
 }
 
+fn is_lasting(error: &(dyn std::error::Error + 'static)) -> bool {
+    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == LASTING)
+}
+
 fn broken(error: io::Error) -> UserError {
-    format!("follow the replication stream: {error}; a restart goes on from the last checkpoint").into()
+    let text = format!("cannot follow the replication stream: {error}");
+    if is_lasting(&error) {
+        permanent(text)
+    } else {
+        format!("{text}; a restart goes on from the last checkpoint").into()
+    }
 }

@@ -1,73 +1,94 @@
-//! Copies the existing rows in the order of their primary key, in pieces with one transaction each.
+//! Copies the existing rows in the order of their primary key, in pieces with one short transaction each.
 
-use postgres::SimpleQueryMessage;
 use postgres::types::PgLsn;
-use tidemill::{Data, UserError};
+use postgres::{SimpleQueryMessage, SimpleQueryRow};
+use tidemill::UserError;
 
 use super::position::{Piece, Snapshot, Step};
-use super::value::decode;
-use super::worker::{Event, TICK, Worker};
+use super::worker::{BYTES_MAX, Event, TICK, Worker};
 use crate::Change;
 use crate::table::list;
 
-/// Most rows in memory.
-const FETCHED_MAX: usize = 1000;
+/// Most rows in one request. Fewer are requested while rows are large.
+const FETCHED_MAX: usize = 256;
 
-pub(super) fn run<T: Data>(worker: &mut Worker<T>) -> Result<(), UserError> {
-    if worker.position.copied_at.is_none() && worker.position.pieces.is_empty() {
+pub(super) fn run<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
+    if worker.position.tables.iter().any(|table| table.copied_at.is_none() && table.pieces.is_empty()) {
         await_older_transactions(worker)?;
     }
-    while worker.position.copied_at.is_none() {
-        copy_piece(worker)?;
+    for index in 0..worker.tables.len() {
+        while worker.position.tables[index].copied_at.is_none() {
+            worker.check_if_due()?;
+            copy_piece(worker, index)?;
+        }
     }
     Ok(())
 }
 
 /// Waits until all commits before the slot's start are visible. A commit is in the log before queries see it.
-fn await_older_transactions<T>(worker: &mut Worker<T>) -> Result<(), UserError> {
+fn await_older_transactions<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
     let own: String = worker.client.query_one("SELECT pg_current_xact_id()::text", &[])?.get(0);
     while worker.client.query_one("SELECT pg_snapshot_xmin(pg_current_snapshot()) < $1::text::xid8", &[&own])?.get(0) {
-        worker.completed()?;
+        worker.report(Some("the copy waits for the server's open transactions".to_owned()))?;
         std::thread::sleep(TICK);
     }
-    Ok(())
+    worker.report(None)
 }
 
-fn copy_piece<T: Data>(worker: &mut Worker<T>) -> Result<(), UserError> {
-    let (name, key) = (&worker.table.name, worker.table.key_list(""));
-    let columns = list("", worker.table.columns.iter().map(|column| &column.name));
-    let last = worker.position.pieces.last().and_then(|piece| piece.last.as_ref());
-    let rest = last.map(|last| format!("WHERE ({key}) > ({})", worker.literals(last))).unwrap_or_default();
+fn values(row: &SimpleQueryRow) -> Vec<Option<&str>> {
+    (0..row.len()).map(|index| row.get(index)).collect()
+}
+
+fn size(values: &[Option<&str>]) -> usize {
+    values.iter().map(|value| size_of::<String>() + value.map_or(0, str::len)).sum()
+}
+
+/// Fetches rows up to the limits of a piece. Also returns whether the table has ended.
+fn fetch<E>(worker: &mut Worker<E>) -> Result<(Vec<SimpleQueryRow>, bool), UserError> {
+    let (mut rows, mut bytes, mut largest) = (Vec::new(), 0, 1);
+    while rows.len() < worker.options.piece_rows && bytes < BYTES_MAX {
+        let before = rows.len();
+        let wanted =
+            (BYTES_MAX / largest).min(before * 4).clamp(1, FETCHED_MAX).min(worker.options.piece_rows - before);
+        for message in worker.client.simple_query(&format!("FETCH {wanted} FROM piece"))? {
+            let SimpleQueryMessage::Row(row) = message else { continue };
+            let size = size(&values(&row));
+            (bytes, largest) = (bytes + size, largest.max(size));
+            rows.push(row);
+        }
+        if rows.len() < before + wanted {
+            return Ok((rows, true));
+        }
+    }
+    Ok((rows, false))
+}
+
+fn copy_piece<E>(worker: &mut Worker<E>, index: usize) -> Result<(), UserError> {
+    let captured = &worker.tables[index];
+    let (name, key) = (&captured.table.name, captured.table.key_list());
+    let columns = list("", captured.layout.columns.iter().map(|(name, _)| name));
+    let last = worker.position.tables[index].pieces.last().and_then(|piece| piece.last.as_ref());
+    let rest = last.map(|last| format!("WHERE ({key}) > ({})", captured.literals(last))).unwrap_or_default();
     // Lock before the snapshot is taken: a table that is rewritten after the snapshot would seem empty.
     worker.client.batch_execute(&format!(
-        "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; LOCK TABLE ONLY {name} IN ACCESS SHARE MODE;
+        "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; LOCK TABLE {name} IN ACCESS SHARE MODE;
          SET LOCAL enable_sort = off;
-         DECLARE piece NO SCROLL CURSOR FOR SELECT {columns} FROM ONLY {name} {rest} ORDER BY {key}"
+         DECLARE piece NO SCROLL CURSOR FOR SELECT {columns} FROM {name} {rest} ORDER BY {key}"
     ))?;
     let moment = worker.client.query_one("SELECT pg_current_snapshot()::text, pg_current_wal_insert_lsn()", &[])?;
     let snapshot = Snapshot::parse(moment.get(0)).ok_or("pg_current_snapshot() has an unknown form")?;
-    let mut copied = 0;
-    while copied < worker.options.piece_rows {
-        let before = copied;
-        let fetch = format!("FETCH {} FROM piece", FETCHED_MAX.min(worker.options.piece_rows - copied));
-        for message in worker.client.simple_query(&fetch)? {
-            let SimpleQueryMessage::Row(row) = message else { continue };
-            let values: Vec<_> = (0..row.len()).map(|index| row.get(index)).collect();
-            let key = worker.key(&worker.table.columns, &values)?;
-            let row = decode(&worker.table.name, &key, &worker.table.columns, &values)?;
-            let step = if copied == 0 {
-                Step::Piece(Piece { snapshot: snapshot.clone(), last: Some(key) })
-            } else {
-                Step::Row(key)
-            };
-            worker.send(Event { step, change: Some((Change::Insert(row), 0)) }, |_| Ok(()))?;
-            copied += 1;
-        }
-        if copied == before {
-            let step = Step::Copied(snapshot, moment.get::<_, PgLsn>(1).into());
-            worker.send(Event { step, change: None }, |_| Ok(()))?;
-            break;
-        }
+    let (rows, has_ended) = fetch(worker)?;
+    // End the transaction before back pressure can prolong it.
+    worker.client.batch_execute("COMMIT")?;
+    for (place, row) in rows.into_iter().enumerate() {
+        let (captured, values) = (&worker.tables[index], values(&row));
+        let key = captured.key(&captured.layout, &values)?;
+        let change = worker.decode(index, &captured.layout, &key, Change::Insert(&values))?;
+        let step = match place {
+            0 => Step::Piece(index, Piece { snapshot: snapshot.clone(), last: Some(key) }),
+            _ => Step::Row(index, key),
+        };
+        worker.send(Event { step, change: Some((change, 0)), bytes: size(&values) }, |_| Ok(()))?;
     }
-    Ok(worker.client.batch_execute("COMMIT")?)
+    if has_ended { worker.advance(Step::Copied(index, snapshot, moment.get::<_, PgLsn>(1).into())) } else { Ok(()) }
 }

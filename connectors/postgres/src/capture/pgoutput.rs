@@ -1,7 +1,5 @@
 //! Parses the replication stream: version 1 of `pgoutput`, with values as text.
 
-use crate::table::Column;
-
 /// The start of PostgreSQL's clock, the year 2000, in milliseconds since 1970.
 const EPOCH_MS: i64 = 946_684_800_000;
 
@@ -24,28 +22,31 @@ pub(super) enum Message<'a> {
     Commit {
         end_lsn: u64,
     },
-    Columns(Vec<Column>),
+    /// A table's oid, and each column's name and type.
+    Columns(u32, Vec<(&'a str, u32)>),
     /// An insert has no old row, and a delete has no new row.
     Row {
+        table: u32,
         old: Option<Values<'a>>,
         new: Option<Values<'a>>,
     },
-    /// An update or a delete that was logged without the whole old row.
-    IncompleteRow,
-    Truncate,
-    /// A message about another table, a type or an origin.
+    /// An update or a delete in this table that was logged without the whole old row.
+    IncompleteRow(u32),
+    Truncate(Vec<u32>),
+    /// A message about a type or an origin, or a row of another table.
     Other,
 }
 
-/// Parses one message, with regard to one table. Returns `None` if the bytes are malformed.
-pub(super) fn parse(bytes: &[u8], table: u32) -> Option<Message<'_>> {
+/// Parses one message, but only the rows of the wanted tables. Returns `None` if the bytes are malformed.
+pub(super) fn parse(bytes: &[u8], is_wanted: impl Fn(u32) -> bool) -> Option<Message<'_>> {
     let mut input = Input(bytes);
     if input.array()? == *b"k" {
         let (lsn, _clock, reply) = (input.u64()?, input.u64()?, input.array()?);
         return Some(Message::KeepAlive { lsn, wants_reply: reply == [1] });
     }
     let (_positions_and_clock, [kind]) = (input.array::<24>()?, input.array()?);
-    if b"RIUD".contains(&kind) && input.u32()? != table {
+    let table = if b"RIUD".contains(&kind) { input.u32()? } else { 0 };
+    if b"IUD".contains(&kind) && !is_wanted(table) {
         return Some(Message::Other);
     }
     Some(match kind {
@@ -60,19 +61,18 @@ pub(super) fn parse(bytes: &[u8], table: u32) -> Option<Message<'_>> {
         }
         b'R' => {
             let (_schema, _name, [_identity]) = (input.name()?, input.name()?, input.array()?);
-            Message::Columns((0..input.count()?).map(|_| input.column()).collect::<Option<_>>()?)
+            Message::Columns(table, (0..input.count()?).map(|_| input.column()).collect::<Option<_>>()?)
         }
-        b'I' => Message::Row { old: None, new: Some(input.values(&[])?) },
-        b'U' | b'D' if !input.0.starts_with(b"O") => Message::IncompleteRow,
+        b'I' => Message::Row { table, old: None, new: Some(input.values(&[])?) },
+        b'U' | b'D' if !input.0.starts_with(b"O") => Message::IncompleteRow(table),
         b'U' => {
             let old = input.values(&[])?;
-            Message::Row { new: Some(input.values(&old)?), old: Some(old) }
+            Message::Row { table, new: Some(input.values(&old)?), old: Some(old) }
         }
-        b'D' => Message::Row { old: Some(input.values(&[])?), new: None },
+        b'D' => Message::Row { table, old: Some(input.values(&[])?), new: None },
         b'T' => {
             let (count, [_options]) = (input.u32()?, input.array()?);
-            let tables: Vec<u32> = (0..count).map(|_| input.u32()).collect::<Option<_>>()?;
-            if tables.contains(&table) { Message::Truncate } else { Message::Other }
+            Message::Truncate((0..count).map(|_| input.u32()).collect::<Option<_>>()?)
         }
         b'O' | b'Y' => Message::Other,
         _ => return None,
@@ -106,9 +106,9 @@ impl<'a> Input<'a> {
         self.text(self.0.iter().position(|byte| *byte == 0)? + 1)?.strip_suffix('\0')
     }
 
-    fn column(&mut self) -> Option<Column> {
+    fn column(&mut self) -> Option<(&'a str, u32)> {
         let ([_flags], name, type_oid, _modifier) = (self.array()?, self.name()?, self.u32()?, self.u32()?);
-        Some(Column { name: name.to_owned(), type_oid })
+        Some((name, type_oid))
     }
 
     /// Reads a row. The server leaves out large values that equal the values in `old`.

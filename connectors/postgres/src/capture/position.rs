@@ -37,68 +37,147 @@ pub(super) struct Piece {
     pub(super) last: Option<Key>,
 }
 
-/// The source's only split.
+/// What the catalogue said about a table when its changes were last known to be complete.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct TableFacts {
+    pub(super) oid: u32,
+    /// The catalogue's rows that publish the table.
+    pub(super) published_by: String,
+    pub(super) key: Vec<String>,
+    /// Each column's name, its number, and the transaction that last altered it.
+    pub(super) columns: Vec<(String, i16, String)>,
+    /// The oid and the file of each partition, or of the table itself.
+    pub(super) parts: Vec<(u32, u32)>,
+    /// Partitions that are gone. The stream may still have their changes.
+    pub(super) former_parts: Vec<u32>,
+}
+
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Position {
-    /// A random number by which an attempt knows its predecessors' connections.
-    pub(super) token: u64,
-    /// The log position before which every transaction was emitted. `None` until the slot exists.
-    pub(super) lsn: Option<u64>,
-    /// The commit position of the newest transaction, and how many of its changes were handled.
+pub(super) struct TablePosition {
+    /// The name in the program.
+    name: String,
+    /// The commit position of the newest transaction, and how many of its changes of this table were handled.
     pub(super) partial: (u64, u64),
     /// The copied pieces. They are discarded once the stream has passed `copied_at`.
     pub(super) pieces: Vec<Piece>,
     /// The log position at the end of the copy. `None` until then.
     pub(super) copied_at: Option<u64>,
+    /// `None` before the first look at the catalogue.
+    pub(super) facts: Option<TableFacts>,
 }
 
-/// One advance of the position.
-#[derive(Clone)]
-pub(super) enum Step {
-    /// A piece begins with its first row.
-    Piece(Piece),
-    /// The newest piece has a further row.
-    Row(Key),
-    /// The snapshot has no further row. The number is the log's end.
-    Copied(Snapshot, u64),
-    Change((u64, u64)),
-    Reached(u64),
+/// The history to which log positions belong.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct History {
+    pub(super) system: String,
+    pub(super) timeline: u32,
+}
+
+/// A transaction's commit. A server that was set back has none like it, or others after it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Commit {
+    pub(super) lsn: u64,
+    /// The id and the time. `None` for the position at which the stream began.
+    pub(super) transaction: Option<(u32, i64)>,
+}
+
+/// The source's only split.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct CapturePosition {
+    /// Stands in for the job's id where a reader runs without a job.
+    pub(super) token: u64,
+    /// The log position before which every transaction was emitted. `None` until the slot exists.
+    pub(super) lsn: Option<u64>,
+    /// The newest transaction that the stream has begun.
+    pub(super) newest: Option<Commit>,
+    pub(super) history: Option<History>,
+    pub(super) tables: Vec<TablePosition>,
+}
+
+/// The [`CapturePosition`] of snapshots from 4fdad5b.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Position {
+    token: u64,
+    lsn: Option<u64>,
+    partial: (u64, u64),
+    pieces: Vec<Piece>,
+    copied_at: Option<u64>,
 }
 
 impl Position {
-    pub(super) fn new(token: u64, copies: bool) -> Self {
-        Self { token, lsn: None, partial: (0, 0), pieces: Vec::new(), copied_at: (!copies).then_some(0) }
+    pub(super) fn upgrade(self) -> CapturePosition {
+        let Self { token, lsn, partial, pieces, copied_at } = self;
+        let table = TablePosition { name: String::new(), partial, pieces, copied_at, facts: None };
+        CapturePosition { token, lsn, newest: None, history: None, tables: vec![table] }
+    }
+}
+
+/// One advance of the position. The first number is a table's index.
+#[derive(Clone)]
+pub(super) enum Step {
+    /// A piece begins with its first row.
+    Piece(usize, Piece),
+    /// The newest piece has a further row.
+    Row(usize, Key),
+    /// The snapshot has no further row. The last number is the log's end.
+    Copied(usize, Snapshot, u64),
+    Change(usize, (u64, u64)),
+    Facts(usize, Box<TableFacts>),
+    History(History),
+    Began(Commit),
+    Reached(u64),
+}
+
+impl CapturePosition {
+    pub(super) fn new(token: u64) -> Self {
+        Self { token, lsn: None, newest: None, history: None, tables: Vec::new() }
+    }
+
+    /// Orders the tables as the program does. A program with one table continues the one table of its snapshot.
+    pub(super) fn align(&mut self, names: Vec<&str>, copies: bool) {
+        let (mut earlier, is_single) = (std::mem::take(&mut self.tables), names.len() == 1);
+        let continues = is_single && earlier.len() == 1;
+        for name in names {
+            let found = earlier.iter().position(|table| continues || table.name == name || table.name.is_empty());
+            let (name, copied_at) = (name.to_owned(), (!copies).then_some(0));
+            self.tables.push(match found {
+                Some(index) => TablePosition { name, ..earlier.remove(index) },
+                None => TablePosition { name, partial: (0, 0), pieces: Vec::new(), copied_at, facts: None },
+            });
+        }
     }
 
     pub(super) fn advance(&mut self, step: Step) {
         match step {
-            Step::Piece(piece) => self.pieces.push(piece),
-            Step::Row(key) => {
-                if let Some(piece) = self.pieces.last_mut() {
+            Step::Piece(table, piece) => self.tables[table].pieces.push(piece),
+            Step::Row(table, key) => {
+                if let Some(piece) = self.tables[table].pieces.last_mut() {
                     piece.last = Some(key);
                 }
             }
-            Step::Copied(snapshot, lsn) => {
-                self.pieces.push(Piece { snapshot, last: None });
-                self.copied_at = Some(lsn);
+            Step::Copied(table, snapshot, lsn) => {
+                self.tables[table].pieces.push(Piece { snapshot, last: None });
+                self.tables[table].copied_at = Some(lsn);
             }
-            Step::Change(partial) => self.partial = partial,
+            Step::Change(table, partial) => self.tables[table].partial = partial,
+            Step::Facts(table, facts) => self.tables[table].facts = Some(*facts),
+            Step::History(history) => self.history = Some(history),
+            Step::Began(commit) => self.newest = Some(commit),
             Step::Reached(lsn) => {
                 self.lsn = self.lsn.max(Some(lsn));
-                if self.copied_at.is_some_and(|copied_at| lsn >= copied_at) {
-                    self.pieces.clear();
-                }
+                let passed = self.tables.iter_mut().filter(|table| table.copied_at.is_some_and(|end| lsn >= end));
+                passed.for_each(|table| table.pieces.clear());
             }
         }
     }
 }
 
-impl fmt::Debug for Position {
+impl fmt::Debug for CapturePosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.lsn, self.copied_at) {
+        match (self.lsn, self.tables.iter().find(|table| table.copied_at.is_none())) {
             (None, _) => f.write_str("before the first row"),
-            (Some(_), None) => write!(f, "in piece {} of the copy", self.pieces.len()),
-            (Some(lsn), Some(_)) => write!(f, "at {}", PgLsn::from(lsn)),
+            (Some(_), Some(table)) => write!(f, "in piece {} of the copy of {}", table.pieces.len(), table.name),
+            (Some(lsn), None) => write!(f, "at {}", PgLsn::from(lsn)),
         }
     }
 }

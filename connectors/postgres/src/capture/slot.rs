@@ -1,69 +1,168 @@
-//! Checks the server and the table, and creates the publication and the replication slot.
+//! Takes the replication slot, checks that it continues the job's history, and creates it if the job is new.
+
+use std::time::{Duration, Instant};
 
 use postgres::types::PgLsn;
-use postgres_protocol::escape::escape_identifier;
+use postgres_protocol::escape::escape_literal;
 use tidemill::{UserError, permanent};
 
-use super::connection;
-use super::position::Step;
-use super::worker::{Event, Worker};
+use super::connection::Connection;
+use super::position::{Commit, History, Step};
+use super::worker::{TICK, Worker};
+use super::{premises, publication};
+use crate::table::Table;
 
 const ANEW: &str = "to copy the table anew, use a new slot and start without the savepoint";
 
-const PUBLISHES: &str = "SELECT pubinsert AND pubupdate AND pubdelete AND pubtruncate AND EXISTS (
-        SELECT FROM pg_publication_tables AS t, pg_class AS c, pg_namespace AS n
-        WHERE t.pubname = p.pubname AND c.oid = $2 AND n.oid = relnamespace
-            AND (schemaname, tablename) = (nspname, relname) AND to_jsonb(t) ->> 'rowfilter' IS NULL)
-    FROM pg_publication AS p WHERE pubname = $1";
+/// The time in which the connections of a job that has just ended close.
+const RELEASE_TIME: Duration = Duration::from_secs(10);
 
-pub(super) fn prepare<T>(worker: &mut Worker<T>) -> Result<(), UserError> {
-    connection::host(&worker.options.database.config()?)?;
-    check_table(worker)?;
-    let Worker { options, client, table, .. } = worker;
-    let (publication, name) = (escape_identifier(&options.publication), &table.name);
-    match client.query_opt(PUBLISHES, &[&options.publication, &table.oid])?.map(|row| row.get(0)) {
-        Some(true) => {}
-        // The publication must be older than every position that is read with it.
-        None if worker.position.lsn.is_none() => {
-            client.batch_execute(&format!("CREATE PUBLICATION {publication} FOR TABLE ONLY {name}"))?;
-        }
-        None | Some(false) => {
-            let advice = "give each source its own slot, and leave its publication alone";
-            return Err(permanent(format!(
-                "publication {publication} does not have all changes of table {name}; {advice}"
-            )));
-        }
+/// From this version on, standbys can follow a slot.
+const FAILOVER_VERSION: i32 = 170_000;
+
+pub(super) fn prepare<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
+    let facts = "SELECT $1 ~ '^[a-z0-9_]{1,63}$', current_setting('wal_level') = 'logical'";
+    let facts = worker.client.query_one(facts, &[&worker.options.slot])?;
+    let problems = [
+        "the slot's name is invalid; use up to 63 small letters, digits and underscores",
+        "the log lacks changes; set wal_level = logical and restart the server",
+    ];
+    if let Some((_, problem)) = problems.iter().enumerate().find(|(column, _)| !facts.get::<_, bool>(column)) {
+        return Err(permanent(format!("cannot capture with slot {}: {problem}", worker.options.slot)));
     }
-    let lsn = match check(worker)? {
-        Some(confirmed) => confirmed,
-        None => {
-            let create = "SELECT lsn FROM pg_create_logical_replication_slot($1, 'pgoutput')";
-            worker.client.query_one(create, &[&worker.options.slot])?.get::<_, PgLsn>(0).into()
-        }
-    };
-    worker.send(Event { step: Step::Reached(lsn), change: None }, |_| Ok(()))
+    let tables = find_tables(worker)?;
+    take(worker)?;
+    let history = check_history(worker)?;
+    let confirmed = check(worker)?;
+    publication::prepare(worker, &tables, confirmed.is_some())?;
+    worker.check()?;
+    if confirmed.is_some() && worker.position.lsn.is_none() && !worker.options.copies {
+        check_ages(worker, &tables)?;
+    }
+    let lsn = confirmed.map_or_else(|| create(worker), Ok)?;
+    let lsn = worker.position.lsn.unwrap_or(lsn);
+    if worker.position.history.as_ref().is_none_or(|known| known.system != history.system) {
+        worker.advance(Step::Began(Commit { lsn, transaction: None }))?;
+    }
+    worker.advance(Step::History(history))?;
+    worker.advance(Step::Reached(lsn))
 }
 
-fn check_table<T>(Worker { options, client, table, position, .. }: &mut Worker<T>) -> Result<(), UserError> {
-    let facts = "SELECT $2 ~ '^[a-z0-9_]{1,63}$', current_setting('wal_level') = 'logical', relkind = 'r',
-        relreplident = 'f' FROM pg_class WHERE oid = $1";
-    let (facts, name) = (client.query_one(facts, &[&table.oid, &options.slot])?, &table.name);
-    let needs = [
-        (facts.get(0), "the slot's name is invalid; use up to 63 small letters, digits and underscores"),
-        (facts.get(1), "the log lacks changes; set wal_level = logical and restart the server"),
-        (facts.get(2), "it is a view or has partitions; capture each ordinary table instead"),
-        (facts.get(3), &format!("the log lacks old rows; run ALTER TABLE {name} REPLICA IDENTITY FULL")),
-        (
-            position.copied_at.is_some() || !table.key.is_empty(),
-            "the copy needs a primary key; add one, or use PostgresSource::changes_only",
-        ),
-    ];
-    let unmet = needs.iter().find(|(is_met, _): &&(bool, &str)| !is_met);
-    unmet.map_or(Ok(()), |(_, problem)| Err(permanent(format!("capture table {name}: {problem}"))))
+/// Looks the tables up and checks them, before anything is created.
+fn find_tables<E>(worker: &mut Worker<E>) -> Result<Vec<Table>, UserError> {
+    let mut tables: Vec<Table> = Vec::new();
+    for index in 0..worker.options.tables.len() {
+        let table = Table::find(&mut worker.client, &worker.options.tables[index].0)?;
+        if tables.iter().any(|other| other.oid == table.oid) {
+            return Err(permanent(format!("the source names table {} twice; name it once", table.name)));
+        }
+        premises::check_table(worker, index, &table)?;
+        // Otherwise `>` could be another type's operator, and disagree with the order of the index.
+        for column in table.key.iter().filter(|column| column.operators != "pg_catalog") {
+            let path = format!(
+                "concat_ws(', ', nullif(current_setting('search_path'), ''), {})",
+                escape_literal(&column.operators)
+            );
+            worker.client.batch_execute(&format!("SELECT set_config('search_path', {path}, false)"))?;
+        }
+        tables.push(table);
+    }
+    Ok(tables)
+}
+
+/// Evicts this job's earlier attempts, and yields to any other job. A lock stands for the slot during the copy.
+fn take<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
+    // The server may not have noticed that an earlier attempt is dead.
+    let evict = "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
+        WHERE application_name = $1 AND pid <> pg_backend_pid()";
+    worker.client.execute(evict, &[&worker.name])?;
+    let is_free =
+        "SELECT CASE WHEN EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1::text AND active) THEN false
+        ELSE pg_try_advisory_lock(hashtextextended('tidemill slot ' || $1, 0)) END";
+    let started = Instant::now();
+    while !worker.client.query_one(is_free, &[&worker.options.slot])?.get::<_, bool>(0) {
+        if started.elapsed() > RELEASE_TIME {
+            let advice = "stop that first, or give this job its own slot and start it without the savepoint";
+            return Err(permanent(format!(
+                "another job or client uses replication slot {}; {advice}",
+                worker.options.slot
+            )));
+        }
+        worker.link()?;
+        std::thread::sleep(TICK);
+    }
+    Ok(())
+}
+
+pub(super) fn set_back(slot: &str, evidence: &str) -> UserError {
+    permanent(format!(
+        "the server of slot {slot} was restored from a backup, or has failed over to a standby that lagged: {evidence}; {ANEW}"
+    ))
+}
+
+/// Checks that the server's log contains the job's position, and returns the log's identity.
+fn check_history<E>(worker: &mut Worker<E>) -> Result<History, UserError> {
+    let mut connection = Connection::open(worker)?;
+    let [system, timeline, end, ..] = &connection.query("IDENTIFY_SYSTEM")?[..] else {
+        return Err("the server does not identify itself".into());
+    };
+    let history = History { system: system.clone(), timeline: timeline.parse()? };
+    let newest = worker.position.newest.map(|newest| newest.lsn);
+    let Some(position) = worker.position.lsn.max(newest).map(PgLsn::from) else { return Ok(history) };
+    let mut end: Option<PgLsn> = end.parse().ok();
+    match &worker.position.history {
+        Some(known) if known.system != history.system => {
+            premises::altered(worker, "the server is another database system than before", &history.system)?;
+        }
+        Some(known) if known.timeline > history.timeline => end = None,
+        Some(known) if known.timeline < history.timeline => {
+            // Each line of the file tells where a timeline ended.
+            let file = connection.query(&format!("TIMELINE_HISTORY {}", history.timeline))?.pop().unwrap_or_default();
+            let own = file.lines().find_map(|line| line.strip_prefix(&format!("{}\t", known.timeline)));
+            end = own.and_then(|rest| rest.split('\t').next()?.parse().ok());
+        }
+        Some(_) | None => {}
+    }
+    match end {
+        Some(end) if end >= position => Ok(history),
+        Some(end) => {
+            Err(set_back(&worker.options.slot, &format!("the job is at {position}, but that log ends at {end}")))
+        }
+        None => Err(set_back(&worker.options.slot, "its timeline does not descend from the job's")),
+    }
+}
+
+/// Refuses a foreign slot that may have passed changes before their table was published.
+fn check_ages<E>(worker: &mut Worker<E>, tables: &[Table]) -> Result<(), UserError> {
+    let find = "SELECT age(catalog_xmin) FROM pg_replication_slots WHERE slot_name = $1";
+    let slot_age: i32 = worker.client.query_one(find, &[&worker.options.slot])?.try_get(0)?;
+    for table in tables {
+        let published = publication::require(worker, table)?;
+        if published.age <= slot_age {
+            premises::altered(
+                worker,
+                &format!("the slot may be older than the publication of table {}", table.name),
+                &published.by,
+            )?;
+        }
+    }
+    Ok(())
+}
+
+fn create<E>(worker: &mut Worker<E>) -> Result<u64, UserError> {
+    let failover =
+        if worker.server.has_standbys && worker.version >= FAILOVER_VERSION { ", failover => true" } else { "" };
+    let create = format!("SELECT lsn FROM pg_create_logical_replication_slot($1, 'pgoutput'{failover})");
+    worker.report(Some(format!(
+        "the creation of slot {} waits for the server's open transactions",
+        worker.options.slot
+    )))?;
+    let lsn: PgLsn = worker.client.query_one(&create, &[&worker.options.slot])?.get(0);
+    worker.report(None).map(|()| lsn.into())
 }
 
 /// Checks that the slot has all changes after the position. Returns its own position, or `None` if it is yet to be made.
-pub(super) fn check<T>(Worker { options, client, position, .. }: &mut Worker<T>) -> Result<Option<u64>, UserError> {
+pub(super) fn check<E>(Worker { options, client, position, .. }: &mut Worker<E>) -> Result<Option<u64>, UserError> {
     let find = "SELECT confirmed_flush_lsn, (wal_status = 'lost') IS TRUE,
         (plugin = 'pgoutput' AND database = current_database()) IS TRUE FROM pg_replication_slots WHERE slot_name = $1";
     let refuse = |problem: &str| Err(permanent(format!("replication slot {} {problem}; {ANEW}", options.slot)));

@@ -1,138 +1,244 @@
 //! Follows the slot, and leaves out the changes that the copy or an earlier attempt has emitted.
 
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::time::Duration;
+
 use postgres::types::PgLsn;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
-use tidemill::{Data, UserError, permanent};
+use tidemill::{UserError, permanent};
 
 use super::connection::Connection;
 use super::pgoutput::{self, Begin, Message, Values};
-use super::position::{Key, Step};
+use super::position::{Commit, Key, Step};
+use super::value::Layout;
 use super::worker::{Event, Worker};
-use super::{slot, value};
+use super::{premises, slot};
 use crate::Change;
-use crate::table::Column;
+use crate::table::Kind;
 
 const MALFORMED: &str = "the replication stream is malformed; check that the server is PostgreSQL 14 or later";
 
-struct Stream<'a, T> {
-    worker: &'a mut Worker<T>,
+/// The silence after which the job's status shows it. Each status message asks for an answer.
+const SILENCE_REPORTED: Duration = Duration::from_secs(10);
+
+struct Stream<'a, E> {
+    worker: &'a mut Worker<E>,
     connection: Connection,
-    columns: Vec<Column>,
+    /// The captured table's index and the columns, for each table or partition that the stream has described.
+    relations: HashMap<u32, (usize, Rc<Layout>)>,
     /// `None` between transactions.
     transaction: Option<Begin>,
-    /// The number of changes so far in the transaction.
-    count: u64,
+    /// The number of each table's changes so far in the transaction.
+    counts: Vec<u64>,
+    /// The transaction that must come first, if the server still has it.
+    expected: Option<Commit>,
+    /// The job's position at the start. Only `expected` may have committed before it.
+    resumed_at: u64,
+    /// Whether the stream has reached `resumed_at` as the job remembers it. Until then, the slot must not move.
+    is_verified: bool,
 }
 
 /// Runs until the task ends or the connection fails.
-pub(super) fn run<T: Data>(worker: &mut Worker<T>) -> Result<(), UserError> {
-    let name = format!("tidemill-{:016x}", worker.position.token);
-    // The server may not have noticed that an earlier attempt is dead.
-    let evict = "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE application_name = $1";
-    worker.client.execute(evict, &[&name])?;
-    let user: String = worker.client.query_one("SELECT session_user", &[])?.get(0);
+pub(super) fn run<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
+    let (resumed_at, newest) = (worker.position.lsn.unwrap_or(0), worker.position.newest);
     let start = format!(
         "START_REPLICATION SLOT {} LOGICAL {} (proto_version '1', publication_names {})",
         escape_identifier(&worker.options.slot),
-        PgLsn::from(worker.position.lsn.unwrap_or(0)),
+        PgLsn::from(newest.map_or(resumed_at, |newest| newest.lsn)),
         escape_literal(&escape_identifier(&worker.options.publication)),
     );
-    let connection = Connection::open(&worker.options.database, &user, &name, &start).map_err(|error| {
-        let advice = "the role needs REPLICATION, and no other job may use the slot";
-        format!("open replication slot {}: {error}; {advice}", worker.options.slot)
-    })?;
+    let mut connection = Connection::open(worker)?;
+    connection.query(&start)?;
     // Check again, now that no other client can move the slot.
-    slot::check(worker)?;
-    let mut stream = Stream { worker, connection, columns: Vec::new(), transaction: None, count: 0 };
+    let confirmed = slot::check(worker)?.unwrap_or(0);
+    let expected = newest.filter(|newest| newest.transaction.is_some() && newest.lsn >= confirmed);
+    let (relations, counts) = (HashMap::new(), Vec::new());
+    let mut stream =
+        Stream { worker, connection, relations, transaction: None, counts, expected, resumed_at, is_verified: false };
     loop {
-        stream.connection.confirm(stream.worker.completed()?, false)?;
-        if let Some(bytes) = stream.connection.receive()? {
-            stream.handle(pgoutput::parse(&bytes, stream.worker.table.oid).ok_or(MALFORMED)?)?;
+        stream.worker.check_if_due()?;
+        stream.confirm(false)?;
+        match stream.connection.receive()? {
+            Some(bytes) => {
+                let message = pgoutput::parse(&bytes, |oid| stream.relations.contains_key(&oid));
+                stream.handle(message.ok_or(MALFORMED)?, bytes.len())?;
+            }
+            None if stream.connection.silence() > SILENCE_REPORTED => {
+                stream.worker.report(Some("the replication stream is silent".to_owned()))?;
+            }
+            None => {}
         }
     }
 }
 
-impl<T: Data> Stream<'_, T> {
-    fn send(&mut self, step: Step, change: Option<(Change<T>, i64)>) -> Result<(), UserError> {
-        self.worker.send(Event { step, change }, |completed| self.connection.confirm(completed, false))
+impl<E> Stream<'_, E> {
+    fn confirm(&mut self, is_urgent: bool) -> Result<(), UserError> {
+        self.connection.confirm(if self.is_verified { self.worker.confirmable()? } else { 0 }, is_urgent)
     }
 
-    fn handle(&mut self, message: Message<'_>) -> Result<(), UserError> {
+    fn send(&mut self, step: Step, change: Option<(E, i64)>, bytes: usize) -> Result<(), UserError> {
+        let attend = |lsn| self.connection.confirm(if self.is_verified { lsn } else { 0 }, false);
+        self.worker.send(Event { step, change, bytes }, attend)
+    }
+
+    fn handle(&mut self, message: Message<'_>, bytes: usize) -> Result<(), UserError> {
         match message {
             Message::KeepAlive { lsn, wants_reply } => {
-                self.connection.confirm(self.worker.completed()?, wants_reply)?;
-                // This lets the server delete its log while the table is quiet.
+                // This lets the server delete its log while the tables are quiet.
                 if self.transaction.is_none() {
-                    self.send(Step::Reached(lsn), None)?;
+                    self.reach(lsn)?;
                 }
+                self.confirm(wants_reply)?;
             }
-            Message::Begin(begin) => (self.transaction, self.count) = (Some(begin), 0),
+            Message::Begin(begin) => self.begin(begin)?,
             Message::Commit { end_lsn } => {
                 self.transaction = None;
-                self.send(Step::Reached(end_lsn), None)?;
+                self.reach(end_lsn)?;
             }
-            Message::Columns(columns) => self.columns = columns,
-            Message::Row { old, new } => self.row(old, new)?,
-            Message::IncompleteRow => {
-                let (name, advice) = (&self.worker.table.name, "set it again, and capture the table with a new slot");
+            Message::Columns(oid, columns) => self.describe(oid, &columns)?,
+            Message::Row { table, old, new } => self.row(table, old, new, bytes)?,
+            Message::IncompleteRow(oid) => {
+                let name = &self.worker.tables[self.relations.get(&oid).ok_or(MALFORMED)?.0].table.name;
+                let advice = "set it again, also on each partition, and capture the table with a new slot";
                 return Err(permanent(format!("table {name} changed without REPLICA IDENTITY FULL; {advice}")));
             }
-            Message::Truncate => self.offer(None, |_| Ok(Change::Truncate))?,
+            Message::Truncate(oids) => {
+                (0..self.worker.tables.len()).try_for_each(|index| self.truncate(index, &oids))?
+            }
             Message::Other => {}
         }
         Ok(())
     }
 
-    fn row(&mut self, old: Option<Values<'_>>, new: Option<Values<'_>>) -> Result<(), UserError> {
-        let [old, new] =
-            [old, new].map(|row| row.map(|row| self.worker.key(&self.columns, &row).map(|key| (key, row))));
-        let (old, new) = (old.transpose()?, new.transpose()?);
-        if let (Some(old), Some(new)) = (&old, &new)
-            && old.0 == new.0
-        {
-            return self
-                .offer(Some(&old.0), |own| Ok(Change::Update { before: own.decode(old)?, after: own.decode(new)? }));
+    fn begin(&mut self, begin: Begin) -> Result<(), UserError> {
+        let commit = Commit { lsn: begin.commit_lsn, transaction: Some((begin.id, begin.time)) };
+        if self.expected.take().map_or(commit.lsn < self.resumed_at, |expected| expected != commit) {
+            let evidence = format!("the job has not seen its transaction at {}", PgLsn::from(commit.lsn));
+            return Err(slot::set_back(&self.worker.options.slot, &evidence));
         }
-        old.iter().try_for_each(|old| self.offer(Some(&old.0), |own| own.decode(old).map(Change::Delete)))?;
-        new.iter().try_for_each(|new| self.offer(Some(&new.0), |own| own.decode(new).map(Change::Insert)))
+        self.is_verified |= commit.lsn >= self.resumed_at;
+        (self.transaction, self.counts) = (Some(begin), vec![0; self.worker.tables.len()]);
+        self.send(Step::Began(commit), None, 0)
     }
 
-    fn decode(&self, (key, values): &(Key, Values<'_>)) -> Result<T, UserError> {
-        value::decode(&self.worker.table.name, key, &self.columns, values)
+    fn reach(&mut self, lsn: u64) -> Result<(), UserError> {
+        match self.expected {
+            Some(expected) if lsn > expected.lsn => {
+                let evidence = format!("its log lacks the job's transaction at {}", PgLsn::from(expected.lsn));
+                return Err(slot::set_back(&self.worker.options.slot, &evidence));
+            }
+            Some(_) => return Ok(()),
+            None => self.is_verified |= lsn >= self.resumed_at,
+        }
+        self.worker.reached(lsn)?;
+        self.send(Step::Reached(lsn), None, 0)
+    }
+
+    fn owner(&self, oid: u32) -> Option<usize> {
+        let mut facts = self.worker.position.tables.iter().map(|table| table.facts.as_ref());
+        facts.position(|facts| {
+            facts.is_some_and(|facts| facts.parts.iter().any(|part| part.0 == oid) || facts.former_parts.contains(&oid))
+        })
+    }
+
+    /// Handles a table's description, which the server sends before its first row, and after each alteration.
+    fn describe(&mut self, oid: u32, columns: &[(&str, u32)]) -> Result<(), UserError> {
+        let partitioned = self.worker.tables.iter().position(|captured| captured.table.kind == "p");
+        if self.owner(oid).is_some() || partitioned.is_some() {
+            self.worker.check()?;
+        }
+        let Some(index) = self.owner(oid) else {
+            if partitioned.is_some()
+                && self.worker.client.query_opt("SELECT FROM pg_class WHERE oid = $1", &[&oid])?.is_none()
+            {
+                premises::altered(
+                    self.worker,
+                    "the stream has rows of a table that is gone, perhaps a partition",
+                    &oid,
+                )?;
+            }
+            return Ok(());
+        };
+        let column = |(name, of): &(&str, u32)| Ok(((*name).to_owned(), Kind::find(&mut self.worker.client, *of)?));
+        let layout = Layout::new(columns.iter().map(column).collect::<Result<_, postgres::Error>>()?);
+        self.relations.insert(oid, (index, Rc::new(layout)));
+        Ok(())
+    }
+
+    fn truncate(&mut self, index: usize, oids: &[u32]) -> Result<(), UserError> {
+        let Some(oid) = oids.iter().find(|oid| self.owner(**oid) == Some(index)) else { return Ok(()) };
+        let mut parts = self.worker.position.tables[index].facts.iter().flat_map(|facts| &facts.parts);
+        let is_whole = parts.all(|(part, _)| oids.contains(part));
+        let Begin { commit_lsn, .. } = self.transaction.ok_or(MALFORMED)?;
+        if !is_whole {
+            let is_new = commit_lsn >= self.resumed_at;
+            return if is_new {
+                premises::lost_partition(self.worker, &self.worker.tables[index].table, &(oid, commit_lsn))
+            } else {
+                Ok(())
+            };
+        }
+        self.offer(index, &Layout::new(Vec::new()), None, Change::Truncate, 0)
+    }
+
+    fn row(
+        &mut self,
+        oid: u32,
+        old: Option<Values<'_>>,
+        new: Option<Values<'_>>,
+        bytes: usize,
+    ) -> Result<(), UserError> {
+        let (index, layout) = self.relations.get(&oid).cloned().ok_or(MALFORMED)?;
+        let [old, new] =
+            [old, new].map(|row| row.map(|row| self.worker.tables[index].key(&layout, &row).map(|key| (key, row))));
+        let (old, new) = (old.transpose()?, new.transpose()?);
+        if let (Some((key, before)), Some((new_key, after))) = (&old, &new)
+            && key == new_key
+        {
+            return self.offer(index, &layout, Some(key), Change::Update { before, after }, bytes);
+        }
+        old.iter().try_for_each(|(key, row)| self.offer(index, &layout, Some(key), Change::Delete(row), bytes))?;
+        new.iter().try_for_each(|(key, row)| self.offer(index, &layout, Some(key), Change::Insert(row), bytes))
     }
 
     /// Emits a change unless the job has it already. Without a key, the change concerns all rows.
     fn offer(
         &mut self,
+        index: usize,
+        layout: &Layout,
         key: Option<&Key>,
-        change: impl FnOnce(&Self) -> Result<Change<T>, UserError>,
+        change: Change<&[Option<&str>]>,
+        bytes: usize,
     ) -> Result<(), UserError> {
         let Begin { commit_lsn, time, id } = self.transaction.ok_or(MALFORMED)?;
-        self.count += 1;
-        let place = (commit_lsn, self.count);
-        if place <= self.worker.position.partial || self.was_copied(id, key)? {
+        self.counts[index] += 1;
+        let place = (commit_lsn, self.counts[index]);
+        let is_known = commit_lsn < self.resumed_at || place <= self.worker.position.tables[index].partial;
+        if is_known || !self.worker.emits() || self.was_copied(index, id, key)? {
             return Ok(());
         }
-        self.send(Step::Change(place), Some((change(self)?, time)))
+        let record = self.worker.decode(index, layout, key.unwrap_or(&Key::new()), change)?;
+        self.send(Step::Change(index, place), Some((record, time)), bytes)
     }
 
     /// Returns whether the key's piece saw the transaction.
-    fn was_copied(&mut self, transaction: u32, key: Option<&Key>) -> Result<bool, UserError> {
+    fn was_copied(&mut self, index: usize, transaction: u32, key: Option<&Key>) -> Result<bool, UserError> {
         // Later pieces have later snapshots, so one key separates the pieces that missed the transaction from the rest.
-        let pieces = &self.worker.position.pieces;
+        let (pieces, captured) = (&self.worker.position.tables[index].pieces, &self.worker.tables[index]);
         let missed = &pieces[..pieces.partition_point(|piece| !piece.snapshot.saw(transaction))];
         let Some(piece) = missed.last() else { return Ok(!pieces.is_empty()) };
         let Some(border) = &piece.last else { return Ok(false) };
         let Some(key) = key else {
-            let name = &self.worker.table.name;
+            let name = &captured.table.name;
             return Err(permanent(format!("table {name} was truncated during its copy; start the job anew")));
         };
-        if self.worker.table.key.iter().all(|column| ["smallint", "integer", "bigint"].contains(&&*column.cast)) {
+        if captured.table.key.iter().all(|column| ["smallint", "integer", "bigint"].contains(&&*column.cast)) {
             let number = |text: &String| text.parse::<i64>().ok();
             return Ok(key.iter().map(number).gt(border.iter().map(number)));
         }
         // Only the server knows the order of other types and of collations.
-        let compare = format!("SELECT WHERE ({}) > ({})", self.worker.literals(key), self.worker.literals(border));
+        let compare = format!("SELECT WHERE ({}) > ({})", captured.literals(key), captured.literals(border));
         Ok(!self.worker.client.query_typed(&compare, &[])?.is_empty())
     }
 }

@@ -1,157 +1,122 @@
-//! Deserializes a row from the texts of its values, by column name.
+//! The type of a table's rows: its fields must all have columns.
 
-use std::borrow::Cow;
+mod text;
 
-use postgres::types::{Kind, Type};
-use serde::de::value::{MapDeserializer, SeqDeserializer};
-use serde::de::{DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Visitor};
-use serde_json::Error;
-use tidemill::{UserError, permanent};
+use std::cell::Cell;
+use std::sync::Arc;
 
-use crate::table::Column;
+use serde::de::value::MapDeserializer;
+use tidemill::{Data, UserError, permanent};
+use tidemill_types::{Shape, Value, to_value};
 
-pub(super) fn decode<T: DeserializeOwned>(
-    table: &str,
-    key: &[String],
-    columns: &[Column],
-    values: &[Option<&str>],
-) -> Result<T, UserError> {
-    let (mut rest, mut current) = (columns.iter().zip(values), None);
-    let fields = std::iter::from_fn(|| {
-        current = rest.next();
-        let (column, text) = current?;
-        let of = Type::from_oid(column.type_oid).unwrap_or(Type::TEXT);
-        Some((column.name.as_str(), Value { text: text.map(Cow::from), of }))
-    });
-    T::deserialize(MapDeserializer::new(fields)).map_err(|error: Error| {
-        let column = current.map(|(column, _)| format!(", column {}", column.name)).unwrap_or_default();
-        permanent(format!("read table {table}, row {key:?}{column}: {error}; make the record's type fit the table"))
-    })
+use self::text::ColumnText;
+use crate::Change;
+use crate::table::Kind;
+
+/// The names and kinds of a row's values.
+pub(super) struct Layout {
+    pub(super) columns: Vec<(String, Kind)>,
+    /// Whether a record of these columns was compared with them.
+    is_checked: Cell<bool>,
 }
 
-struct Value<'a> {
-    /// `None` is NULL.
-    text: Option<Cow<'a, str>>,
-    of: Type,
-}
-
-impl Value<'_> {
-    fn text(&self) -> Result<&str, Error> {
-        self.text.as_deref().ok_or_else(|| Error::custom("NULL needs an Option"))
+impl Layout {
+    pub(super) fn new(columns: Vec<(String, Kind)>) -> Self {
+        Self { columns, is_checked: Cell::new(false) }
     }
 
-    fn parse<N: std::str::FromStr>(&self) -> Result<N, Error> {
-        let text = self.text()?;
-        text.parse().map_err(|_| Error::custom(format!("{text:.40} is no {}", std::any::type_name::<N>())))
-    }
-
-    fn json(&self) -> Result<serde_json::Value, Error> {
-        serde_json::from_str(self.text()?)
+    fn has(&self, name: &str) -> bool {
+        self.columns.iter().any(|(own, _)| own == name)
     }
 }
 
-/// Splits an array of one dimension, such as `{a,"b c",NULL}`. Returns `None` for any other text.
-fn elements(text: &str, of: &Type) -> Option<Vec<Value<'static>>> {
-    let (mut letters, mut elements) = (text.strip_prefix('{')?.strip_suffix('}')?.chars().peekable(), Vec::new());
-    while let Some(&first) = letters.peek() {
-        let (mut text, mut is_quoted) = (String::new(), false);
-        while let Some(letter) = letters.next() {
-            match (letter, is_quoted) {
-                ('"', _) => is_quoted = !is_quoted,
-                ('\\', _) => text.push(letters.next()?),
-                (',', false) => break,
-                ('{', false) => return None,
-                _ => text.push(letter),
+/// Where a row comes from.
+pub(super) struct RowSource<'a> {
+    pub(super) table: &'a str,
+    pub(super) layout: &'a Layout,
+    pub(super) key: &'a [String],
+    /// The columns that may be missing.
+    pub(super) optional: &'a [String],
+}
+
+type Decode<E> = dyn Fn(&RowSource<'_>, Change<&[Option<&str>]>) -> Result<E, UserError> + Send + Sync;
+
+#[derive(Clone)]
+pub(super) struct RowType<E> {
+    shape: Shape,
+    decode: Arc<Decode<E>>,
+}
+
+impl<E> RowType<E> {
+    pub(super) fn new<T: Data>(wrap: impl Fn(Change<T>) -> E + Send + Sync + 'static) -> Self {
+        let decode = move |source: &RowSource<'_>, change: Change<&[Option<&str>]>| {
+            Ok(wrap(match change {
+                Change::Insert(row) => Change::Insert(source.decode(row)?),
+                Change::Update { before, after } => {
+                    Change::Update { before: source.decode(before)?, after: source.decode(after)? }
+                }
+                Change::Delete(row) => Change::Delete(source.decode(row)?),
+                Change::Truncate => Change::Truncate,
+            }))
+        };
+        Self { shape: Shape::of::<T>(), decode: Arc::new(decode) }
+    }
+
+    pub(super) fn reads(&self, column: &str) -> bool {
+        self.shape.fields().is_none() || self.shape.field(column).is_some()
+    }
+
+    /// Refuses a field without a column. It would be `None` or its default, and overwrite the true value somewhere.
+    pub(super) fn check_fields(&self, table: &str, layout: &Layout, optional: &[String]) -> Result<(), UserError> {
+        let is_served = |name: &&str| layout.has(name) || optional.iter().any(|own| own == name);
+        let missing = self.shape.fields().into_iter().flatten().find(|field| !field.names.iter().any(is_served));
+        missing.map_or(Ok(()), |field| Err(no_column(table, field.names[0])))
+    }
+
+    pub(super) fn decode(&self, source: &RowSource<'_>, change: Change<&[Option<&str>]>) -> Result<E, UserError> {
+        let is_checked = source.layout.is_checked.get() || matches!(change, Change::Truncate);
+        if !is_checked && self.shape.fields().is_some() {
+            self.check_fields(source.table, source.layout, source.optional)?;
+            source.layout.is_checked.set(true);
+        }
+        (self.decode)(source, change)
+    }
+}
+
+fn no_column(table: &str, field: &str) -> UserError {
+    permanent(format!(
+        "table {table} publishes no column for the field {field:?}: it is missing, renamed or generated; use \
+         #[serde(alias)] for its other name, or allow_missing_column({field:?})"
+    ))
+}
+
+impl RowSource<'_> {
+    fn decode<T: Data>(&self, values: &[Option<&str>]) -> Result<T, UserError> {
+        let Self { table, layout, key, optional } = self;
+        let (mut rest, mut current) = (layout.columns.iter().zip(values), None);
+        let fields = std::iter::from_fn(|| {
+            current = rest.next();
+            current.map(|((name, kind), text)| (name.as_str(), ColumnText::new(text.map(Into::into), kind)))
+        });
+        let record = T::deserialize(MapDeserializer::new(fields)).map_err(|error: serde_json::Error| {
+            let column = current.map(|((name, _), _)| format!(", column {name}")).unwrap_or_default();
+            permanent(format!(
+                "cannot read table {table}, row {key:?}{column}: {error}; make the record's type fit the table"
+            ))
+        })?;
+        // A type with flattened fields reveals their names only when it is written.
+        if !layout.is_checked.replace(true)
+            && let Ok(Value::Map(entries)) = to_value(&record)
+        {
+            for entry in &entries {
+                if let (Value::Text(name), Value::Null) = entry
+                    && !layout.has(name)
+                    && !optional.iter().any(|own| own == name)
+                {
+                    return Err(no_column(table, name));
+                }
             }
         }
-        elements.push(Value { text: (first == '"' || text != "NULL").then_some(text.into()), of: of.clone() });
-    }
-    Some(elements)
-}
-
-impl IntoDeserializer<'_, Error> for Value<'_> {
-    type Deserializer = Self;
-
-    fn into_deserializer(self) -> Self {
-        self
-    }
-}
-
-macro_rules! numbers {
-    ($($method:ident $visit:ident)*) => {$(
-        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-            visitor.$visit(self.parse()?)
-        }
-    )*};
-}
-
-impl<'de> Deserializer<'de> for Value<'_> {
-    type Error = Error;
-
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        match self.of {
-            _ if self.text.is_none() => visitor.visit_unit(),
-            Type::BOOL => visitor.visit_bool(self.text()? == "t"),
-            Type::INT2 | Type::INT4 | Type::INT8 => self.deserialize_i64(visitor),
-            Type::FLOAT4 | Type::FLOAT8 => self.deserialize_f64(visitor),
-            Type::JSON | Type::JSONB => self.json()?.deserialize_any(visitor),
-            Type::BYTEA => {
-                let bytes = hex::decode(self.text()?.trim_start_matches("\\x")).map_err(Error::custom)?;
-                bytes.into_deserializer().deserialize_any(visitor)
-            }
-            _ => {
-                let Kind::Array(of) = self.of.kind() else { return self.deserialize_str(visitor) };
-                let elements = elements(self.text()?, of).ok_or_else(|| Error::custom("this array needs a String"))?;
-                SeqDeserializer::new(elements.into_iter()).deserialize_any(visitor)
-            }
-        }
-    }
-
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        match self.of {
-            // Date libraries read RFC 3339.
-            Type::TIMESTAMP | Type::TIMESTAMPTZ => {
-                visitor.visit_string(self.text()?.replacen(' ', "T", 1).replace("+00", "Z"))
-            }
-            _ => visitor.visit_str(self.text()?),
-        }
-    }
-
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.deserialize_str(visitor)
-    }
-
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        if self.text.is_some() { visitor.visit_some(self) } else { visitor.visit_none() }
-    }
-
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _name: &'static str, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_newtype_struct(self)
-    }
-
-    fn deserialize_enum<V: Visitor<'de>>(
-        self,
-        name: &'static str,
-        variants: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, Error> {
-        match self.of {
-            Type::JSON | Type::JSONB => self.json()?.deserialize_enum(name, variants, visitor),
-            _ => visitor.visit_enum(self.text()?.into_deserializer()),
-        }
-    }
-
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_unit()
-    }
-
-    numbers! {
-        deserialize_i8 visit_i8 deserialize_i16 visit_i16 deserialize_i32 visit_i32 deserialize_i64 visit_i64
-        deserialize_u8 visit_u8 deserialize_u16 visit_u16 deserialize_u32 visit_u32 deserialize_u64 visit_u64
-        deserialize_i128 visit_i128 deserialize_u128 visit_u128 deserialize_f32 visit_f32 deserialize_f64 visit_f64
-    }
-
-    serde::forward_to_deserialize_any! {
-        bool char bytes byte_buf unit unit_struct seq tuple tuple_struct map struct identifier
+        Ok(record)
     }
 }

@@ -1,17 +1,20 @@
 //! What the phases of a capture share on its thread.
 
-use std::sync::Weak;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::{Duration, Instant};
 
 use crossbeam_channel::{SendTimeoutError, Sender};
 use postgres::Client;
 use postgres_protocol::escape::escape_literal;
-use tidemill::{UserError, permanent};
+use tidemill::{SplitStatus, UserError, permanent};
 
-use super::position::{Key, Position, Step};
-use crate::table::{Column, Table};
-use crate::{Change, Database};
+use super::position::{CapturePosition, Key, Step};
+use super::premises;
+use super::value::{Layout, RowSource, RowType};
+use crate::Change;
+use crate::database::{Database, Server};
+use crate::table::Table;
 
 /// Makes the copy and the stream print values alike, and in the forms that `value` reads.
 pub(super) const TEXT_SETTINGS: [(&str, &str); 5] = [
@@ -22,78 +25,242 @@ pub(super) const TEXT_SETTINGS: [(&str, &str); 5] = [
     ("extra_float_digits", "3"),
 ];
 
+const SESSION_SETTINGS: [(&str, &str); 6] = [
+    // A policy would hide rows from the copy, but not from the stream. This setting turns that into an error.
+    ("row_security", "off"),
+    ("statement_timeout", "0"),
+    ("lock_timeout", "0"),
+    ("transaction_timeout", "0"),
+    // The thread asks something each second, so these end only the session of a frozen or lost machine.
+    ("idle_in_transaction_session_timeout", "60s"),
+    ("idle_session_timeout", "60s"),
+];
+
 /// The longest time for which the thread blocks without a look at its task.
 pub(super) const TICK: Duration = Duration::from_millis(100);
+
+/// Most bytes of rows in the queue, and in one piece of the copy.
+pub(super) const BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// The interval between two checks of the premises, and between two signs of life of a server without changes.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long the knowledge lasts that no change waits.
+const CAUGHT_UP_TIME: Duration = Duration::from_secs(5);
 
 const ENDED: &str = "the task has ended";
 
 #[derive(Clone)]
-pub(super) struct Options {
+pub(super) struct Options<E> {
     pub(super) database: Database,
-    pub(super) table: String,
+    pub(super) tables: Vec<(String, RowType<E>)>,
     pub(super) slot: String,
     pub(super) publication: String,
     pub(super) copies: bool,
     pub(super) piece_rows: usize,
+    pub(super) optional_columns: Vec<String>,
+    pub(super) allows_dropped_partitions: bool,
+    /// The codes of accepted alterations.
+    pub(super) accepted: Vec<String>,
+    /// `None` without a job.
+    pub(super) job: Option<String>,
 }
 
-pub(super) struct Event<T> {
+pub(super) struct Event<E> {
     pub(super) step: Step,
     /// The record and its time. `None` if only the position advances.
-    pub(super) change: Option<(Change<T>, i64)>,
+    pub(super) change: Option<(E, i64)>,
+    /// The size of the record's texts.
+    pub(super) bytes: usize,
 }
 
-pub(super) struct Worker<T> {
-    pub(super) options: Options,
-    pub(super) client: Client,
-    pub(super) table: Table,
-    /// The position after the last queued event.
-    pub(super) position: Position,
-    events: Sender<Result<Event<T>, UserError>>,
-    completed: Weak<AtomicU64>,
+/// What the task and the thread tell each other beside the events.
+#[derive(Default)]
+pub(super) struct Link {
+    /// The log position of the newest completed checkpoint, or 0.
+    pub(super) completed: AtomicU64,
+    pub(super) queued_bytes: AtomicUsize,
+    /// When the stream last reached a recent end of the log.
+    caught_up_at: Mutex<Option<Instant>>,
+    /// What the thread waits for.
+    wait: Mutex<Option<String>>,
 }
 
-impl<T> Worker<T> {
-    pub(super) fn connect(
-        options: Options,
-        position: Position,
-        events: Sender<Result<Event<T>, UserError>>,
-        completed: Weak<AtomicU64>,
-    ) -> Result<Self, UserError> {
-        let mut client = options.database.connect()?;
-        // A policy would hide rows from the copy, but not from the stream. This setting turns that into an error.
-        for (name, value) in TEXT_SETTINGS.into_iter().chain([("row_security", "off")]) {
-            client.execute("SELECT set_config($1, $2, false)", &[&name, &value])?;
+impl Link {
+    pub(super) fn status(&self) -> SplitStatus {
+        let caught_up_at = *self.caught_up_at.lock().unwrap_or_else(PoisonError::into_inner);
+        match self.wait.lock().unwrap_or_else(PoisonError::into_inner).clone() {
+            Some(reason) => SplitStatus::Unavailable(reason),
+            None if caught_up_at.is_some_and(|at| at.elapsed() < CAUGHT_UP_TIME) => SplitStatus::CaughtUp,
+            None => SplitStatus::Behind,
         }
-        Ok(Self { table: Table::find(&mut client, &options.table)?, options, client, position, events, completed })
+    }
+}
+
+/// A table as the catalogue last described it.
+pub(super) struct Captured {
+    pub(super) table: Table,
+    /// The published columns.
+    pub(super) layout: Layout,
+}
+
+pub(super) struct Worker<E> {
+    pub(super) options: Options<E>,
+    pub(super) client: Client,
+    pub(super) server: Server,
+    /// The server's version, such as 150004.
+    pub(super) version: i32,
+    /// The application name of this job's connections to the slot.
+    pub(super) name: String,
+    /// Empty before the first check.
+    pub(super) tables: Vec<Captured>,
+    /// The position after the last queued event.
+    pub(super) position: CapturePosition,
+    /// The position up to which the premises are known to have held.
+    checked: u64,
+    /// The times of the next check, and of the next look at the log's end.
+    due: (Instant, Instant),
+    /// The log's end at a recent time, until the stream reaches it.
+    log_end: Option<(u64, Instant)>,
+    /// `None`: records are neither decoded nor sent.
+    events: Option<Sender<Result<Event<E>, UserError>>>,
+    link: Weak<Link>,
+}
+
+impl<E> Worker<E> {
+    pub(super) fn connect(
+        options: Options<E>,
+        position: CapturePosition,
+        events: Option<Sender<Result<Event<E>, UserError>>>,
+        link: Weak<Link>,
+    ) -> Result<Self, UserError> {
+        let (mut client, server) = options.database.find_server()?;
+        let owner = options.job.clone().unwrap_or_else(|| format!("{:016x}", position.token));
+        let name = format!("tidemill-{owner}-{}", premises::code(&options.slot));
+        for (setting, value) in TEXT_SETTINGS.into_iter().chain(SESSION_SETTINGS).chain([("application_name", &*name)])
+        {
+            client.execute(
+                "SELECT set_config($1, $2, false) WHERE current_setting($1, true) IS NOT NULL",
+                &[&setting, &value],
+            )?;
+        }
+        let version = client.query_one("SELECT current_setting('server_version_num')::int", &[])?.get(0);
+        let (tables, due) = (Vec::new(), (Instant::now(), Instant::now()));
+        Ok(Self {
+            options,
+            client,
+            server,
+            version,
+            name,
+            tables,
+            position,
+            checked: 0,
+            due,
+            log_end: None,
+            events,
+            link,
+        })
     }
 
-    /// Returns the log position of the newest completed checkpoint, or 0. Fails once the task has ended.
-    pub(super) fn completed(&self) -> Result<u64, UserError> {
-        Ok(self.completed.upgrade().ok_or(ENDED)?.load(Ordering::Relaxed))
+    /// Fails once the task has ended.
+    pub(super) fn link(&self) -> Result<Arc<Link>, UserError> {
+        Ok(self.link.upgrade().ok_or(ENDED)?)
     }
 
-    /// Queues an event. While the queue is full, `attend` is called with the completed position.
+    pub(super) fn emits(&self) -> bool {
+        self.events.is_some()
+    }
+
+    /// Shows in the job's status what the thread waits for. `None` ends that.
+    pub(super) fn report(&self, wait: Option<String>) -> Result<(), UserError> {
+        *self.link()?.wait.lock().unwrap_or_else(PoisonError::into_inner) = wait;
+        Ok(())
+    }
+
+    /// Returns the position before which the server may delete its log.
+    pub(super) fn confirmable(&self) -> Result<u64, UserError> {
+        Ok(self.link()?.completed.load(Ordering::Relaxed).min(self.checked))
+    }
+
+    /// Checks the premises of everything that the stream has passed.
+    pub(super) fn check(&mut self) -> Result<(), UserError> {
+        let (started, passed) = (Instant::now(), self.position.lsn);
+        premises::check(self)?;
+        self.checked = passed.unwrap_or(0);
+        // Many tables must not keep the server busy.
+        self.due.0 = Instant::now() + CHECK_INTERVAL.max(started.elapsed() * 20);
+        Ok(())
+    }
+
+    pub(super) fn check_if_due(&mut self) -> Result<(), UserError> {
+        self.ping()?;
+        if Instant::now() >= self.due.0 { self.check() } else { Ok(()) }
+    }
+
+    /// Asks for the log's end once in a while. That fails when the server shuts down, which waits for the stream.
+    pub(super) fn ping(&mut self) -> Result<(), UserError> {
+        if Instant::now() >= self.due.1 {
+            let end = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END";
+            let end: postgres::types::PgLsn = self.client.query_one(end, &[])?.get(0);
+            self.log_end = Some((end.into(), Instant::now()));
+            self.due.1 = Instant::now() + CHECK_INTERVAL;
+        }
+        Ok(())
+    }
+
+    /// Notes that the stream has delivered everything before `lsn`.
+    pub(super) fn reached(&mut self, lsn: u64) -> Result<(), UserError> {
+        if let Some((_, at)) = self.log_end.take_if(|(end, _)| *end <= lsn) {
+            *self.link()?.caught_up_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(at);
+        }
+        Ok(())
+    }
+
+    /// Turns the texts of a change of a table into a record.
+    pub(super) fn decode(
+        &self,
+        index: usize,
+        layout: &Layout,
+        key: &Key,
+        change: Change<&[Option<&str>]>,
+    ) -> Result<E, UserError> {
+        let (table, optional) = (&self.tables[index].table.name, &self.options.optional_columns);
+        self.options.tables[index].1.decode(&RowSource { table, layout, key, optional }, change)
+    }
+
+    pub(super) fn advance(&mut self, step: Step) -> Result<(), UserError> {
+        self.send(Event { step, change: None, bytes: 0 }, |_| Ok(()))
+    }
+
+    /// Queues an event. While the queue is full, `attend` is called with the position to confirm.
     pub(super) fn send(
         &mut self,
-        event: Event<T>,
+        event: Event<E>,
         mut attend: impl FnMut(u64) -> Result<(), UserError>,
     ) -> Result<(), UserError> {
         self.position.advance(event.step.clone());
+        let Some(events) = self.events.clone() else { return Ok(()) };
+        while self.link()?.queued_bytes.load(Ordering::Relaxed) > BYTES_MAX {
+            std::thread::sleep(TICK / 50);
+            self.ping().and_then(|()| attend(self.confirmable()?))?;
+        }
+        self.link()?.queued_bytes.fetch_add(event.bytes, Ordering::Relaxed);
         let mut event = Ok(event);
         loop {
-            match self.events.send_timeout(event, TICK) {
+            match events.send_timeout(event, TICK) {
                 Ok(()) => return Ok(()),
                 Err(SendTimeoutError::Timeout(returned)) => event = returned,
                 Err(SendTimeoutError::Disconnected(_)) => return Err(ENDED.into()),
             }
-            attend(self.completed()?)?;
+            self.ping().and_then(|()| attend(self.confirmable()?))?;
         }
     }
+}
 
-    pub(super) fn key(&self, columns: &[Column], values: &[Option<&str>]) -> Result<Key, UserError> {
+impl Captured {
+    pub(super) fn key(&self, layout: &Layout, values: &[Option<&str>]) -> Result<Key, UserError> {
         let value =
-            |name: &str| Some((*values.get(columns.iter().position(|column| column.name == name)?)?)?.to_owned());
+            |name: &str| Some((*values.get(layout.columns.iter().position(|(own, _)| own == name)?)?)?.to_owned());
         let key: Option<Key> = self.table.key.iter().map(|column| value(&column.name)).collect();
         key.ok_or_else(|| {
             let advice = "capture it anew, with a key that is published, not generated and not changed";

@@ -1,102 +1,124 @@
-//! Staged rows, and the statements that apply them. The server converts JSON to the columns' types.
-//!
-//! A staged row is `+` (write) or `-` (delete), a JSON object and a zero byte. Checkpoints and savepoints store it.
+//! Matches staged rows with a table's columns. The server converts JSON to most types; the rest become texts here.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use postgres::Transaction;
-use postgres::types::Type;
-use serde::Serialize;
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::RawValue;
 use tidemill::{UserError, permanent};
+use tidemill_types::Shape;
 
-use crate::table::{Table, list};
+use super::staged::{self, Action, JSON_NULL};
+use crate::table::{Kind, Table};
 
-pub(super) fn stage(record: &impl Serialize, deletes: bool, staged: &mut Vec<u8>) -> Result<(), UserError> {
-    staged.push(if deletes { b'-' } else { b'+' });
-    serde_json::to_writer(&mut *staged, record)
-        .map_err(|error| permanent(format!("turn a record into a row: {error}")))?;
-    staged.push(0);
-    Ok(())
-}
+/// Each named column's index, and its value in JSON.
+pub(super) type Values<'a> = BTreeMap<usize, Cow<'a, str>>;
 
+#[derive(Clone)]
 pub(super) struct Row<'a> {
-    pub(super) json: Cow<'a, str>,
-    deletes: bool,
+    /// Never `Replace`.
+    pub(super) action: Action,
+    pub(super) json: &'a str,
+    pub(super) values: Values<'a>,
+    /// The JSON of the key's values. Empty unless rows are upserted.
+    pub(super) key: Vec<&'a str>,
 }
 
-/// Reads staged rows, and returns them with the columns that they name.
-pub(super) fn parse<'a>(staged: &'a [u8], table: &Table) -> Result<(Vec<Row<'a>>, BTreeSet<String>), UserError> {
-    let (mut rows, mut named) = (Vec::new(), BTreeSet::new());
-    for text in str::from_utf8(staged)?.split_terminator('\0') {
-        let mut json = Cow::from(text.get(1..).unwrap_or_default());
-        let mut fields: BTreeMap<String, Box<RawValue>> = serde_json::from_str(&json).map_err(|error| {
+/// What a sink knows about its records.
+#[derive(Clone)]
+pub(super) struct Mapping {
+    pub(super) shape: Shape,
+    pub(super) upserts: bool,
+    /// Fields that are no columns.
+    pub(super) ignored: Vec<String>,
+}
+
+/// Tells whether a column's value is given as the text of its type, because JSON's form would be ambiguous.
+pub(super) fn is_given_as_text(kind: &Kind) -> bool {
+    match kind {
+        Kind::Json | Kind::Bytes => true,
+        Kind::Array(element, _) => is_given_as_text(element),
+        Kind::Bool | Kind::Integer | Kind::Float | Kind::Timestamp | Kind::Text => false,
+    }
+}
+
+impl Mapping {
+    pub(super) fn rows<'a>(&self, staged: &'a [u8], table: &Table) -> Result<Vec<Row<'a>>, UserError> {
+        let mut rows: Vec<Row<'a>> = Vec::new();
+        for (action, json) in staged::rows(staged)? {
+            let row = self.row(action, json, table)?;
+            if let Some(before) = rows.pop_if(|before| before.action == Action::Replace)
+                && before.key != row.key
+            {
+                rows.push(Row { action: Action::Delete, ..before });
+            }
+            rows.push(row);
+        }
+        Ok(rows)
+    }
+
+    fn row<'a>(&self, action: Action, json: &'a str, table: &Table) -> Result<Row<'a>, UserError> {
+        let (name, mut values) = (&table.name, Values::new());
+        if action == Action::Truncate {
+            return Ok(Row { action, json, values, key: Vec::new() });
+        }
+        let fields: BTreeMap<String, &RawValue> = serde_json::from_str(json).map_err(|error| {
             permanent(format!(
-                "write to table {}: {error}; use a struct whose fields are named like columns",
-                table.name
+                "cannot write to table {name}: {error}; use a struct whose fields are named like columns"
             ))
         })?;
-        // JSON has bytes as a list of numbers, whose text the server would store.
-        for column in table.columns.iter().filter(|column| column.type_oid == Type::BYTEA.oid()) {
-            if let Some(value) = fields.get_mut(&column.name)
-                && let Ok(bytes) = serde_json::from_str::<Vec<u8>>(value.get())
-            {
-                *value = to_raw_value(&format!("\\x{}", hex::encode(bytes)))?;
-                json = serde_json::to_string(&fields)?.into();
+        for (field, value) in fields.iter().filter(|(field, _)| !self.ignored.contains(field)) {
+            let Some(index) = table.columns.iter().position(|column| column.name == *field) else {
+                let advice = "add the column, or use #[serde(rename)] or PostgresSink::ignore_field";
+                return Err(permanent(format!("table {name} has no writable column {field:?}; {advice}")));
+            };
+            let column = &table.columns[index];
+            // The table computes a generated column itself.
+            if column.generated.is_none() {
+                values.insert(index, convert(value.get(), &column.kind, self.shape.field(field))?);
             }
         }
-        named.extend(fields.into_keys());
-        rows.push(Row { json, deletes: text.starts_with('-') });
-    }
-    if let Some(field) = named.iter().find(|name| table.columns.iter().all(|column| column.name != **name)) {
-        let advice = "add the column, or use #[serde(rename)]";
-        return Err(permanent(format!("table {} has no writable column {field:?}; {advice}", table.name)));
-    }
-    Ok((rows, named))
-}
-
-pub(super) struct Statements {
-    /// `None` unless rows are upserted.
-    delete: Option<String>,
-    insert: String,
-}
-
-impl Statements {
-    pub(super) fn new(table: &Table, named: &BTreeSet<String>, upserts: bool) -> Result<Self, UserError> {
-        let (name, columns, values) = (&table.name, list("", named), list("r.", named));
-        let rows = format!(
-            "unnest($1::text[], $2::bool[]) WITH ORDINALITY AS s(line, deletes, place),
-             json_populate_record(NULL::{name}, s.line::json) AS r"
-        );
-        if !upserts {
-            let insert = format!("INSERT INTO {name} ({columns}) SELECT {values} FROM {rows} ORDER BY s.place");
-            return Ok(Self { delete: None, insert });
-        }
-        if table.key.is_empty() || table.key.iter().any(|column| !named.contains(&column.name)) {
+        let key = table.key.iter().filter(|_| self.upserts).map(|column| Some(fields.get(&column.name)?.get()));
+        let key = key.collect::<Option<Vec<_>>>().filter(|key| !self.upserts || !key.is_empty()).ok_or_else(|| {
             let advice = "give the table a primary key, and the record a field for each of its columns";
-            return Err(permanent(format!("upsert into table {name}: the key is missing; {advice}")));
+            permanent(format!("cannot upsert into table {name}: the key is missing; {advice}"))
+        })?;
+        if action != Action::Write {
+            values.retain(|index, _| table.key.iter().any(|key| key.name == table.columns[*index].name));
         }
-        let (key, new_key, old_key) = (table.key_list(""), table.key_list("r."), table.key_list("t."));
-        let last = format!(
-            "(SELECT DISTINCT ON ({new_key}) {values}, s.deletes AS tidemill_deletes FROM {rows}
-              ORDER BY {new_key}, s.place DESC) AS r"
-        );
-        let delete =
-            format!("DELETE FROM {name} AS t USING {last} WHERE tidemill_deletes AND ({old_key}) = ({new_key})");
-        let insert = format!(
-            "INSERT INTO {name} ({columns}) SELECT {values} FROM {last} WHERE NOT tidemill_deletes
-             ON CONFLICT ({key}) DO UPDATE SET ({columns}) = ROW({})",
-            list("excluded.", named)
-        );
-        Ok(Self { delete: Some(delete), insert })
+        Ok(Row { action, json, values, key })
     }
+}
 
-    pub(super) fn apply(&self, transaction: &mut Transaction<'_>, rows: &[Row<'_>]) -> Result<(), postgres::Error> {
-        let (lines, deletes): (Vec<&str>, Vec<bool>) = rows.iter().map(|row| (&*row.json, row.deletes)).unzip();
-        for statement in self.delete.iter().filter(|_| deletes.contains(&true)).chain([&self.insert]) {
-            transaction.execute(statement, &[&lines, &deletes])?;
-        }
-        Ok(())
+fn convert<'a>(json: &'a str, kind: &Kind, shape: Option<&Shape>) -> Result<Cow<'a, str>, UserError> {
+    if is_given_as_text(kind) {
+        return Ok(serde_json::to_string(&text(json, kind, shape))?.into());
     }
+    Ok(if json == JSON_NULL { "null" } else { json }.into())
+}
+
+/// Returns the text that the server reads as the value. `None` is `NULL`.
+fn text(json: &str, kind: &Kind, shape: Option<&Shape>) -> Option<String> {
+    let (shape, string) = (shape.map(Shape::required), || serde_json::from_str::<String>(json).ok());
+    let converted = match kind {
+        _ if json == "null" => return None,
+        Kind::Json if json == JSON_NULL => Some("null".to_owned()),
+        _ if json == JSON_NULL => return None,
+        // A `String` holds the document's text, as it does in the source.
+        Kind::Json => {
+            string().filter(|text| shape == Some(&Shape::Text) && serde_json::from_str::<&RawValue>(text).is_ok())
+        }
+        Kind::Bytes => {
+            serde_json::from_str::<Vec<u8>>(json).map(|bytes| format!("\\x{}", hex::encode(bytes))).ok().or_else(string)
+        }
+        Kind::Array(element, delimiter) => {
+            let inner = if let Some(Shape::List(inner)) = shape { Some(inner.as_ref()) } else { None };
+            let quote = |text: String| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
+            let one = |item: &&RawValue| text(item.get(), element, inner).map_or("NULL".to_owned(), quote);
+            let items = serde_json::from_str::<Vec<&RawValue>>(json).ok();
+            let join = |items: Vec<_>| items.iter().map(one).collect::<Vec<_>>().join(&delimiter.to_string());
+            items.map(|items| format!("{{{}}}", join(items))).or_else(string)
+        }
+        Kind::Bool | Kind::Integer | Kind::Float | Kind::Timestamp | Kind::Text => string(),
+    };
+    Some(converted.unwrap_or_else(|| json.to_owned()))
 }

@@ -1,0 +1,191 @@
+//! Checks, at the start and throughout, that no row of a table changes without the stream's telling.
+
+use postgres::Row;
+use tidemill::{UserError, permanent};
+
+use super::position::{Step, TableFacts};
+use super::publication;
+use super::value::Layout;
+use super::worker::{Captured, Worker};
+use crate::table::Table;
+
+/// The partitions that hold rows, or the table itself.
+const PARTS: &str = "SELECT oid, relfilenode, oid::regclass::text, relkind = 'r' AND relpersistence = 'p', relreplident = 'f',
+        EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid)
+    FROM pg_class AS c WHERE relkind <> 'p' AND oid = ANY ($1::oid || ARRAY(SELECT relid::oid FROM pg_partition_tree($1)))
+    ORDER BY c.oid";
+
+/// Most dropped partitions that a position remembers.
+const FORMER_PARTS_MAX: usize = 1000;
+
+/// Returns a short hash of a text that every release computes alike: FNV-1a.
+pub(super) fn code(text: &str) -> String {
+    format!(
+        "{:08x}",
+        text.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+    )
+}
+
+/// Fails unless the user has accepted this very alteration. `instance` tells it from later alterations like it.
+pub(super) fn altered<E>(worker: &Worker<E>, problem: &str, instance: &dyn std::fmt::Debug) -> Result<(), UserError> {
+    let code = code(&format!("{problem}{instance:?}"));
+    if worker.options.accepted.contains(&code) {
+        return Ok(());
+    }
+    Err(permanent(format!(
+        "{problem}, so the job may lack changes; to copy anew, use a new slot and start without the savepoint; if \
+         nothing is missing, go on with accept_alteration(\"{code}\")"
+    )))
+}
+
+/// Checks what the table itself must offer, and returns its parts. A new partition gets time for its replica identity.
+pub(super) fn check_table<E>(worker: &mut Worker<E>, index: usize, table: &Table) -> Result<Vec<Row>, UserError> {
+    let (parts, name) = (worker.client.query(PARTS, &[&table.oid])?, &table.name);
+    let lacking = |column: usize, wanted: bool| {
+        parts.iter().find(|part| part.get::<_, bool>(column) != wanted).map(|part| part.get::<_, &str>(2))
+    };
+    let needs_key = table.kind == "p" || worker.position.tables[index].copied_at.is_none();
+    let problem = if let Some(part) = lacking(3, true) {
+        format!("{part} is a view, or is foreign or unlogged; capture ordinary tables")
+    } else if lacking(5, false).is_some() {
+        "other tables inherit from it, and their rows would be missing; use partitions".to_owned()
+    } else if let Some(part) = lacking(4, true).filter(|_| worker.tables.is_empty()) {
+        format!("the log lacks old rows; run ALTER TABLE {part} REPLICA IDENTITY FULL")
+    } else if needs_key && table.key.is_empty() {
+        "the copy, like any partitioned table, needs a primary key; add one, or use PostgresSource::changes_only"
+            .to_owned()
+    } else if table.is_key_deferrable {
+        "its primary key is deferrable, so two rows may have the same key for a while; make it NOT DEFERRABLE"
+            .to_owned()
+    } else {
+        let advice =
+            |part| format!("the next update of {part} will fail the job; run ALTER TABLE {part} REPLICA IDENTITY FULL");
+        if let Some(part) = lacking(4, true) {
+            worker.report(Some(advice(part)))?;
+        }
+        return Ok(parts);
+    };
+    Err(permanent(format!("cannot capture table {name}: {problem}")))
+}
+
+/// Reads the catalogue, and compares it with the position's facts.
+pub(super) fn check<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
+    let mut tables = Vec::new();
+    worker.report(None)?;
+    for index in 0..worker.options.tables.len() {
+        // One snapshot, or an alteration could be seen in half.
+        worker.client.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")?;
+        let (captured, facts) = describe(worker, index)?;
+        worker.client.batch_execute("COMMIT")?;
+        if worker.position.tables[index].facts.as_ref() != Some(&facts) {
+            worker.advance(Step::Facts(index, Box::new(facts)))?;
+        }
+        tables.push(captured);
+    }
+    worker.tables = tables;
+    Ok(())
+}
+
+fn describe<E>(worker: &mut Worker<E>, index: usize) -> Result<(Captured, TableFacts), UserError> {
+    let table = Table::find(&mut worker.client, &worker.options.tables[index].0)?;
+    let old = worker.position.tables[index].facts.clone();
+    if old.as_ref().is_some_and(|old| old.oid != table.oid) {
+        altered(worker, &format!("table {} was replaced by another table", table.name), &table.oid)?;
+    }
+    let (parts, published) = (check_table(worker, index, &table)?, publication::require(worker, &table)?);
+    let layout = Layout::new(published.columns.into_iter().map(|column| (column.name, column.kind)).collect());
+    worker.options.tables[index].1.check_fields(&table.name, &layout, &worker.options.optional_columns)?;
+    let mut facts = TableFacts {
+        oid: table.oid,
+        published_by: published.by,
+        key: table.key.iter().map(|column| column.name.clone()).collect(),
+        columns: table
+            .columns
+            .iter()
+            .map(|column| (column.name.clone(), column.number, column.version.clone()))
+            .collect(),
+        parts: parts.iter().map(|part| (part.get(0), part.get(1))).collect(),
+        former_parts: Vec::new(),
+    };
+    if let Some(old) = old.filter(|old| old.oid == table.oid) {
+        compare_columns(worker, index, &table, &old, &facts)?;
+        facts.former_parts = compare_parts(worker, &table, &old, &parts)?;
+    }
+    Ok((Captured { table, layout }, facts))
+}
+
+fn compare_columns<E>(
+    worker: &Worker<E>,
+    index: usize,
+    table: &Table,
+    old: &TableFacts,
+    new: &TableFacts,
+) -> Result<(), UserError> {
+    let name = &table.name;
+    if old.published_by != new.published_by {
+        altered(worker, &format!("the publication of table {name} was altered"), &new.published_by)?;
+    }
+    if old.key != new.key {
+        altered(worker, &format!("the primary key of table {name} has changed"), &(&old.key, &new.key))?;
+    }
+    let is_rewritten = new.parts.iter().any(|(oid, file)| old.parts.iter().any(|(own, was)| own == oid && was != file));
+    for column in table.columns.iter().filter(|column| worker.options.tables[index].1.reads(&column.name)) {
+        let by_name = old.columns.iter().find(|(name, ..)| *name == column.name);
+        let problem = match old.columns.iter().find(|(_, number, _)| *number == column.number) {
+            _ if by_name.is_some_and(|(_, number, _)| *number != column.number) => "was replaced",
+            Some((.., version)) if is_rewritten && *version != column.version => {
+                "was altered, and its values rewritten"
+            }
+            None if column.fills_old_rows || is_rewritten => "was added with a value for all rows",
+            Some(_) | None => continue,
+        };
+        altered(worker, &format!("column {} of table {name} {problem}", column.name), &column.version)?;
+    }
+    Ok(())
+}
+
+/// Refuses partitions that came or went with their rows. Returns the partitions that are gone.
+fn compare_parts<E>(
+    worker: &mut Worker<E>,
+    table: &Table,
+    old: &TableFacts,
+    parts: &[Row],
+) -> Result<Vec<u32>, UserError> {
+    let mut former = old.former_parts.clone();
+    for (oid, _) in old.parts.iter().filter(|(oid, _)| parts.iter().all(|part| part.get::<_, u32>(0) != *oid)) {
+        lost_partition(worker, table, oid)?;
+        former.push(*oid);
+    }
+    former.drain(..former.len().saturating_sub(FORMER_PARTS_MAX));
+    for part in parts.iter().filter(|part| old.parts.iter().all(|(oid, _)| *oid != part.get::<_, u32>(0))) {
+        let (oid, name): (u32, &str) = (part.get(0), part.get(2));
+        // The youngest link to the table tells when the partition joined. A row type is as old as its table.
+        let older_row = format!(
+            "SELECT FROM ONLY {name} AS r, (SELECT xmin, cmin FROM pg_inherits WHERE inhrelid <> $2
+                    AND inhrelid IN (SELECT relid FROM pg_partition_ancestors($1::oid)) ORDER BY age(xmin) LIMIT 1)
+                    AS link(transaction, command)
+             WHERE CASE WHEN r.xmin = transaction THEN r.cmin::text::bigint < command::text::bigint
+                ELSE age(r.xmin) > age(transaction) AND NOT transaction = (SELECT xmin FROM pg_type WHERE typrelid = $1) END
+             LIMIT 1"
+        );
+        if worker.client.query_opt(&older_row, &[&oid, &table.oid])?.is_some() {
+            altered(worker, &format!("partition {name} joined table {} with rows", table.name), &oid)?;
+        }
+    }
+    Ok(former)
+}
+
+pub(super) fn lost_partition<E>(
+    worker: &Worker<E>,
+    table: &Table,
+    instance: &dyn std::fmt::Debug,
+) -> Result<(), UserError> {
+    if worker.options.allows_dropped_partitions {
+        return Ok(());
+    }
+    let problem = format!(
+        "a partition of table {} was dropped, detached or truncated without allow_dropped_partitions",
+        table.name
+    );
+    altered(worker, &problem, instance)
+}

@@ -1,0 +1,158 @@
+//! Finds, creates and checks the publication. It must never make the application's own writes fail.
+
+use postgres_protocol::escape::escape_identifier;
+use tidemill::{UserError, permanent};
+
+use super::worker::Worker;
+use crate::table::{Column, Table};
+
+/// From this version on, `REPLICA IDENTITY FULL` makes updates fail unless all generated columns are published.
+const GENERATED_VERSION: i32 = 180_000;
+
+const SCHEMAS_VERSION: i32 = 150_000;
+
+/// `to_jsonb` reads columns that older versions lack.
+const PUBLICATION: &str = "SELECT oid, format('%s/%s', oid, xmin), puballtables,
+        pubinsert AND pubupdate AND pubdelete AND pubtruncate,
+        pubviaroot AND (SELECT relkind = 'p' OR relispartition FROM pg_class WHERE oid = $2),
+        (to_jsonb(p) ->> 'pubgencols' = 's') IS TRUE, age(xmin)
+    FROM pg_publication AS p WHERE pubname = $1";
+
+const TABLES: &str = "SELECT oid::text, age(xmin), to_jsonb(r) ->> 'prqual' IS NOT NULL, to_jsonb(r) ->> 'prattrs'
+    FROM pg_publication_rel AS r
+    WHERE prpubid = $1 AND prrelid = ANY ($2::oid || ARRAY(SELECT relid::oid FROM pg_partition_ancestors($2))) ORDER BY oid";
+
+const SCHEMAS: &str = "SELECT n.oid::text, age(n.xmin) FROM pg_publication_namespace AS n, pg_class AS c
+    WHERE pnpubid = $1 AND pnnspid = relnamespace
+        AND c.oid = ANY ($2::oid || ARRAY(SELECT relid::oid FROM pg_partition_ancestors($2))) ORDER BY n.oid";
+
+/// How a publication publishes a table.
+pub(super) struct Published {
+    /// Changes with each alteration that could have held changes back.
+    pub(super) by: String,
+    /// The age, in transactions, of the table's membership.
+    pub(super) age: i32,
+    pub(super) columns: Vec<Column>,
+}
+
+pub(super) enum Membership {
+    NoPublication,
+    NoMember,
+    Member(Published),
+}
+
+fn refusal<E>(worker: &Worker<E>, table: &Table, problem: &str) -> UserError {
+    permanent(format!("cannot capture table {} with publication {}: {problem}", table.name, worker.options.publication))
+}
+
+pub(super) fn find<E>(worker: &mut Worker<E>, table: &Table) -> Result<Membership, UserError> {
+    let Some(publication) = worker.client.query_opt(PUBLICATION, &[&worker.options.publication, &table.oid])? else {
+        return Ok(Membership::NoPublication);
+    };
+    let oid: u32 = publication.get(0);
+    let listed = worker.client.query(TABLES, &[&oid, &table.oid])?;
+    let schemas = if worker.version < SCHEMAS_VERSION {
+        Vec::new()
+    } else {
+        worker.client.query(SCHEMAS, &[&oid, &table.oid])?
+    };
+    let entries = || listed.iter().chain(&schemas);
+    let Some(age) =
+        entries().map(|row| row.get(1)).chain(publication.get::<_, bool>(2).then(|| publication.get(6))).max()
+    else {
+        return Ok(Membership::NoMember);
+    };
+    if !publication.get::<_, bool>(3) || listed.iter().any(|row| row.get(2)) {
+        return Err(refusal(worker, table, "it leaves some changes out; use a publication without filters"));
+    }
+    if publication.get(4) {
+        return Err(refusal(
+            worker,
+            table,
+            "it hides what happens to partitions; use one without publish_via_partition_root",
+        ));
+    }
+    let numbers =
+        |text: &str| text.split(|letter: char| !letter.is_ascii_digit()).flat_map(str::parse).collect::<Vec<i16>>();
+    let chosen = listed.iter().find_map(|row| row.get::<_, Option<&str>>(3)).map(numbers);
+    let is_published = |column: &&Column| match &chosen {
+        Some(chosen) => {
+            chosen.contains(&column.number) && (column.generated.is_none() || worker.version >= GENERATED_VERSION)
+        }
+        None => column.generated.is_none_or(|kind| kind == 's' && publication.get(5)),
+    };
+    let by = entries().fold(publication.get(1), |by: String, row| by + " " + row.get(0));
+    Ok(Membership::Member(Published { by, age, columns: table.columns.iter().filter(is_published).cloned().collect() }))
+}
+
+/// Refuses a table whose updates fail, or would fail, because of the publication.
+pub(super) fn check_harmless<E>(
+    worker: &Worker<E>,
+    table: &Table,
+    published: Option<&Published>,
+) -> Result<(), UserError> {
+    let is_left_out = |column: &&Column| match published {
+        Some(published) => column.generated.is_some() && published.columns.iter().all(|own| own.name != column.name),
+        None => column.generated == Some('v'),
+    };
+    let Some(column) = table.columns.iter().find(is_left_out).filter(|_| worker.version >= GENERATED_VERSION) else {
+        return Ok(());
+    };
+    let advice = match (column.generated, published) {
+        (Some('v'), None) => "make it a stored column",
+        (Some('v'), Some(_)) => "drop the publication at once, or make it a stored column",
+        _ => "set publish_generated_columns = stored on the publication",
+    };
+    let problem =
+        "the application's updates and deletes fail while the table is published without its generated column";
+    Err(refusal(worker, table, &format!("{problem} {}; {advice}", column.name)))
+}
+
+/// Creates the publication, or adds the program's new tables to the source's own publication.
+pub(super) fn prepare<E>(worker: &mut Worker<E>, tables: &[Table], has_slot: bool) -> Result<(), UserError> {
+    let (publication, is_own) =
+        (escape_identifier(&worker.options.publication), worker.options.publication == worker.options.slot);
+    let only = |table: &Table| format!("ONLY {}", table.name);
+    let generated = "(publish_generated_columns = stored)";
+    for (index, table) in tables.iter().enumerate() {
+        let is_new = worker.position.tables[index].facts.is_none();
+        let statement = match find(worker, table)? {
+            // The publication must be older than every position that is read with it.
+            Membership::NoPublication if has_slot || worker.position.lsn.is_some() => {
+                let advice = "name the slot's publication with PostgresSource::publication, or use a new slot";
+                return Err(refusal(worker, table, &format!("it does not exist, but the slot is older; {advice}")));
+            }
+            Membership::NoPublication => {
+                tables.iter().try_for_each(|table| check_harmless(worker, table, None))?;
+                let with = if worker.version < GENERATED_VERSION { String::new() } else { format!("WITH {generated}") };
+                let all: Vec<_> = tables.iter().map(only).collect();
+                format!("CREATE PUBLICATION {publication} FOR TABLE {} {with}", all.join(", "))
+            }
+            Membership::NoMember if is_own && is_new && worker.position.history.is_some() => {
+                check_harmless(worker, table, None)?;
+                format!("ALTER PUBLICATION {publication} ADD TABLE {}", only(table))
+            }
+            // A publication of 4fdad5b.
+            Membership::Member(published)
+                if is_own && is_new && check_harmless(worker, table, Some(&published)).is_err() =>
+            {
+                format!("ALTER PUBLICATION {publication} SET {generated}")
+            }
+            Membership::NoMember | Membership::Member(_) => continue,
+        };
+        worker.client.batch_execute(&statement)?;
+    }
+    Ok(())
+}
+
+/// Returns how the table is published, which it must be.
+pub(super) fn require<E>(worker: &mut Worker<E>, table: &Table) -> Result<Published, UserError> {
+    let Membership::Member(published) = find(worker, table)? else {
+        return Err(refusal(
+            worker,
+            table,
+            "it does not have all changes of the table; give each source its own slot, and leave its publication alone",
+        ));
+    };
+    check_harmless(worker, table, Some(&published)).map(|()| published)
+}

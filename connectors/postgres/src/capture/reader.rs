@@ -1,0 +1,113 @@
+//! The task's end of a capture, and the confirmation of a job's last position.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use crossbeam_channel::{Receiver, TryRecvError, bounded};
+use postgres::types::PgLsn;
+use tidemill::{Data, Reading, SourceOutput, SplitReader, SplitStatus, UserError, permanent};
+
+use super::position::CapturePosition;
+use super::worker::{Event, Link, Options, TICK, Worker};
+use super::{copy, slot, stream};
+use crate::error::explain;
+
+/// Most events between the thread and the task.
+const EVENTS_MAX: usize = 1024;
+
+/// The time limit for moving the slot at a job's end.
+const CONFIRM_TIME: Duration = Duration::from_secs(60);
+
+/// The task's end of the capture. Dropping it ends the thread.
+pub struct ChangeReader<E> {
+    events: Receiver<Result<Event<E>, UserError>>,
+    position: CapturePosition,
+    link: Arc<Link>,
+}
+
+impl<E: Data> ChangeReader<E> {
+    /// Starts the thread. Unless it `emits`, it only checks the position and confirms it.
+    pub(super) fn start(options: Options<E>, mut position: CapturePosition, emits: bool) -> Result<Self, UserError> {
+        if options.tables.is_empty() {
+            return Err(permanent("the source has no table; name one with PostgresTables::table"));
+        }
+        position.align(options.tables.iter().map(|(name, _)| name.as_str()).collect(), options.copies);
+        let ((sender, events), link) = (bounded(EVENTS_MAX), Arc::<Link>::default());
+        let (start, weak) = (position.clone(), Arc::downgrade(&link));
+        std::thread::Builder::new().name("change capture".to_owned()).spawn(move || {
+            let action = format!("capture with slot {}", options.slot);
+            let ended = Worker::connect(options, start, emits.then(|| sender.clone()), weak).and_then(|mut worker| {
+                slot::prepare(&mut worker)?;
+                copy::run(&mut worker)?;
+                stream::run(&mut worker)
+            });
+            if let Err(error) = ended {
+                // Sending fails only after the task has ended.
+                let _ = sender.send(Err(explain(&action, error)));
+            }
+        })?;
+        Ok(Self { events, position, link })
+    }
+}
+
+/// Moves the slot to a position, through a capture that checks the position first.
+pub(super) fn confirm<E: Data>(options: &Options<E>, position: CapturePosition) -> Result<(), UserError> {
+    let Some(lsn) = position.lsn.filter(|_| position.tables.iter().all(|table| table.copied_at.is_some())) else {
+        return Ok(());
+    };
+    let (mut client, started, mut reader) = (options.database.connect()?, Instant::now(), None);
+    let is_behind = "SELECT FROM pg_replication_slots WHERE slot_name = $1 AND confirmed_flush_lsn < $2";
+    let failed = |error: postgres::Error| explain(&format!("move slot {}", options.slot), error.into());
+    while client.query_opt(is_behind, &[&options.slot, &PgLsn::from(lsn)]).map_err(failed)?.is_some() {
+        let reader = match &mut reader {
+            Some(reader) => reader,
+            None => reader.insert(ChangeReader::start(options.clone(), position.clone(), false)?),
+        };
+        reader.completed(position.clone())?;
+        reader.events.recv_timeout(TICK / 5).map_or(Ok(()), |event| event.map(drop))?;
+        if started.elapsed() > CONFIRM_TIME {
+            return Err(format!("slot {} has not moved in {CONFIRM_TIME:?}; check the server", options.slot).into());
+        }
+    }
+    Ok(())
+}
+
+impl<E: Data> SplitReader for ChangeReader<E> {
+    type Out = E;
+    type Split = CapturePosition;
+
+    fn read<O: SourceOutput<E>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
+        for _ in 0..EVENTS_MAX {
+            let Event { step, change, bytes } = match self.events.try_recv() {
+                Ok(event) => event?,
+                Err(TryRecvError::Empty) => return Ok(Reading::Wait(Duration::from_millis(2))),
+                Err(TryRecvError::Disconnected) => {
+                    return Err("the capture's thread panicked; see the job's log".into());
+                }
+            };
+            self.link.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            if let Some((change, time)) = change {
+                out.emit_at(change, time);
+            }
+            self.position.advance(step);
+            if out.is_interrupted() {
+                break;
+            }
+        }
+        Ok(Reading::More)
+    }
+
+    fn split(&self) -> CapturePosition {
+        self.position.clone()
+    }
+
+    fn status(&self) -> SplitStatus {
+        self.link.status()
+    }
+
+    fn completed(&mut self, position: CapturePosition) -> Result<(), UserError> {
+        self.link.completed.store(position.lsn.unwrap_or(0), Ordering::Relaxed);
+        Ok(())
+    }
+}

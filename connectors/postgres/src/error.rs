@@ -1,0 +1,49 @@
+//! The server's errors: whether they pass, last, or concern one row.
+
+use std::error::Error;
+
+use postgres::error::SqlState;
+use tidemill::{UserError, permanent};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Class {
+    Passing,
+    Lasting,
+    /// A type, a constraint, a limit or a trigger refuses the values.
+    Row,
+}
+
+impl Class {
+    pub(crate) fn of(error: &postgres::Error) -> Self {
+        error.code().map_or(Self::Passing, |state| Self::of_state(state.code()))
+    }
+
+    /// Classes an SQLSTATE. A trigger may raise any code, so unknown classes concern the row.
+    pub(crate) fn of_state(code: &str) -> Self {
+        match code.get(..2).unwrap_or_default() {
+            "08" | "25" | "26" | "28" | "40" | "53" | "55" | "57" | "58" | "72" | "F0" | "HV" | "XX" => Self::Passing,
+            "0A" | "3D" | "3F" | "42" => Self::Lasting,
+            _ => Self::Row,
+        }
+    }
+}
+
+/// Joins an error with its causes. The client's own text is only "db error".
+pub(crate) fn causes(error: &postgres::Error) -> String {
+    let first: &dyn Error = error.as_db_error().map_or(error, |error| error as &dyn Error);
+    let all = std::iter::successors(Some(first), |&error| error.source());
+    all.map(|error| error.to_string().replace('\n', " ")).collect::<Vec<_>>().join(": ")
+}
+
+/// Gives an error of the client its action, its causes and its class. Other errors are complete already.
+pub(crate) fn explain(action: &str, error: UserError) -> UserError {
+    let Some(cause) = error.downcast_ref::<postgres::Error>() else { return error };
+    let text = format!("cannot {action}: {}", causes(cause));
+    match Class::of(cause) {
+        Class::Passing => text.into(),
+        Class::Lasting if cause.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
+            permanent(format!("{text}; docs/connectors/postgres.md lists what the role needs"))
+        }
+        Class::Lasting | Class::Row => permanent(text),
+    }
+}

@@ -1,0 +1,130 @@
+//! One name in the table of marks, and its transactions.
+
+use postgres::types::Type;
+use postgres::{Client, Transaction};
+use tidemill::{UserError, permanent};
+
+use super::Options;
+use super::rows::Row;
+use super::statements::statements;
+use crate::error::{Class, causes};
+use crate::table::Table;
+
+/// The lock orders sub-tasks that create the table at the same time.
+const CREATE_MARKS: &str = "SELECT pg_advisory_xact_lock(hashtext('tidemill_marks'));
+    CREATE TABLE IF NOT EXISTS tidemill_marks (writer text PRIMARY KEY, owner bigint NOT NULL, mark bigint)";
+
+const TAKE_OVER: &str = "INSERT INTO tidemill_marks AS marks (writer, owner) VALUES ($1, 1)
+    ON CONFLICT (writer) DO UPDATE SET owner = marks.owner + 1 RETURNING owner, mark";
+
+/// The row's lock makes a take-over wait for this transaction's outcome.
+const ADVANCE: &str = "UPDATE tidemill_marks SET mark = $1
+    WHERE writer = $2 AND owner = $3 AND mark IS NOT DISTINCT FROM $4 RETURNING 1";
+
+/// Limits how long a frozen writer holds its locks, and makes the commit survive a crash of the server. Other limits
+/// would fail every repetition of a large write alike.
+const SETTINGS: &str = "SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = '60s';
+    SET CONSTRAINTS ALL IMMEDIATE;
+    SELECT set_config('transaction_timeout', '0', true) WHERE current_setting('transaction_timeout', true) IS NOT NULL;
+    SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
+
+pub(super) struct Writer {
+    client: Client,
+    name: String,
+    /// The number of this clone's take-over.
+    owner: i64,
+    mark: Option<i64>,
+}
+
+fn has_marks(client: &mut Client) -> Result<bool, postgres::Error> {
+    Ok(!client.query_typed("SELECT WHERE to_regclass('tidemill_marks') IS NOT NULL", &[])?.is_empty())
+}
+
+/// Returns a writer's mark, or `None` if the database has none.
+pub(super) fn read_mark(client: &mut Client, writer: &str) -> Result<Option<u64>, UserError> {
+    if !has_marks(client)? {
+        return Ok(None);
+    }
+    let mut rows = client.query_typed("SELECT mark FROM tidemill_marks WHERE writer = $1", &[(&writer, Type::TEXT)])?;
+    Ok(rows.pop().map(|row| row.try_get::<_, Option<i64>>(0)).transpose()?.flatten().map(i64::cast_unsigned))
+}
+
+impl Writer {
+    pub(super) fn take_over(options: &Options, name: &str) -> Result<Self, UserError> {
+        let mut client = options.database.connect()?;
+        [&options.table]
+            .into_iter()
+            .chain(&options.rejects)
+            .try_for_each(|table| Table::find(&mut client, table).map(drop))?;
+        if !has_marks(&mut client)? {
+            client.batch_execute(CREATE_MARKS)?;
+        }
+        let row =
+            client.query_typed(TAKE_OVER, &[(&name, Type::TEXT)])?.pop().ok_or("the table of marks took no row")?;
+        Ok(Self { client, name: name.to_owned(), owner: row.try_get(0)?, mark: row.try_get(1)? })
+    }
+
+    pub(super) fn write(&mut self, options: &Options, staged: &[u8], mark: u64) -> Result<(), UserError> {
+        // The server ends idle connections, and may have restarted.
+        if self.client.simple_query("").is_err() {
+            self.client = options.database.connect()?;
+        }
+        let mut transaction = self.client.transaction()?;
+        transaction.batch_execute(SETTINGS)?;
+        let (table, mark) = (Table::find(&mut transaction, &options.table)?, mark.cast_signed());
+        let (name, owner, earlier) = (&self.name, &self.owner, &self.mark);
+        if transaction
+            .query_typed(
+                ADVANCE,
+                &[(&mark, Type::INT8), (name, Type::TEXT), (owner, Type::INT8), (earlier, Type::INT8)],
+            )?
+            .is_empty()
+        {
+            let reason = "a later attempt took over, or the database was set back; a restart finds out";
+            return Err(format!("cannot write to table {}: {reason}", table.name).into());
+        }
+        let rows = options.mapping.rows(staged, &table)?;
+        let rejects = options.rejects.as_ref().map(|name| Table::find(&mut transaction, name)).transpose()?;
+        Application { transaction: &mut transaction, table: &table, upserts: options.mapping.upserts, rejects }
+            .apply(&rows)?;
+        transaction.commit()?;
+        self.mark = Some(mark);
+        Ok(())
+    }
+}
+
+struct Application<'a, 'b> {
+    transaction: &'a mut Transaction<'b>,
+    table: &'a Table,
+    upserts: bool,
+    /// `None`: a refused row fails the job.
+    rejects: Option<Table>,
+}
+
+impl Application<'_, '_> {
+    /// Applies rows, and finds the refused rows by halving. That also parts keys that are equal but spelled differently.
+    fn apply(&mut self, rows: &[Row<'_>]) -> Result<(), UserError> {
+        let trial = format!("SAVEPOINT trial; {} RELEASE trial", statements(self.table, rows, self.upserts));
+        let error = match self.transaction.batch_execute(&trial) {
+            Err(error) if Class::of(&error) == Class::Row && !rows.is_empty() => error,
+            applied => return Ok(applied?),
+        };
+        self.transaction.batch_execute("ROLLBACK TO trial; RELEASE trial")?;
+        match (rows, &self.rejects) {
+            ([row], Some(rejects)) => {
+                let insert = format!("INSERT INTO {} (record, reason) VALUES ($1, $2)", rejects.name);
+                let reason =
+                    format!("{}{}", if row.action == super::Action::Write { "" } else { "delete: " }, causes(&error));
+                self.transaction.query_typed(&insert, &[(&row.json, Type::TEXT), (&reason, Type::TEXT)])?;
+                Ok(())
+            }
+            ([row], None) => Err(permanent(format!(
+                "table {} refuses the row {:.200}: {}; change the table, or use PostgresSink::divert_refused",
+                self.table.name,
+                row.json,
+                causes(&error)
+            ))),
+            _ => rows.chunks(rows.len().div_ceil(2)).try_for_each(|half| self.apply(half)),
+        }
+    }
+}
