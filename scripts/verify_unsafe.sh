@@ -7,6 +7,7 @@ cd "$(dirname "$0")/.."
 
 # Each entry: source file, crate and test filter.
 guarded=(
+  "connectors/kafka/src/native.rs tidemill-connector-tests kafka::logs::a_"
   "dataflow/src/runtime/process/descriptor.rs tidemill-dataflow runtime::process"
   "dataflow/src/state/huge_pages.rs tidemill-dataflow state::huge_pages"
   "dataflow/src/state/prefetch.rs tidemill-dataflow state::"
@@ -26,7 +27,9 @@ fi
 
 for entry in "${guarded[@]}"; do
   read -r _ crate tests <<<"$entry"
-  test_binary=$(cargo test --quiet -p "$crate" --lib --no-run --message-format json |
-    grep -o '"executable":"[^"]*"' | tail -n 1 | cut -d '"' -f 4)
-  valgrind --quiet --error-exitcode=9 --trace-children=yes --fair-sched=try "$test_binary" "$tests" --test-threads=1
+  # The connectors' tests start brokers, which must not run under valgrind.
+  if [ "$crate" = tidemill-connector-tests ]; then target=--test=connectors children=no; else target=--lib children=yes; fi
+  test_binary=$(cargo test --quiet -p "$crate" "$target" --no-run --message-format json |
+    grep '"test":true},"features' | grep -o '"executable":"[^"]*"' | tail -n 1 | cut -d '"' -f 4)
+  valgrind --quiet --error-exitcode=9 --trace-children="$children" --fair-sched=try "$test_binary" "$tests" --test-threads=1
 done

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use rdkafka::ClientConfig;
 use rdkafka::config::FromClientConfigAndContext;
 use rdkafka::error::KafkaError;
 use tidemill::{UserError, permanent};
 
-use crate::client::Observer;
+use crate::client::{Observed, Observer};
+use crate::native;
 
 /// Options on which the guarantees depend, each with the advice for a user who sets it.
 const RESERVED: [(&str, &str); 6] = [
@@ -24,18 +26,39 @@ const RESERVED: [(&str, &str); 6] = [
 
 type Value = Arc<dyn Fn() -> Result<String, UserError> + Send + Sync>;
 
+pub(crate) type TokenSource = Arc<dyn Fn() -> Result<OAuthToken, UserError> + Send + Sync>;
+
+/// A token for SASL/OAUTHBEARER.
+#[derive(Clone)]
+pub struct OAuthToken {
+    /// The token, as the brokers want it.
+    pub token: String,
+    /// The name of the token's subject, for the client's log.
+    pub principal: String,
+    /// The end of the token's life. A new token is requested after four fifths of it.
+    pub expires_at: SystemTime,
+}
+
+impl OAuthToken {
+    pub(crate) fn expiry_ms(&self) -> i64 {
+        let since_epoch = self.expires_at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        since_epoch.as_millis().try_into().unwrap_or(i64::MAX)
+    }
+}
+
 /// How to reach a Kafka cluster. A string of addresses converts into it.
 #[derive(Clone)]
 #[must_use]
 pub struct Brokers {
     servers: String,
     options: BTreeMap<String, Value>,
+    tokens: Option<TokenSource>,
 }
 
 impl Brokers {
     /// Names the bootstrap servers, as `host:port,host:port`.
     pub fn new(servers: impl Into<String>) -> Self {
-        Self { servers: servers.into(), options: BTreeMap::new() }
+        Self { servers: servers.into(), options: BTreeMap::new(), tokens: None }
     }
 
     /// Sets an option of librdkafka, such as `security.protocol` or `compression.type`.
@@ -63,6 +86,18 @@ impl Brokers {
         self
     }
 
+    /// Logs in with SASL/OAUTHBEARER. Each client asks for a token when it connects, and before the token expires.
+    ///
+    /// Also set `security.protocol` to `sasl_ssl`.
+    pub fn oauth_tokens(self, token: impl Fn() -> Result<OAuthToken, UserError> + Send + Sync + 'static) -> Self {
+        Self { tokens: Some(Arc::new(token)), ..self.option("sasl.mechanism", "OAUTHBEARER") }
+    }
+
+    /// Returns the user's number for an option, or `None` if it is not set.
+    pub(crate) fn number(&self, key: &str) -> Result<Option<usize>, UserError> {
+        Ok(self.get(key)?.and_then(|text| text.trim().parse().ok()))
+    }
+
     /// Returns the user's value of an option, or `None` if it is not set.
     pub(crate) fn get(&self, key: &str) -> Result<Option<String>, UserError> {
         let value = self.options.get(key).map(|value| value()).transpose();
@@ -70,7 +105,7 @@ impl Brokers {
     }
 
     /// Creates a client. The user's options override `defaults`, and `fixed` overrides both.
-    pub(crate) fn connect<C: FromClientConfigAndContext<Observer>>(
+    pub(crate) fn connect<C: FromClientConfigAndContext<Observer> + Observed>(
         &self,
         defaults: &[(&str, &str)],
         fixed: &[(&str, &str)],
@@ -91,11 +126,22 @@ impl Brokers {
         for (key, value) in fixed {
             config.set(*key, *value);
         }
-        config.create_with_context(Observer::new(&self.servers)).map_err(|error| {
-            // This error's own text repeats the value, which may be a password.
-            let reason = if let KafkaError::ClientConfig(_, reason, ..) = error { reason } else { error.to_string() };
-            permanent(format!("configure Kafka client: {reason}; librdkafka's CONFIGURATION.md lists the options"))
-        })
+        let client: C =
+            config.create_with_context(Observer::new(&self.servers, self.tokens.clone())).map_err(|error| {
+                // This error's own text repeats the value, which may be a password.
+                let reason =
+                    if let KafkaError::ClientConfig(_, reason, ..) = error { reason } else { error.to_string() };
+                permanent(format!("configure Kafka client: {reason}; librdkafka's CONFIGURATION.md lists the options"))
+            })?;
+        if let Some(tokens) = &self.tokens {
+            let token = tokens().map_err(|error| format!("cannot get an OAuth token: {error}"))?;
+            native::set_token(client.handle(), &token).map_err(|reason| {
+                format!(
+                    "cannot use the OAuth token: {reason}; check its expiry, and that security.protocol is sasl_ssl"
+                )
+            })?;
+        }
+        Ok(client)
     }
 }
 

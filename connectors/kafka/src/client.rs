@@ -2,21 +2,25 @@
 
 use std::fmt::Display;
 use std::io::Write;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use rdkafka::client::Client;
+use rdkafka::admin::AdminClient;
+use rdkafka::client::{Client, OAuthToken};
+use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::producer::{BaseProducer, DeliveryResult, Producer, ProducerContext};
 use rdkafka::{ClientContext, Message, TopicPartitionList};
 use tidemill::{UserError, permanent};
 
+use crate::brokers::TokenSource;
+
 /// The time limit for one question to the cluster.
 pub(crate) const REQUEST_TIME: Duration = Duration::from_secs(10);
 
 /// The time within which all brokers learn of a new topic.
-const PROPAGATION_TIME: Duration = Duration::from_secs(3);
+pub(crate) const PROPAGATION_TIME: Duration = Duration::from_secs(3);
 
 /// The shortest time between two warnings of a client. It also limits how long an error explains later failures.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
@@ -25,13 +29,21 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) struct Observer {
     servers: String,
     warning: Mutex<Option<(Instant, String)>>,
-    /// The topic and the error of the first message that was not delivered.
-    pub(crate) undelivered: OnceLock<(String, KafkaError)>,
+    tokens: Option<TokenSource>,
+    /// The topic and the error of the first message that was not delivered. Messages that followed it are purged.
+    undelivered: Mutex<Option<(String, KafkaError)>>,
+    /// Why a broker refused the login. librdkafka would repeat the same login for ever.
+    pub(crate) refused_login: OnceLock<String>,
 }
 
 impl Observer {
-    pub(crate) fn new(servers: &str) -> Self {
-        Self { servers: servers.to_owned(), warning: Mutex::default(), undelivered: OnceLock::new() }
+    pub(crate) fn new(servers: &str, tokens: Option<TokenSource>) -> Self {
+        let (warning, undelivered) = (Mutex::default(), Mutex::default());
+        Self { servers: servers.to_owned(), warning, tokens, undelivered, refused_login: OnceLock::new() }
+    }
+
+    pub(crate) fn undelivered(&self) -> MutexGuard<'_, Option<(String, KafkaError)>> {
+        self.undelivered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn recent_warning(&self) -> Option<String> {
@@ -50,10 +62,31 @@ impl Observer {
 }
 
 impl ClientContext for Observer {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
     fn error(&self, error: KafkaError, reason: &str) {
-        if !matches!(error.rdkafka_error_code(), Some(Code::PartitionEOF | Code::AllBrokersDown)) {
+        let code = error.rdkafka_error_code();
+        if matches!(code, Some(Code::Authentication | Code::SaslAuthenticationFailed)) {
+            self.refused_login.get_or_init(|| reason.to_owned());
+        }
+        // A client without a group still names one. A refused commit has a warning of its own.
+        if !matches!(code, Some(Code::PartitionEOF | Code::AllBrokersDown | Code::GroupAuthorizationFailed)) {
             self.warn(&reason);
         }
+    }
+
+    /// Only the log tells why a transaction failed. Its messages report that they were purged.
+    fn log(&self, _level: RDKafkaLogLevel, facility: &str, message: &str) {
+        if facility == "TXNERR" {
+            *self.warning.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            self.warn(&message);
+        }
+    }
+
+    fn generate_oauth_token(&self, _config: Option<&str>) -> Result<OAuthToken, Box<dyn std::error::Error>> {
+        let tokens = self.tokens.as_ref().ok_or("there is no token; use Brokers::oauth_tokens")?;
+        let token = tokens().map_err(|error| error.to_string())?;
+        Ok(OAuthToken { lifetime_ms: token.expiry_ms(), token: token.token, principal_name: token.principal })
     }
 }
 
@@ -69,8 +102,13 @@ impl ProducerContext for Observer {
     type DeliveryOpaque = ();
 
     fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
-        if let Err((error, message)) = result {
-            self.undelivered.get_or_init(|| (message.topic().to_owned(), error.clone()));
+        let is_purged =
+            |error: &KafkaError| matches!(error.rdkafka_error_code(), Some(Code::PurgeQueue | Code::PurgeInflight));
+        let mut first = self.undelivered();
+        if let Err((error, message)) = result
+            && first.as_ref().is_none_or(|(_, first)| is_purged(first) && !is_purged(error))
+        {
+            *first = Some((message.topic().to_owned(), error.clone()));
         }
     }
 }
@@ -96,10 +134,11 @@ pub(crate) trait Observed {
         (0..64).for_each(|_| self.serve());
         let observer = self.handle().context();
         let fatal = self.handle().fatal_error();
-        let advice = advice(fatal.as_ref().map(|(code, _)| *code).or(error.rdkafka_error_code()));
+        let code = fatal.as_ref().map(|(code, _)| *code).or(code_of(error));
         let cause = fatal.map(|(_, reason)| reason).or_else(|| observer.recent_warning());
         let cause = cause.map(|cause| format!(", after: {cause}")).unwrap_or_default();
-        format!("{action} at {}: {error}{cause}; {advice}", observer.servers).into()
+        let text = format!("cannot {action} at {}: {error}{cause}; {}", observer.servers, advice(code));
+        if is_refusal(code) || is_forbidden(code) { permanent(text) } else { text.into() }
     }
 
     /// Looks a topic up. Returns `None` if it does not exist.
@@ -117,41 +156,76 @@ pub(crate) trait Observed {
         }
     }
 
-    /// Looks up a topic that must exist.
-    fn topic(&self, name: &str) -> Result<Topic, UserError> {
+    /// Looks a topic up until all brokers must have learnt of it.
+    fn await_topic(&self, name: &str) -> Result<Option<Topic>, UserError> {
         let started = Instant::now();
         loop {
-            let is_last_try = started.elapsed() > PROPAGATION_TIME;
-            if let Some(topic) = self.find_topic(name)? {
-                return Ok(topic);
-            }
-            if is_last_try {
-                let servers = &self.handle().context().servers;
-                return Err(permanent(format!(
-                    "topic {name:?} does not exist at {servers}; create it, or correct the name"
-                )));
+            let (is_last_try, found) = (started.elapsed() > PROPAGATION_TIME, self.find_topic(name)?);
+            if found.is_some() || is_last_try {
+                return Ok(found);
             }
             std::thread::sleep(Duration::from_millis(100));
         }
     }
+
+    /// Looks up a topic that must exist.
+    fn topic(&self, name: &str) -> Result<Topic, UserError> {
+        let servers = &self.handle().context().servers;
+        let absent =
+            || permanent(format!("topic {name:?} does not exist at {servers}; create it, or correct the name"));
+        self.await_topic(name)?.ok_or_else(absent)
+    }
+}
+
+pub(crate) fn code_of(error: &KafkaError) -> Option<Code> {
+    if let KafkaError::Transaction(error) = error { Some(error.code()) } else { error.rdkafka_error_code() }
+}
+
+/// Tells whether the brokers will never take a record as it is.
+pub(crate) fn is_refusal(code: Option<Code>) -> bool {
+    matches!(
+        code,
+        Some(Code::MessageSizeTooLarge | Code::MessageBatchTooLarge | Code::InvalidTimestamp | Code::InvalidRecord)
+    )
+}
+
+pub(crate) fn is_forbidden(code: Option<Code>) -> bool {
+    use Code::{
+        ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed,
+        TransactionalIdAuthorizationFailed,
+    };
+    matches!(
+        code,
+        Some(
+            TopicAuthorizationFailed
+                | GroupAuthorizationFailed
+                | ClusterAuthorizationFailed
+                | TransactionalIdAuthorizationFailed
+        )
+    )
 }
 
 fn advice(code: Option<Code>) -> &'static str {
     match code {
-        Some(Code::MessageSizeTooLarge) => "raise the topic's max.message.bytes",
-        Some(Code::InvalidTimestamp) => "widen the topic's message.timestamp.before.max.ms and after.max.ms",
-        Some(Code::InvalidRecord) => "a compacted topic needs a key in every record",
+        _ if is_refusal(code) => "change the topic's settings, or use KafkaSink::skip_refused or divert_refused",
+        _ if is_forbidden(code) => "grant the rights that docs/connectors/kafka.md lists",
         Some(Code::Fenced | Code::ProducerFenced | Code::InvalidProducerEpoch) => {
             "a later attempt took over, or the transaction outlasted transaction.timeout.ms; a restart repairs this"
         }
-        Some(
-            Code::TopicAuthorizationFailed
-            | Code::GroupAuthorizationFailed
-            | Code::ClusterAuthorizationFailed
-            | Code::TransactionalIdAuthorizationFailed,
-        ) => "grant the rights that docs/connectors/kafka.md lists",
+        Some(Code::PurgeQueue | Code::PurgeInflight) => {
+            "the transaction was aborted; a restart writes its records again"
+        }
+        Some(Code::BadMessage) => "a checksum is wrong; if a restart does not help, the broker's log is damaged",
         _ => "check the brokers' health, their addresses and the security options",
     }
+}
+
+impl Observed for AdminClient<Observer> {
+    fn handle(&self) -> &Client<Observer> {
+        self.inner()
+    }
+
+    fn serve(&self) {}
 }
 
 impl Observed for BaseConsumer<Observer> {

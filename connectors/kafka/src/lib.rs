@@ -7,13 +7,14 @@
 mod brokers;
 mod client;
 mod message;
+mod native;
 mod sink;
 mod source;
 
-pub use brokers::Brokers;
+pub use brokers::{Brokers, OAuthToken};
 pub use message::{BadMessage, Header, Message};
 pub use sink::{AtLeastOnce, KafkaSink};
-pub use source::{KafkaRecords, KafkaSource, Messages, StartingOffsets, Values};
+pub use source::{KafkaRecords, KafkaSource, KeyedMessages, Messages, StartingOffsets, StoppingOffsets, Values};
 
 /// Doc tests for the manual.
 #[cfg(doctest)]

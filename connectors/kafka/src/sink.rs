@@ -1,30 +1,26 @@
 //! The sink: exactly once by transactions with marks, or at least once without delay.
 
 mod marks;
+mod output;
 mod producer;
 mod staged;
+mod topics;
+mod writer;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
-use rdkafka::producer::{BaseRecord, Producer};
-use tidemill::{Data, Encode, MarkedSink, SinkFunction, Subtask, UserError, permanent};
+use tidemill::{Counter, Data, Encode, MarkedSink, SinkFunction, Subtask, UserError, permanent};
 
+use self::output::{Output, Refused};
 use self::producer::Sender;
-use crate::client::Observed;
+use self::staged::Staged;
+use self::writer::Writer;
 use crate::{Brokers, Header};
 
-/// The time limit for fencing a writer, and for a commit.
-const TRANSACTION_TIME: Duration = Duration::from_secs(60);
+pub(crate) const MARKS_TOPIC: &str = "tidemill-marks";
 
 /// How far a timestamp may lie ahead. By default, brokers refuse more than an hour.
-const AHEAD_MAX: Duration = Duration::from_secs(55 * 60);
-
-/// librdkafka's default of `message.max.bytes`.
-const MESSAGE_BYTES_DEFAULT: usize = 1_000_000;
-
-/// An upper bound on what Kafka's framing adds to a staged message.
-const FRAMING_BYTES: usize = 100;
+const AHEAD_MS_MAX: i64 = 55 * 60 * 1000;
 
 /// Appends a record's key as a field. Each sub-task needs its own clone, because formats have state.
 trait StageKey<T>: FnMut(&T, &mut Vec<u8>) -> Result<(), UserError> + Send + Sync {
@@ -46,19 +42,18 @@ impl<T: 'static> Clone for Box<dyn StageKey<T>> {
 /// An optional function of the record.
 type Choice<T, R> = Option<Arc<dyn Fn(&T) -> R + Send + Sync>>;
 
-/// A producer, once it is connected. A clone starts without it.
-#[derive(Default)]
-struct Connection(Option<Sender>);
+/// A client, once it is connected. A clone starts without it.
+struct Connection<C>(Option<C>);
 
-impl Clone for Connection {
+impl<C> Clone for Connection<C> {
     fn clone(&self) -> Self {
         Self(None)
     }
 }
 
-impl Connection {
-    fn sender(&self) -> Result<&Sender, UserError> {
-        self.0.as_ref().ok_or_else(|| permanent("the Kafka sink is not connected; call take_over or open first"))
+impl<C> Connection<C> {
+    fn get(&mut self) -> Result<&mut C, UserError> {
+        self.0.as_mut().ok_or_else(|| permanent("the Kafka sink is not connected; call take_over or open first"))
     }
 }
 
@@ -66,37 +61,58 @@ impl Connection {
 #[derive(Clone)]
 #[must_use]
 pub struct KafkaSink<T: 'static, E> {
-    brokers: Brokers,
-    topic: String,
+    output: Output,
     format: E,
     /// `None`: messages have no key.
     key: Option<Box<dyn StageKey<T>>>,
     headers: Choice<T, Vec<Header>>,
     is_tombstone: Choice<T, bool>,
-    marks_topic: String,
-    id_prefix: String,
-    /// The latest time and the largest size that are known to be allowed. Only a record beyond them is checked.
-    allowed: (i64, usize),
-    writer: String,
-    connection: Connection,
+    topic: Choice<T, String>,
+    /// The latest time that is known to be allowed. Only a later time makes the sink look at the clock.
+    allowed_time: i64,
+    writer: Connection<Writer>,
 }
 
 impl<T: Data, E: Encode<T>> KafkaSink<T, E> {
     /// Writes each record as the value of a message in an existing topic. The event time becomes the timestamp.
     pub fn new(brokers: impl Into<Brokers>, topic: impl Into<String>, format: E) -> Self {
-        Self {
+        let output = Output {
             brokers: brokers.into(),
             topic: topic.into(),
+            has_further_topics: false,
+            marks_topic: MARKS_TOPIC.to_owned(),
+            id_prefix: "tidemill-".to_owned(),
+            refused: Refused::Fail,
+            topics: topics::Topics::default(),
+        };
+        Self {
+            output,
             format,
             key: None,
             headers: None,
             is_tombstone: None,
-            marks_topic: "tidemill-marks".to_owned(),
-            id_prefix: "tidemill-".to_owned(),
-            allowed: (0, 0),
-            writer: String::new(),
-            connection: Connection::default(),
+            topic: None,
+            allowed_time: 0,
+            writer: Connection(None),
         }
+    }
+
+    /// Chooses an existing topic for each record. The topic of [`new`](Self::new) then only stands for the destination.
+    pub fn topic_by(mut self, topic: impl Fn(&T) -> String + Send + Sync + 'static) -> Self {
+        self.output.has_further_topics = true;
+        Self { topic: Some(Arc::new(topic)), ..self }
+    }
+
+    /// Skips and counts records that their topic refuses. By default, they fail the job.
+    pub fn skip_refused(mut self, counter: Counter) -> Self {
+        self.output.refused = Refused::Skip(counter);
+        self
+    }
+
+    /// Writes refused records to this topic, with the headers `tidemill.topic`, `tidemill.timestamp` and `tidemill.reason`.
+    pub fn divert_refused(mut self, topic: impl Into<String>) -> Self {
+        self.output.refused = Refused::Divert(topic.into());
+        self
     }
 
     /// Gives each message a key in this format. The key chooses the partition.
@@ -125,51 +141,35 @@ impl<T: Data, E: Encode<T>> KafkaSink<T, E> {
     }
 
     /// Names the topic of marks. The default is `tidemill-marks`. A job from a savepoint must name the same topic.
-    pub fn marks_topic(self, topic: impl Into<String>) -> Self {
-        Self { marks_topic: topic.into(), ..self }
+    pub fn marks_topic(mut self, topic: impl Into<String>) -> Self {
+        self.output.marks_topic = topic.into();
+        self
     }
 
     /// Sets the start of transactional ids, for access rules. The default is `tidemill-`. Jobs may share a prefix.
     ///
     /// A job from a savepoint must use the same prefix.
-    pub fn transactional_id_prefix(self, prefix: impl Into<String>) -> Self {
-        Self { id_prefix: prefix.into(), ..self }
+    pub fn transactional_id_prefix(mut self, prefix: impl Into<String>) -> Self {
+        self.output.id_prefix = prefix.into();
+        self
     }
 
     /// Returns a sink for `sink_to` that sends each record immediately. A restart repeats records.
     pub fn at_least_once(self) -> AtLeastOnce<T, E> {
-        AtLeastOnce { sink: self, message: Vec::new() }
+        AtLeastOnce { topic: self.output.topic.clone(), sink: self, message: Vec::new(), sender: Connection(None) }
     }
 
     /// Returns the event time, or 0 if Kafka cannot take it.
     fn timestamp(&mut self, time: i64) -> i64 {
-        if time > self.allowed.0 {
-            let limit = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default() + AHEAD_MAX;
-            self.allowed.0 = limit.as_millis().try_into().unwrap_or(i64::MAX);
+        if time > self.allowed_time {
+            self.allowed_time = topics::now_ms().saturating_add(AHEAD_MS_MAX);
         }
-        if time > self.allowed.0 { 0 } else { time.max(0) }
+        if time > self.allowed_time { 0 } else { time.max(0) }
     }
 
-    #[cold]
-    fn check_size(&mut self, bytes: usize) -> Result<(), UserError> {
-        let limit = self.brokers.get("message.max.bytes")?.and_then(|text| text.parse().ok());
-        self.allowed.1 = limit.unwrap_or(MESSAGE_BYTES_DEFAULT);
-        if bytes <= self.allowed.1 {
-            return Ok(());
-        }
-        Err(permanent(format!(
-            "write to topic {:?}: a message of {bytes} bytes exceeds the limit of {}; raise the option \
-             message.max.bytes and the topic's max.message.bytes",
-            self.topic, self.allowed.1
-        )))
-    }
-}
-
-impl<T: Data, E: Encode<T>> MarkedSink<T> for KafkaSink<T, E> {
     #[inline]
-    fn stage(&mut self, record: T, time: i64, out: &mut Vec<u8>) -> Result<(), UserError> {
-        let start = out.len();
-        staged::begin(out, self.timestamp(time));
+    fn encode(&mut self, record: T, time: i64, out: &mut Vec<u8>) -> Result<(), UserError> {
+        staged::begin(out, self.timestamp(time), self.topic.as_ref().map(|topic| topic(&record)).as_deref());
         match &mut self.key {
             Some(key) => key(&record, out)?,
             None => staged::bytes(out, None),
@@ -185,38 +185,55 @@ impl<T: Data, E: Encode<T>> MarkedSink<T> for KafkaSink<T, E> {
                 staged::bytes(out, header.value.as_deref());
             }
             Ok(())
-        })?;
-        let bytes = out.len() - start + FRAMING_BYTES;
-        if bytes > self.allowed.1 { self.check_size(bytes) } else { Ok(()) }
+        })
+    }
+}
+
+impl<T: Data, E: Encode<T>> MarkedSink<T> for KafkaSink<T, E> {
+    #[inline]
+    fn stage(&mut self, record: T, time: i64, out: &mut Vec<u8>) -> Result<(), UserError> {
+        let start = out.len();
+        self.encode(record, time, out)?;
+        let Output { brokers, topic, topics, refused, .. } = &mut self.output;
+        let message = Staged::take(&mut &out[start..], topic)?;
+        match (topics.refusal(brokers, &message)?, refused) {
+            (None, _) | (Some(_), Refused::Divert(_)) => {}
+            (Some(reason), Refused::Fail) => return Err(Output::failure(&message, &reason)),
+            (Some(_), Refused::Skip(counter)) => {
+                counter.add(1);
+                out.truncate(start);
+            }
+        }
+        Ok(())
     }
 
     fn mark(&mut self, writer: &str) -> Result<Option<u64>, UserError> {
-        marks::read(&self.brokers, &self.marks_topic, writer)
+        self.mark_from(writer, 0, u64::MAX)
+    }
+
+    fn mark_from(&mut self, writer: &str, bookmark: u64, enough: u64) -> Result<Option<u64>, UserError> {
+        let mark = marks::read(&self.output.brokers, &self.output.marks_topic, writer, bookmark, enough)?;
+        if let Some(own) = self.writer.0.as_mut().filter(|own| own.name == writer) {
+            own.mark = mark.unwrap_or_default();
+        }
+        Ok(mark.map(|mark| mark.number))
     }
 
     fn take_over(&mut self, writer: &str) -> Result<(), UserError> {
-        let id = format!("{}{writer}", self.id_prefix);
-        let sender = Sender::connect(&self.brokers, Some(&id))?;
-        let client = &sender.client;
-        // Marks must be as durable as the records.
-        marks::create(&self.brokers, client, &self.marks_topic, client.topic(&self.topic)?.replicas)?;
-        let taken = client.init_transactions(TRANSACTION_TIME);
-        taken.map_err(|error| client.explain(&format!("take over transactional id {id}"), &error))?;
-        (self.writer, self.connection) = (writer.to_owned(), Connection(Some(sender)));
+        self.writer = Connection(Some(Writer::take_over(&mut self.output, writer)?));
         Ok(())
     }
 
     fn write(&mut self, staged: &[u8], mark: u64) -> Result<(), UserError> {
-        let sender = self.connection.sender()?;
-        let failed = |error| sender.client.explain(&format!("commit to topic {:?}", self.topic), &error);
-        sender.client.begin_transaction().map_err(failed)?;
-        sender.send_staged(staged, &self.topic)?;
-        // Send the mark last. While it is uncommitted, restarting sinks must wait to read their marks.
-        sender.flush()?;
-        let record = BaseRecord::to(&self.marks_topic).partition(marks::PARTITION).key(self.writer.as_bytes());
-        sender.send(record.payload(mark.to_string().as_bytes()))?;
-        sender.flush()?;
-        sender.client.commit_transaction(TRANSACTION_TIME).map_err(failed)
+        self.writer.get()?.write(&mut self.output, staged, mark)
+    }
+
+    fn destination(&mut self) -> Result<Option<String>, UserError> {
+        self.output.describe().map(Some)
+    }
+
+    fn bookmark(&self) -> Option<u64> {
+        self.writer.0.as_ref().map(|writer| writer.bookmark.map_or(0, |(offset, _)| offset.cast_unsigned()))
     }
 }
 
@@ -225,28 +242,34 @@ impl<T: Data, E: Encode<T>> MarkedSink<T> for KafkaSink<T, E> {
 #[must_use]
 pub struct AtLeastOnce<T: 'static, E> {
     sink: KafkaSink<T, E>,
+    topic: String,
     message: Vec<u8>,
+    sender: Connection<Sender>,
 }
 
 impl<T: Data, E: Encode<T>> SinkFunction<T> for AtLeastOnce<T, E> {
     fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {
-        let sender = self.sink.connection.0.insert(Sender::connect(&self.sink.brokers, None)?);
-        sender.client.topic(&self.sink.topic).map(drop)
+        self.sender = Connection(Some(self.sink.output.connect(None)?));
+        Ok(())
     }
 
     #[inline]
     fn write(&mut self, record: T, time: i64) -> Result<(), UserError> {
         self.message.clear();
         self.sink.stage(record, time, &mut self.message)?;
-        self.sink.connection.sender()?.send_staged(&self.message, &self.sink.topic)
+        if !self.message.is_empty() {
+            let message = Staged::take(&mut &self.message[..], &self.topic)?;
+            self.sink.output.send(self.sender.get()?, &message, None)?;
+        }
+        Ok(())
     }
 
     fn idle(&mut self) -> Result<(), UserError> {
-        self.sink.connection.sender()?.check()
+        self.sender.get()?.check()
     }
 
     fn flush(&mut self) -> Result<(), UserError> {
-        self.sink.connection.sender()?.flush()
+        self.sender.get()?.flush()
     }
 
     fn needs_time(&self) -> bool {

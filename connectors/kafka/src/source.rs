@@ -1,23 +1,28 @@
 //! The source's options. A split is a partition with its next offset.
 
+mod buffer;
 mod consumer;
 mod enumerator;
+mod fetcher;
+mod offsets;
+mod position;
 mod reader;
 mod unpack;
+mod watcher;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-use tidemill::{Boundedness, Counter, Data, Decode, OutputTag, Source, UserError};
+use regex_lite::Regex;
+use tidemill::{Boundedness, Counter, Data, Decode, OutputTag, Source, StateUpgrade, UserError};
 
-use self::consumer::SharedConsumer;
-use self::enumerator::Partitions;
+use self::enumerator::{KnownTopics, Partitions};
+use self::fetcher::Fetcher;
+use self::position::PartitionPosition;
 use self::reader::PartitionReader;
 use self::unpack::Unpack;
-pub use self::unpack::{Messages, Values};
+pub use self::unpack::{KeyedMessages, Messages, Values};
 use crate::{BadMessage, Brokers};
 
 /// Where a job begins to read a topic for which it has no state.
@@ -36,6 +41,27 @@ pub enum StartingOffsets {
     Offsets(BTreeMap<(String, i32), i64>),
 }
 
+/// Where a bounded source ends. The job resolves it once, and refuses an end that does not exist yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum StoppingOffsets {
+    /// Behind the last record at the job's start.
+    Latest,
+    /// Before the first record at or after this time, in milliseconds since the epoch.
+    Timestamp(i64),
+    /// Before these offsets, by topic and partition. Other partitions end as with `Latest`.
+    Offsets(BTreeMap<(String, i32), i64>),
+}
+
+/// A change of position that a job makes once.
+#[derive(Debug, Clone)]
+struct Reset {
+    label: String,
+    topic: String,
+    /// `None`: all partitions.
+    partition: Option<i32>,
+    to: StartingOffsets,
+}
+
 #[derive(Debug, Clone)]
 enum BadRecords {
     Fail,
@@ -50,10 +76,15 @@ pub struct KafkaSource {
     brokers: Brokers,
     topics: BTreeSet<String>,
     start: StartingOffsets,
-    is_bounded: bool,
+    /// Matches further topics.
+    pattern: Option<Result<Regex, regex_lite::Error>>,
+    /// `None`: the source has no end.
+    stop: Option<StoppingOffsets>,
+    resets: Vec<Reset>,
     /// `None`: no offsets are committed.
     group: Option<String>,
-    discovery_interval: Duration,
+    /// `None`: the default.
+    discovery_interval: Option<Duration>,
     bad: BadRecords,
     /// `None`: deleted records fail the job.
     deleted: Option<Counter>,
@@ -66,12 +97,19 @@ impl KafkaSource {
             brokers: brokers.into(),
             topics: topics.into_iter().map(Into::into).collect(),
             start: StartingOffsets::Earliest,
-            is_bounded: false,
+            pattern: None,
+            stop: None,
+            resets: Vec::new(),
             group: None,
-            discovery_interval: Duration::from_secs(30),
+            discovery_interval: None,
             bad: BadRecords::Fail,
             deleted: None,
         }
+    }
+
+    /// Reads all topics whose whole name matches a regular expression. Later topics are read from their first record.
+    pub fn matching(brokers: impl Into<Brokers>, pattern: &str) -> Self {
+        Self { pattern: Some(Regex::new(&format!("^(?:{pattern})$"))), ..Self::new(brokers, [""; 0]) }
     }
 
     /// Sets where to begin. A checkpoint or savepoint takes precedence.
@@ -81,17 +119,36 @@ impl KafkaSource {
 
     /// Ends each partition at the offset that is its latest when the job starts.
     pub fn bounded(self) -> Self {
-        Self { is_bounded: true, ..self }
+        self.stopping_offsets(StoppingOffsets::Latest)
     }
 
-    /// Commits each completed checkpoint's offsets to this consumer group, for tools that show lag.
+    /// Sets where to end, which makes the source bounded.
+    pub fn stopping_offsets(self, stop: StoppingOffsets) -> Self {
+        Self { stop: Some(stop), ..self }
+    }
+
+    /// Moves a restored job's position in one partition. Snapshots remember the label, so each label acts once.
+    pub fn reset_partition(mut self, label: &str, topic: &str, partition: i32, to: StartingOffsets) -> Self {
+        self.resets.push(Reset { label: label.to_owned(), topic: topic.to_owned(), partition: Some(partition), to });
+        self
+    }
+
+    /// Does the same for all partitions of a topic, which may have been created anew.
+    pub fn reset_topic(mut self, label: &str, topic: &str, to: StartingOffsets) -> Self {
+        self.resets.push(Reset { label: label.to_owned(), topic: topic.to_owned(), partition: None, to });
+        self
+    }
+
+    /// Commits each completed checkpoint's offsets to this consumer group, for tools that show lag. The job's end
+    /// waits for the last commit.
     pub fn group_id(self, group: impl Into<String>) -> Self {
         Self { group: Some(group.into()), ..self }
     }
 
-    /// Sets how often to look for new partitions, which are read from their first record. The default is 30 s.
+    /// Sets how often to look for new partitions, which are read from their first record. The default is 1 s, and
+    /// 10 s for topics that match a pattern.
     pub fn partition_discovery_interval(self, interval: Duration) -> Self {
-        Self { discovery_interval: interval.max(Duration::from_millis(10)), ..self }
+        Self { discovery_interval: Some(interval.max(Duration::from_millis(10))), ..self }
     }
 
     /// Skips and counts messages that cannot be decoded. By default, they fail the job.
@@ -111,28 +168,32 @@ impl KafkaSource {
 
     /// Emits each message's decoded value. Tombstones are left out.
     pub fn values<T: Data, D: Decode<T>>(self, format: D) -> KafkaRecords<Values<T, D>> {
-        KafkaRecords { options: self, unpack: Values::new(format), consumer: OnceLock::new() }
+        KafkaRecords { options: self, unpack: Values::new(format), fetcher: OnceLock::new() }
     }
 
     /// Emits each [`Message`](crate::Message) with its key, headers, time and place.
     pub fn messages<T: Data, D: Decode<T>>(self, format: D) -> KafkaRecords<Messages<T, D>> {
-        KafkaRecords { options: self, unpack: Messages::new(format), consumer: OnceLock::new() }
+        KafkaRecords { options: self, unpack: Messages::new(format), fetcher: OnceLock::new() }
     }
-}
 
-/// A partition and its read position. Snapshots store this type.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct PartitionSplit {
-    topic: String,
-    partition: i32,
-    next: i64,
-    /// The first offset that is not read. `None` if the source is unbounded.
-    end: Option<i64>,
-}
+    /// Emits each message's decoded key beside the message. A key that cannot be decoded makes a bad record.
+    pub fn keyed_messages<K: Data, T: Data, C: Decode<K>, D: Decode<T>>(
+        self,
+        key_format: C,
+        format: D,
+    ) -> KafkaRecords<KeyedMessages<K, T, C, D>> {
+        KafkaRecords { options: self, unpack: KeyedMessages::new(key_format, format), fetcher: OnceLock::new() }
+    }
 
-impl fmt::Debug for PartitionSplit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{} at offset {}", self.topic, self.partition, self.next)
+    /// Tells whether the program names a topic. No pattern matches Kafka's own topics, or the default topic of marks.
+    fn wants(&self, topic: &str) -> bool {
+        let is_internal = topic.starts_with("__") || topic == crate::sink::MARKS_TOPIC;
+        self.topics.contains(topic)
+            || !is_internal && self.pattern.iter().flatten().any(|pattern| pattern.is_match(topic))
+    }
+
+    fn resets_of<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a Reset> {
+        self.resets.iter().filter(move |reset| reset.topic == topic)
     }
 }
 
@@ -141,23 +202,23 @@ pub struct KafkaRecords<U> {
     options: KafkaSource,
     unpack: U,
     /// The sub-task's client. Each sub-task clones the source, and a clone starts without a client.
-    consumer: OnceLock<Arc<SharedConsumer>>,
+    fetcher: OnceLock<Arc<Mutex<Fetcher>>>,
 }
 
 impl<U: Clone> Clone for KafkaRecords<U> {
     fn clone(&self) -> Self {
-        Self { options: self.options.clone(), unpack: self.unpack.clone(), consumer: OnceLock::new() }
+        Self { options: self.options.clone(), unpack: self.unpack.clone(), fetcher: OnceLock::new() }
     }
 }
 
 impl<U: Unpack> Source for KafkaRecords<U> {
     type Out = U::Out;
-    type Split = PartitionSplit;
+    type Split = PartitionPosition;
     type Enumerator = Partitions;
     type Reader = PartitionReader<U>;
 
     fn boundedness(&self) -> Boundedness {
-        if self.options.is_bounded { Boundedness::Bounded } else { Boundedness::Unbounded }
+        if self.options.stop.is_some() { Boundedness::Bounded } else { Boundedness::Unbounded }
     }
 
     fn open_splits_max(&self) -> usize {
@@ -168,18 +229,30 @@ impl<U: Unpack> Source for KafkaRecords<U> {
         true
     }
 
-    fn enumerator(&self, _readers: u32, restored: Option<BTreeMap<String, i32>>) -> Result<Partitions, UserError> {
+    fn enumerator(&self, _readers: u32, restored: Option<KnownTopics>) -> Result<Partitions, UserError> {
         Partitions::new(self.options.clone(), restored.unwrap_or_default())
     }
 
-    fn reader(&self, split: PartitionSplit) -> Result<Self::Reader, UserError> {
-        let consumer = match self.consumer.get() {
-            Some(consumer) => consumer,
+    fn reader(&self, split: PartitionPosition) -> Result<Self::Reader, UserError> {
+        let fetcher = match self.fetcher.get() {
+            Some(fetcher) => fetcher,
             None => {
-                let consumer = Arc::new(SharedConsumer::new(&self.options)?);
-                self.consumer.get_or_init(|| consumer)
+                let fetcher = Arc::new(Mutex::new(Fetcher::new(&self.options)?));
+                self.fetcher.get_or_init(|| fetcher)
             }
         };
-        PartitionReader::open(Arc::clone(consumer), &self.options, self.unpack.clone(), split)
+        PartitionReader::open(Arc::clone(fetcher), &self.options, self.unpack.clone(), split)
+    }
+
+    fn confirms(&self) -> bool {
+        self.options.group.is_some()
+    }
+
+    fn confirm(&self, splits: Vec<PartitionPosition>) -> Result<(), UserError> {
+        consumer::commit_finally(&self.options, splits)
+    }
+
+    fn upgrade(&self) -> Option<StateUpgrade<PartitionPosition, KnownTopics>> {
+        Some(StateUpgrade::new(position::PartitionSplit::upgrade, enumerator::upgrade))
     }
 }

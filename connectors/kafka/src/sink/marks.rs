@@ -1,5 +1,8 @@
 //! The topic of marks: compacted, keyed by writer, with each mark as decimal text.
+//!
+//! A write may take several transactions. `6+1000` is the mark 6, and 1,000 staged bytes of the next write.
 
+use std::fmt;
 use std::time::{Duration, Instant};
 
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
@@ -8,89 +11,191 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::{Message, Offset, TopicPartitionList};
 use tidemill::{UserError, permanent};
 
+use super::topics::Settings;
 use crate::Brokers;
-use crate::client::{Observed, Observer, REQUEST_TIME};
+use crate::client::{Observed, Observer, REQUEST_TIME, code_of};
 
 /// The partition of all marks, so that adding partitions cannot hide a mark.
 pub(super) const PARTITION: i32 = 0;
 
-/// The time limit for reading. With default settings, the broker ends a dead writer's transaction within 70 s.
+/// The longest wait without progress. With default settings, the broker ends a dead writer's transaction within 70 s.
 const READ_TIME: Duration = Duration::from_secs(90);
 
-/// Creates the topic unless it exists.
-pub(super) fn create(brokers: &Brokers, client: &impl Observed, topic: &str, replicas: i32) -> Result<(), UserError> {
-    if client.find_topic(topic)?.is_some() {
-        return Ok(());
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Mark {
+    pub(super) number: u64,
+    /// The bytes of the following write that are committed too.
+    pub(super) further: usize,
+}
+
+impl Mark {
+    fn parse(text: &str) -> Option<Self> {
+        let (number, further) = text.split_once('+').unwrap_or((text, "0"));
+        Some(Self { number: number.parse().ok()?, further: further.parse().ok()? })
     }
-    let admin: AdminClient<Observer> = brokers.connect(&[], &[])?;
-    // A restart reads the whole topic, and Kafka compacts only closed segments.
-    let new = NewTopic::new(topic, 1, TopicReplication::Fixed(replicas))
+}
+
+impl fmt::Display for Mark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.further == 0 { write!(f, "{}", self.number) } else { write!(f, "{}+{}", self.number, self.further) }
+    }
+}
+
+/// Creates the topic unless it exists. Marks must last, and be as available as the output with these replicas.
+pub(super) fn prepare(
+    admin: &AdminClient<Observer>,
+    topic: &str,
+    replicas: i32,
+    output: &Settings,
+) -> Result<(), UserError> {
+    if admin.find_topic(topic)?.is_none() {
+        create(admin, topic, replicas, output)?;
+    }
+    let (own, settings) = (admin.topic(topic)?.replicas, Settings::read(admin, topic)?);
+    let expires = ["retention.ms", "retention.bytes"].iter().any(|name| settings.get(name) != Some("-1"));
+    let in_sync = |settings: &Settings| settings.number::<i32>("min.insync.replicas");
+    let problem = if settings.get("cleanup.policy").is_some_and(|policy| policy.contains("delete")) && expires {
+        "its marks expire; set cleanup.policy=compact".to_owned()
+    } else if own < replicas.min(3) {
+        format!("it has {own} replicas, but the output has {replicas}; add replicas")
+    } else if let Some((own, wanted)) =
+        in_sync(&settings).zip(in_sync(output)).filter(|(own, wanted)| *own < replicas.min(*wanted).min(2))
+    {
+        format!("it has min.insync.replicas={own}, but the output has {wanted}; raise it")
+    } else {
+        return Ok(());
+    };
+    Err(permanent(format!(
+        "cannot use topic {topic:?} for marks: {problem}, or name another topic with KafkaSink::marks_topic"
+    )))
+}
+
+fn create(admin: &AdminClient<Observer>, topic: &str, replicas: i32, output: &Settings) -> Result<(), UserError> {
+    // Kafka compacts only closed segments.
+    let mut new = NewTopic::new(topic, 1, TopicReplication::Fixed(replicas))
         .set("cleanup.policy", "compact")
         .set("segment.ms", "600000");
+    new.config.extend(output.get("min.insync.replicas").map(|count| ("min.insync.replicas", count)));
     let options = AdminOptions::new().request_timeout(Some(REQUEST_TIME * 3));
     let error = match futures_executor::block_on(admin.create_topics([&new], &options)).map(|mut all| all.pop()) {
-        Ok(Some(Ok(_) | Err((_, Code::TopicAlreadyExists))) | None) => return client.topic(topic).map(drop),
+        Ok(Some(Ok(_) | Err((_, Code::TopicAlreadyExists))) | None) => return Ok(()),
         Ok(Some(Err((_, code)))) => KafkaError::AdminOp(code),
         Err(error) => error,
     };
-    Err(format!("create topic {topic:?}: {error}; create it yourself, with one partition and cleanup.policy=compact")
-        .into())
+    let text = format!(
+        "cannot create topic {topic:?}: {error}; create it yourself, with one partition and cleanup.policy=compact"
+    );
+    Err(if matches!(error, KafkaError::AdminOp(Code::TopicAuthorizationFailed | Code::PolicyViolation)) {
+        permanent(text)
+    } else {
+        text.into()
+    })
 }
 
-/// Returns a writer's newest committed mark, or `None` if it has committed nothing.
-pub(super) fn read(brokers: &Brokers, topic: &str, writer: &str) -> Result<Option<u64>, UserError> {
-    let action = format!("read marks in topic {topic:?}");
-    let connect = |isolation| {
+/// A client that reads marks.
+pub(super) struct MarkReader<'a> {
+    client: BaseConsumer<Observer>,
+    topic: &'a str,
+}
+
+impl<'a> MarkReader<'a> {
+    pub(super) fn connect(brokers: &Brokers, topic: &'a str, isolation: &str) -> Result<Self, UserError> {
         let fixed = [
             ("group.id", "tidemill"),
             ("enable.auto.commit", "false"),
             ("enable.partition.eof", "true"),
             ("auto.offset.reset", "earliest"),
             ("fetch.wait.max.ms", "10"),
+            ("message.max.bytes", "1000000"),
+            ("check.crcs", "true"),
             ("isolation.level", isolation),
         ];
-        brokers.connect::<BaseConsumer<Observer>>(&[], &fixed)
-    };
-    let end = |client: &BaseConsumer<Observer>| match client.fetch_watermarks(topic, PARTITION, REQUEST_TIME) {
-        Ok((_, end)) => Ok(end),
-        Err(error) => Err(client.explain(&action, &error)),
-    };
-    let client = connect("read_committed")?;
-    if client.find_topic(topic)?.is_none() {
-        let advice = "name the cluster and the marks topic that the savepoint's job used, or give the sink another uid";
-        return Err(format!("{action}: the topic does not exist; {advice}").into());
+        Ok(Self { client: brokers.connect(&[], &fixed)?, topic })
     }
-    // Another writer's open transaction hides all later marks, even committed marks. Wait until it has ended.
-    let (started, high_watermark) = (Instant::now(), end(&connect("read_uncommitted")?)?);
-    while end(&client)? < high_watermark {
-        if started.elapsed() > READ_TIME {
-            return Err(format!("{action}: a transaction there stays open; find it with kafka-transactions.sh").into());
-        }
-        std::thread::sleep(Duration::from_millis(50));
+
+    fn failed(&self, error: &KafkaError) -> UserError {
+        self.client.explain(&format!("read marks in topic {:?}", self.topic), error)
     }
-    let mut list = TopicPartitionList::new();
-    list.add_partition_offset(topic, PARTITION, Offset::Beginning)?;
-    client.assign(&list).map_err(|error| client.explain(&action, &error))?;
-    let (started, mut mark, mut problem) = (Instant::now(), None, KafkaError::NoMessageReceived);
-    while started.elapsed() < READ_TIME {
-        match client.poll(Duration::from_millis(100)) {
-            Some(Ok(message)) if message.key() == Some(writer.as_bytes()) => {
-                let (number, offset) =
-                    (message.payload_view::<str>().and_then(|text| text.ok()?.parse().ok()), message.offset());
-                let foreign =
-                    || permanent(format!("{action}: offset {offset} holds no mark; let only sinks write there"));
-                mark = Some(number.ok_or_else(foreign)?);
-            }
-            Some(Err(KafkaError::PartitionEOF(_))) | None => {
-                // A replica that lags reports its end too early.
-                let position = client.position()?.find_partition(topic, PARTITION).and_then(|at| at.offset().to_raw());
-                if position.unwrap_or(0).max(0) >= high_watermark {
-                    return Ok(mark);
+
+    /// Reads a writer's marks from `start` to `end`, and returns the last, or the first that is `enough`.
+    pub(super) fn read(&self, writer: &str, start: i64, end: i64, enough: u64) -> Result<Option<Mark>, UserError> {
+        let mut list = TopicPartitionList::new();
+        list.add_partition_offset(self.topic, PARTITION, Offset::Offset(start))?;
+        self.client.assign(&list).map_err(|error| self.failed(&error))?;
+        let (mut reached, mut reached_at, mut mark, mut problem) = (start, Instant::now(), None, None);
+        while reached < end {
+            let position = match self.client.poll(Duration::from_millis(100)) {
+                Some(Ok(message)) => {
+                    if message.key() == Some(writer.as_bytes()) {
+                        let foreign = || {
+                            permanent(format!(
+                                "offset {} of topic {:?} holds no mark; let only sinks write there",
+                                message.offset(),
+                                self.topic
+                            ))
+                        };
+                        let found = message
+                            .payload_view::<str>()
+                            .and_then(|text| Mark::parse(text.ok()?))
+                            .ok_or_else(foreign)?;
+                        if mark.insert(found).number >= enough {
+                            break;
+                        }
+                    }
+                    message.offset() + 1
                 }
+                // The position passes the markers of transactions. An open transaction holds it back.
+                Some(Err(KafkaError::PartitionEOF(_))) | None => self
+                    .client
+                    .position()?
+                    .find_partition(self.topic, PARTITION)
+                    .and_then(|at| at.offset().to_raw())
+                    .unwrap_or(0),
+                Some(Err(error))
+                    if matches!(code_of(&error), Some(Code::TopicAuthorizationFailed | Code::BadMessage)) =>
+                {
+                    return Err(self.failed(&error));
+                }
+                Some(Err(error)) => {
+                    problem =
+                        Some(error).filter(|error| code_of(error) != Some(Code::GroupAuthorizationFailed)).or(problem);
+                    reached
+                }
+            };
+            if position > reached {
+                (reached, reached_at) = (position, Instant::now());
+            } else if reached_at.elapsed() > READ_TIME {
+                let open = || {
+                    format!("a transaction in topic {:?} stays open; find it with kafka-transactions.sh", self.topic)
+                        .into()
+                };
+                return Err(problem.map_or_else(open, |error| self.failed(&error)));
             }
-            Some(Err(error)) => problem = error,
-            Some(Ok(_)) => {}
         }
+        Ok(mark)
     }
-    Err(client.explain(&action, &problem))
+
+    /// Returns the topic's first offset and its end.
+    pub(super) fn offsets(&self) -> Result<(i64, i64), UserError> {
+        if self.client.find_topic(self.topic)?.is_none() {
+            let advice =
+                "name the cluster and the marks topic that the savepoint's job used, or give the sink another uid";
+            return Err(permanent(format!("cannot read marks: topic {:?} does not exist; {advice}", self.topic)));
+        }
+        self.client.fetch_watermarks(self.topic, PARTITION, REQUEST_TIME).map_err(|error| self.failed(&error))
+    }
+}
+
+/// Returns a writer's newest committed mark, or any mark that is `enough`. None lies before `bookmark`.
+pub(super) fn read(
+    brokers: &Brokers,
+    topic: &str,
+    writer: &str,
+    bookmark: u64,
+    enough: u64,
+) -> Result<Option<Mark>, UserError> {
+    // Another writer's open transaction hides all later marks, even committed marks, and the end.
+    let (first, end) = MarkReader::connect(brokers, topic, "read_uncommitted")?.offsets()?;
+    let start = i64::try_from(bookmark).ok().filter(|bookmark| (first..end).contains(bookmark)).unwrap_or(first);
+    MarkReader::connect(brokers, topic, "read_committed")?.read(writer, start, end, enough)
 }

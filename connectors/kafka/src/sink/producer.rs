@@ -1,23 +1,23 @@
-//! Sends staged messages, and waits for their delivery.
+//! Sends messages, and waits for their delivery.
 
 use std::time::Duration;
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
-use tidemill::{UserError, permanent};
+use tidemill::UserError;
 
-use super::staged;
+use super::topics::QUEUE_KBYTES;
 use crate::Brokers;
-use crate::client::{Observed, Observer};
+use crate::client::{Observed, Observer, code_of, is_refusal};
 
 /// The time between two looks at a queue that must shrink. rdkafka's own `flush` waits in steps of 100 ms.
 const PAUSE: Duration = Duration::from_millis(2);
 
-const DEFAULTS: [(&str, &str); 2] = [
-    // Keys go to the same partitions as with Java's clients.
-    ("partitioner", "murmur2_random"),
-    ("queue.buffering.max.kbytes", "65536"),
-];
+/// librdkafka's default of `batch.size`.
+const BATCH_BYTES_MAX: usize = 1_000_000;
+
+/// The size of a batch for topics whose limit is unknown.
+const BATCH_BYTES_CAUTIOUS: usize = 128 * 1024;
 
 pub(super) struct Sender {
     pub(super) client: BaseProducer<Observer>,
@@ -25,28 +25,37 @@ pub(super) struct Sender {
 
 impl Sender {
     /// Connects an idempotent producer. With `None`, it uses no transactions.
-    pub(super) fn connect(brokers: &Brokers, transactional_id: Option<&str>) -> Result<Self, UserError> {
+    ///
+    /// `topic_limit` is the smallest `max.message.bytes`. It applies to whole batches, which librdkafka never splits.
+    pub(super) fn connect(
+        brokers: &Brokers,
+        transactional_id: Option<&str>,
+        topic_limit: Option<usize>,
+    ) -> Result<Self, UserError> {
+        let batch = topic_limit.map_or(BATCH_BYTES_CAUTIOUS, |limit| (limit - limit / 16).clamp(1, BATCH_BYTES_MAX));
+        let defaults = [
+            // Keys go to the same partitions as with Java's clients.
+            ("partitioner", "murmur2_random"),
+            ("queue.buffering.max.kbytes", &QUEUE_KBYTES.to_string()),
+            ("batch.size", &batch.to_string()),
+            // The sink checks each message against its topic's limit.
+            ("message.max.bytes", &(QUEUE_KBYTES * 1024).to_string()),
+        ];
         let mut fixed = vec![("enable.idempotence", "true"), ("delivery.report.only.error", "true")];
         fixed.extend(transactional_id.map(|id| ("transactional.id", id)));
-        Ok(Self { client: brokers.connect(&DEFAULTS, &fixed)? })
-    }
-
-    pub(super) fn send_staged<'a>(&self, mut staged: &'a [u8], topic: &'a str) -> Result<(), UserError> {
-        while !staged.is_empty() {
-            let unknown =
-                || permanent("read staged records: another sink or a later release wrote them; restore with that");
-            self.send(staged::take(&mut staged, topic).ok_or_else(unknown)?)?;
-        }
-        Ok(())
+        Ok(Self { client: brokers.connect(&defaults, &fixed)? })
     }
 
     /// Queues a message, and waits while the queue is full.
+    #[inline]
     pub(super) fn send(&self, mut record: BaseRecord<'_, [u8], [u8]>) -> Result<(), UserError> {
         while let Err((error, returned)) = self.client.send(record) {
-            self.check()?;
             if error.rdkafka_error_code() != Some(Code::QueueFull) {
-                return Err(self.client.explain(&format!("write to topic {:?}", returned.topic), &error));
+                // An earlier message's failure explains more than the state that it has left.
+                (0..64).for_each(|_| self.client.serve());
+                self.client.context().undelivered().get_or_insert((returned.topic.to_owned(), error));
             }
+            self.check()?;
             std::thread::sleep(PAUSE);
             record = returned;
         }
@@ -56,8 +65,13 @@ impl Sender {
     /// Fails if a message could not be delivered.
     pub(super) fn check(&self) -> Result<(), UserError> {
         self.client.serve();
-        if let Some((topic, error)) = self.client.context().undelivered.get() {
-            return Err(self.client.explain(&format!("write to topic {topic:?}"), error));
+        if self.client.context().undelivered().is_some() {
+            // The first report may be of a message that was only purged.
+            (0..64).for_each(|_| self.client.serve());
+        }
+        let undelivered = self.client.context().undelivered().clone();
+        if let Some((topic, error)) = undelivered {
+            return Err(self.client.explain(&format!("write to topic {topic:?}"), &error));
         }
         let fatal = self.client.client().fatal_error();
         fatal.map_or(Ok(()), |(code, _)| Err(self.client.explain("write", &KafkaError::Global(code))))
@@ -71,5 +85,15 @@ impl Sender {
             self.check()?;
         }
         self.check()
+    }
+
+    /// Waits for the remaining reports after a failure. Returns the reason if a topic has refused a record.
+    pub(super) fn take_refusal(&self) -> Option<String> {
+        let is_final = |(_, error): &(String, KafkaError)| code_of(error) == Some(Code::MessageTimedOut);
+        while self.client.in_flight_count() > 0 && !self.client.context().undelivered().as_ref().is_none_or(is_final) {
+            self.client.poll(PAUSE);
+        }
+        let refused = self.client.context().undelivered().take_if(|(_, error)| is_refusal(code_of(error)));
+        refused.map(|(_, error)| error.to_string())
     }
 }

@@ -1,131 +1,81 @@
-//! The client that all partitions of a sub-task share. Each partition has its own queue.
+//! The settings of the source's clients, and the commits to its group.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use rdkafka::consumer::base_consumer::PartitionQueue;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
-use rdkafka::error::{KafkaError, KafkaResult};
+use rdkafka::error::{KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::{Offset, TopicPartitionList};
-use tidemill::UserError;
+use tidemill::{UserError, permanent};
 
-use super::{KafkaSource, PartitionSplit};
-use crate::client::{Observed, Observer};
+use super::{KafkaSource, PartitionPosition};
+use crate::client::{Observed, Observer, REQUEST_TIME, code_of, is_forbidden};
 
-/// How long the client's positions are cached. All partitions ask at a barrier, and one answer covers them all.
-const POSITIONS_AGE: Duration = Duration::from_millis(100);
-
-const DEFAULTS: [(&str, &str); 6] = [
-    // This limit applies to each partition, so librdkafka's 64 MiB would add up.
-    ("queued.max.messages.kbytes", "2048"),
-    ("fetch.max.bytes", "52428800"),
-    // A partition whose queue was full waits for this time, and for the other partitions' running request.
+const DEFAULTS: [(&str, &str); 8] = [
+    // These limits apply to the sub-task's one queue, and are checked between requests. A message costs some 300 bytes
+    // beside its value, and a request's bytes may be compressed.
+    ("queued.max.messages.kbytes", "8192"),
+    ("queued.min.messages", "30000"),
+    ("fetch.max.bytes", "1048576"),
+    // A full queue delays the next request by this time.
     ("fetch.queue.backoff.ms", "5"),
     ("fetch.wait.max.ms", "100"),
     // The client never joins its group. This time only limits how long a commit delays the client's closing.
     ("session.timeout.ms", "6000"),
     ("isolation.level", "read_committed"),
+    ("check.crcs", "true"),
 ];
 
 pub(super) fn connect(options: &KafkaSource) -> Result<BaseConsumer<Observer>, UserError> {
+    // The option is meant for sinks, but librdkafka would fetch that much at once. Larger messages are fetched anyway.
+    let largest = options.brokers.number("message.max.bytes")?.unwrap_or(0);
+    let response = largest.saturating_add(100_000_000).min(i32::MAX as usize).to_string();
     let fixed = [
         // librdkafka assigns partitions only to a client with a group.
         ("group.id", options.group.as_deref().unwrap_or("tidemill")),
         ("enable.auto.commit", "false"),
         ("enable.auto.offset.store", "false"),
         ("auto.offset.reset", "error"),
-        ("enable.partition.eof", if options.is_bounded { "true" } else { "false" }),
+        ("enable.partition.eof", "true"),
+        ("message.max.bytes", if largest == 0 { "1000000" } else { &largest.min(1_000_000).to_string() }),
     ];
-    options.brokers.connect(&DEFAULTS, &fixed)
+    let mut defaults = DEFAULTS.to_vec();
+    defaults.extend((largest > 0).then_some(("receive.message.max.bytes", response.as_str())));
+    options.brokers.connect(&defaults, &fixed)
 }
 
-#[derive(Default)]
-struct Offsets {
-    /// Positions in a completed checkpoint, gathered for one request.
-    to_commit: Vec<PartitionSplit>,
-    positions: HashMap<(String, i32), Offset>,
-    /// `None` before the first look at the positions.
-    asked_at: Option<Instant>,
-}
+/// Offsets by topic and partition.
+pub(super) type Offsets = BTreeMap<(String, i32), i64>;
 
-pub(super) struct SharedConsumer {
-    pub(super) client: Arc<BaseConsumer<Observer>>,
-    commits: bool,
-    offsets: Mutex<Offsets>,
-}
-
-impl SharedConsumer {
-    pub(super) fn new(options: &KafkaSource) -> Result<Self, UserError> {
-        Ok(Self { client: Arc::new(connect(options)?), commits: options.group.is_some(), offsets: Mutex::default() })
-    }
-
-    fn offsets(&self) -> MutexGuard<'_, Offsets> {
-        self.offsets.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Begins to fetch a partition.
-    pub(super) fn assign(&self, split: &PartitionSplit) -> Result<PartitionQueue<Observer>, UserError> {
-        // Split the queue off first. Otherwise the first messages could go to the client's common queue.
-        let queue = self.client.split_partition_queue(&split.topic, split.partition);
-        let assigned = list([split]).and_then(|list| self.client.incremental_assign(&list));
-        assigned.map_err(|error| self.client.explain("assign the partition", &error))?;
-        Ok(queue.ok_or("librdkafka has no queue for the partition; check the topic's name")?)
-    }
-
-    pub(super) fn unassign(&self, split: &PartitionSplit) -> Result<(), UserError> {
-        let released = list([split]).and_then(|list| self.client.incremental_unassign(&list));
-        released.map_err(|error| self.client.explain("release the partition", &error))
-    }
-
-    /// Returns a recent position of the client. Unlike the last message's offset, it passes transactions' markers.
-    pub(super) fn position(&self, split: &PartitionSplit) -> Option<i64> {
-        let mut offsets = self.offsets();
-        if offsets.asked_at.is_none_or(|at| at.elapsed() > POSITIONS_AGE) {
-            offsets.positions = self.client.position().ok()?.to_topic_map();
-            offsets.asked_at = Some(Instant::now());
-        }
-        offsets.positions.get(&(split.topic.clone(), split.partition))?.to_raw()
-    }
-
-    pub(super) fn commit_soon(&self, split: PartitionSplit) {
-        if self.commits {
-            let to_commit = &mut self.offsets().to_commit;
-            to_commit.retain(|older| (older.partition, &older.topic) != (split.partition, &split.topic));
-            to_commit.push(split);
-        }
-    }
-
-    fn commit(&self) {
-        let splits = std::mem::take(&mut self.offsets().to_commit);
-        if !splits.is_empty()
-            && let Err(error) = list(&splits).and_then(|list| self.client.commit(&list, CommitMode::Async))
-        {
-            self.client.context().warn(&error);
-        }
-    }
-
-    /// Sends commits and handles the client's events. librdkafka itself recovers from errors that are not fatal.
-    pub(super) fn attend(&self) -> Result<(), UserError> {
-        self.commit();
-        match self.client.poll(Duration::ZERO) {
-            Some(Ok(_)) => Err("librdkafka passed a message by its partition's queue; a restart reads it again".into()),
-            Some(Err(error @ KafkaError::MessageConsumptionFatal(_))) => Err(self.client.explain("fetch", &error)),
-            Some(Err(_)) | None => Ok(()),
-        }
-    }
-}
-
-impl Drop for SharedConsumer {
-    fn drop(&mut self) {
-        self.commit();
-    }
-}
-
-fn list<'a>(splits: impl IntoIterator<Item = &'a PartitionSplit>) -> KafkaResult<TopicPartitionList> {
+pub(super) fn list(offsets: &Offsets) -> KafkaResult<TopicPartitionList> {
     let mut list = TopicPartitionList::new();
-    for split in splits {
-        list.add_partition_offset(&split.topic, split.partition, Offset::Offset(split.next))?;
+    for ((topic, partition), offset) in offsets {
+        list.add_partition_offset(topic, *partition, Offset::Offset(*offset))?;
     }
     Ok(list)
+}
+
+/// Commits a job's last offsets, and waits for the answer. A successor may start from them.
+pub(super) fn commit_finally(options: &KafkaSource, splits: Vec<PartitionPosition>) -> Result<(), UserError> {
+    let wanted = splits.into_iter().filter(|split| options.wants(&split.topic));
+    let offsets: Offsets = wanted.map(|split| ((split.topic, split.partition), split.next)).collect();
+    if offsets.is_empty() {
+        return Ok(());
+    }
+    let (client, started) = (connect(options)?, Instant::now());
+    let action = format!("commit the offsets of group {}", options.group.as_deref().unwrap_or_default());
+    loop {
+        let Err(error) = client.commit(&list(&offsets)?, CommitMode::Sync) else { return Ok(()) };
+        match code_of(&error) {
+            // No successor reads a topic that is gone.
+            Some(Code::UnknownTopicOrPartition) => return Ok(()),
+            Some(Code::UnknownMemberId | Code::IllegalGeneration) => {
+                return Err(permanent(format!("cannot {action}: it has members; give the source a group of its own")));
+            }
+            code if is_forbidden(code) || started.elapsed() > REQUEST_TIME * 2 => {
+                return Err(client.explain(&action, &error));
+            }
+            Some(_) | None => std::thread::sleep(Duration::from_millis(100)),
+        }
+    }
 }

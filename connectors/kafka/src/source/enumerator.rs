@@ -1,131 +1,185 @@
-//! Finds partitions, and resolves each start position to an offset once.
+//! Finds topics and partitions, and resolves each start position to an offset once.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::error::KafkaResult;
-use rdkafka::{Offset, TopicPartitionList};
+use serde::{Deserialize, Serialize};
 use tidemill::{Discovery, SplitEnumerator, UserError, permanent};
 
-use super::{KafkaSource, PartitionSplit, StartingOffsets, consumer};
+use super::offsets::{Extent, check_given};
+use super::{KafkaSource, PartitionPosition, StartingOffsets, consumer};
 use crate::client::{Observed, Observer, REQUEST_TIME};
+use crate::native;
+
+/// The default interval for partitions. Event time moves on meanwhile, so a longer one makes their first records late.
+const PARTITIONS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The default interval for a pattern, which needs a list of all topics; and the pause after a failure.
+const TOPICS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Snapshots store this type.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct KnownTopic {
+    /// The number of partitions that were handed out.
+    partitions: i32,
+    /// The labels of the resets that have acted.
+    resets: Vec<String>,
+}
+
+/// Whether the first discovery is complete, and the topics by name.
+pub(super) type KnownTopics = (bool, BTreeMap<String, KnownTopic>);
+
+/// Converts the state of 4fdad5b.
+pub(super) fn upgrade(counts: BTreeMap<String, i32>) -> KnownTopics {
+    let topic = |(name, partitions)| (name, KnownTopic { partitions, resets: Vec::new() });
+    (!counts.is_empty(), counts.into_iter().map(topic).collect())
+}
 
 /// The enumerator of a source's partitions.
 pub struct Partitions {
     options: KafkaSource,
     client: BaseConsumer<Observer>,
-    /// The number of partitions that were handed out, by topic.
-    known: BTreeMap<String, i32>,
+    has_started: bool,
+    known: BTreeMap<String, KnownTopic>,
+    /// `None` before this attempt's first list of all topics.
+    listed_at: Option<Instant>,
 }
 
 impl Partitions {
-    pub(super) fn new(options: KafkaSource, mut known: BTreeMap<String, i32>) -> Result<Self, UserError> {
-        if options.topics.is_empty() {
+    pub(super) fn new(options: KafkaSource, (has_started, mut known): KnownTopics) -> Result<Self, UserError> {
+        if let Some(Err(error)) = &options.pattern {
+            return Err(permanent(format!("the pattern of topics is invalid: {error}; write a regular expression")));
+        }
+        if options.topics.is_empty() && options.pattern.is_none() {
             return Err(permanent("the source has no topic; name one in KafkaSource::new"));
         }
-        if options.start == StartingOffsets::Committed && options.group.is_none() {
-            return Err(permanent("StartingOffsets::Committed needs a group; name it with KafkaSource::group_id"));
-        }
-        known.retain(|topic, _| options.topics.contains(topic));
-        Ok(Self { client: consumer::connect(&options)?, options, known })
-    }
-
-    /// Asks for one offset of each partition. An answer is `None` if the partition has no such offset.
-    fn offsets(&self, topic: &str, partitions: Range<i32>, wanted: Offset) -> Result<Vec<Option<i64>>, UserError> {
-        let ask = || -> KafkaResult<_> {
-            let mut list = TopicPartitionList::new();
-            partitions.clone().try_for_each(|partition| list.add_partition_offset(topic, partition, wanted))?;
-            let list = if wanted == Offset::Stored {
-                self.client.committed_offsets(list, REQUEST_TIME)?
-            } else {
-                self.client.offsets_for_times(list, REQUEST_TIME)?
+        let client = consumer::connect(&options)?;
+        known.retain(|topic, _| options.wants(topic));
+        for reset in &options.resets {
+            let unknown =
+                || permanent(format!("the reset {:?} names a partition that the source does not read", reset.label));
+            let Some(topic) = known.get_mut(&reset.topic) else {
+                if options.wants(&reset.topic) { continue } else { return Err(unknown()) }
             };
-            list.elements().iter().try_for_each(|element| element.error())?;
-            let offset = |partition| list.find_partition(topic, partition)?.offset().to_raw().filter(|raw| *raw >= 0);
-            Ok(partitions.clone().map(offset).collect())
-        };
-        // A new partition has no leader for a moment.
-        let started = Instant::now();
-        loop {
-            match ask() {
-                Ok(offsets) => return Ok(offsets),
-                Err(_) if started.elapsed() < REQUEST_TIME => std::thread::sleep(Duration::from_millis(100)),
-                Err(error) => return Err(self.client.explain(&format!("find offsets of topic {topic:?}"), &error)),
+            if reset.partition.is_some_and(|partition| !(0..topic.partitions).contains(&partition)) {
+                return Err(unknown());
+            }
+            if !topic.resets.contains(&reset.label) {
+                // A topic that was created anew may be smaller.
+                topic.partitions = topic.partitions.min(client.topic(&reset.topic)?.partitions);
+                topic.resets.push(reset.label.clone());
             }
         }
+        Ok(Self { client, options, has_started, known, listed_at: None })
+    }
+
+    fn split(&self, topic: &str, partition: i32, topic_id: Option<String>) -> PartitionPosition {
+        let resets = self.options.resets_of(topic).map(|reset| reset.label.clone()).collect();
+        PartitionPosition { topic: topic.to_owned(), partition, next: 0, end: None, topic_id, last: None, resets }
     }
 
     /// Returns the splits of a topic for which the job has no state.
-    fn first_splits(&self, topic: &str) -> Result<Vec<PartitionSplit>, UserError> {
-        let all = 0..self.client.topic(topic)?.partitions;
-        let ask = |wanted| self.offsets(topic, all.clone(), wanted);
-        // Ask for the ends first, so a record that arrives during the search by time is not skipped.
-        let (earliest, latest) = (ask(Offset::Beginning)?, ask(Offset::End)?);
-        let (chosen, otherwise) = match &self.options.start {
-            StartingOffsets::Earliest => (earliest.clone(), &earliest),
-            StartingOffsets::Latest => (latest.clone(), &latest),
-            StartingOffsets::Timestamp(time) => (ask(Offset::Offset(0.max(*time)))?, &latest),
-            StartingOffsets::Committed => (ask(Offset::Stored)?, &earliest),
-            StartingOffsets::Offsets(given) => {
-                for ((name, partition), offset) in given {
-                    if *offset < 0 || !self.options.topics.contains(name) || name == topic && !all.contains(partition) {
-                        return Err(permanent(format!(
-                            "start {name}-{partition} at offset {offset}: the source has no such partition or offset; \
-                             correct StartingOffsets::Offsets"
-                        )));
-                    }
-                }
-                (all.clone().map(|partition| given.get(&(topic.to_owned(), partition)).copied()).collect(), &earliest)
-            }
+    fn first_splits(&self, topic: &String) -> Result<Vec<PartitionPosition>, UserError> {
+        let count = self.client.topic(topic)?.partitions;
+        check_given(&self.options, topic, count)?;
+        let identities = native::identify(self.client.client(), [topic], REQUEST_TIME);
+        let mut identities =
+            identities.map_err(|error| self.client.explain(&format!("look up topic {topic:?}"), &error))?;
+        let id = identities.pop().and_then(|(_, identity)| identity.ok()?.id);
+        let is_later = self.has_started && !self.options.topics.contains(topic);
+        let extent = Extent::find(&self.client, topic, 0..count)?;
+        let starts =
+            extent.starts(&self.options, if is_later { &StartingOffsets::Earliest } else { &self.options.start })?;
+        let ends = self.options.stop.as_ref().map(|stop| extent.ends(stop)).transpose()?;
+        let split = |(partition, (index, next)): (i32, (usize, i64))| PartitionPosition {
+            next,
+            end: ends.as_ref().map(|ends| ends[index]),
+            ..self.split(topic, partition, id.clone())
         };
-        let split = |(index, partition): (usize, i32)| {
-            let end = if self.options.is_bounded { Some(latest[index]?) } else { None };
-            Some(PartitionSplit { topic: topic.to_owned(), partition, next: chosen[index].or(otherwise[index])?, end })
-        };
-        let splits: Option<_> = all.enumerate().map(split).collect();
-        splits.ok_or_else(|| format!("find offsets of topic {topic:?}: a partition gave none; check its leader").into())
+        Ok((0..count).zip(starts.into_iter().enumerate()).map(split).collect())
     }
 
-    /// Returns the partitions that were added to known topics. The readers go on while the cluster gives no answer.
-    fn added_splits(&self) -> Vec<PartitionSplit> {
+    /// Returns the partitions that were added to known topics.
+    fn added_splits(&self) -> Result<Vec<PartitionPosition>, UserError> {
+        if self.known.is_empty() || self.options.stop.is_some() {
+            return Ok(Vec::new());
+        }
+        let identities = native::identify(self.client.client(), self.known.keys(), REQUEST_TIME / 2);
         let mut splits = Vec::new();
-        for (topic, known) in &self.known {
-            match self.client.find_topic(topic) {
-                Ok(found) => {
-                    let split = |partition| PartitionSplit { topic: topic.clone(), partition, next: 0, end: None };
-                    splits.extend((*known..found.map_or(0, |found| found.partitions)).map(split));
-                }
-                Err(error) => {
-                    self.client.context().warn(&error);
-                    break;
-                }
+        for (topic, identity) in identities.map_err(|error| self.client.explain("look for new partitions", &error))? {
+            if let (Some(known), Ok(found)) = (self.known.get(&topic), identity) {
+                splits.extend(
+                    (known.partitions..found.partitions)
+                        .map(|partition| self.split(&topic, partition, found.id.clone())),
+                );
             }
         }
-        splits
+        Ok(splits)
+    }
+
+    /// Returns the new topics that match the pattern, if it is time to look. A bounded source looks once.
+    fn matching_topics(&mut self) -> Result<Vec<String>, UserError> {
+        let interval = self.options.discovery_interval.unwrap_or(TOPICS_INTERVAL);
+        let is_over = self.has_started && self.options.stop.is_some();
+        if self.options.pattern.is_none() || is_over || self.listed_at.is_some_and(|at| at.elapsed() < interval) {
+            return Ok(Vec::new());
+        }
+        let all = self
+            .client
+            .fetch_metadata(None, REQUEST_TIME)
+            .map_err(|error| self.client.explain("list the topics", &error))?;
+        self.listed_at = Some(Instant::now());
+        let names = all.topics().iter().map(|topic| topic.name().to_owned());
+        let new: Vec<_> = names.filter(|name| self.options.wants(name) && !self.known.contains_key(name)).collect();
+        if new.is_empty() && self.options.stop.is_some() {
+            return Err(permanent(
+                "no topic matches the pattern; correct it, or grant the right to describe the topics",
+            ));
+        }
+        Ok(new)
     }
 }
 
 impl SplitEnumerator for Partitions {
-    type Split = PartitionSplit;
-    type State = BTreeMap<String, i32>;
+    type Split = PartitionPosition;
+    type State = KnownTopics;
 
-    fn state(&self) -> Self::State {
-        self.known.clone()
+    fn state(&self) -> KnownTopics {
+        (self.has_started, self.known.clone())
     }
 
-    fn discover(&mut self) -> Result<Discovery<PartitionSplit>, UserError> {
-        while self.client.poll(Duration::ZERO).is_some() {}
-        let mut splits = if self.options.is_bounded { Vec::new() } else { self.added_splits() };
-        for topic in self.options.topics.iter().filter(|topic| !self.known.contains_key(*topic)) {
+    fn discover(&mut self) -> Result<Discovery<PartitionPosition>, UserError> {
+        (0..16).for_each(|_| self.client.serve());
+        let mut pause = self.options.discovery_interval.unwrap_or(PARTITIONS_INTERVAL);
+        let (mut splits, matching) = match self.added_splits().and_then(|added| Ok((added, self.matching_topics()?))) {
+            Ok(found) => found,
+            Err(error) if !self.has_started => return Err(error),
+            // The readers go on while the cluster gives no answer, and report the outage.
+            Err(error) => {
+                self.client.context().warn(&error);
+                pause = pause.max(TOPICS_INTERVAL);
+                (Vec::new(), Vec::new())
+            }
+        };
+        for topic in self.options.topics.iter().filter(|topic| !self.known.contains_key(*topic)).chain(&matching) {
             splits.extend(self.first_splits(topic)?);
         }
-        self.known.extend(splits.iter().map(|split| (split.topic.clone(), split.partition + 1)));
-        Ok(match (splits.is_empty(), self.options.is_bounded) {
+        for split in &splits {
+            self.known.insert(
+                split.topic.clone(),
+                KnownTopic { partitions: split.partition + 1, resets: split.resets.clone() },
+            );
+        }
+        self.has_started = true;
+        Ok(match (splits.is_empty(), &self.options.stop) {
             (false, _) => Discovery::Splits(splits),
-            (true, true) => Discovery::Done,
-            (true, false) => Discovery::Wait(self.options.discovery_interval),
+            (true, Some(_)) => Discovery::Done,
+            (true, None) => Discovery::Wait(pause),
         })
+    }
+
+    fn has_new_input(&self) -> bool {
+        self.options.topics.iter().any(|topic| !self.known.contains_key(topic))
     }
 }

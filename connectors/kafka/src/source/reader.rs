@@ -1,20 +1,19 @@
-//! Reads one partition from its queue.
+//! Reads one partition, from the log in which its position was taken.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
-use rdkafka::Message as _;
 use rdkafka::consumer::Consumer;
-use rdkafka::consumer::base_consumer::PartitionQueue;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
-use rdkafka::message::BorrowedMessage;
-use tidemill::{Counter, DecodeError, Reading, SmolStr, SourceOutput, SplitReader, UserError, permanent};
+use tidemill::{Counter, DecodeError, Reading, SmolStr, SourceOutput, SplitReader, SplitStatus, UserError, permanent};
 
-use super::consumer::SharedConsumer;
-use super::unpack::{Unpack, with_value};
-use super::{BadRecords, KafkaSource, PartitionSplit};
+use super::buffer::{Buffer, Event, RawMessage};
+use super::fetcher::Fetcher;
+use super::offsets::Extent;
+use super::unpack::{Place, Unpack};
+use super::{BadRecords, KafkaSource, PartitionPosition};
 use crate::BadMessage;
-use crate::client::{Observed, Observer, REQUEST_TIME};
+use crate::client::{Observed, PROPAGATION_TIME, REQUEST_TIME};
 
 /// Most messages in one turn of a partition.
 const MESSAGES_PER_READ: usize = 1024;
@@ -22,40 +21,87 @@ const MESSAGES_PER_READ: usize = 1024;
 /// The time after which an empty queue is polled again.
 const PAUSE: Duration = Duration::from_millis(5);
 
+/// How long the knowledge of a partition's end lasts.
+const END_AGE_MAX: Duration = Duration::from_secs(3);
+
+/// The time without an answer after which the job's status shows an outage.
+const OUTAGE_AFTER: Duration = Duration::from_secs(10);
+
+/// Why a reader stopped taking events out of its buffer.
+enum Pause {
+    Reading(Reading),
+    /// The leader must confirm the position before anything is emitted.
+    Unvalidated((i64, i32)),
+    AtEnd,
+    /// The partition ends before the source's end.
+    EarlyEnd,
+    Error(Code, String),
+}
+
 /// The reader of one partition.
 pub struct PartitionReader<U> {
-    /// `None` if nothing is left to read. Declared before the client, which must outlive its queues.
-    queue: Option<PartitionQueue<Observer>>,
-    consumer: Arc<SharedConsumer>,
-    split: PartitionSplit,
-    /// Whether every polled message was emitted, and the queue was empty.
-    is_drained: bool,
+    fetcher: Arc<Mutex<Fetcher>>,
+    /// The partition's place in the fetcher. `None` if nothing is left to read.
+    place: Option<usize>,
+    split: PartitionPosition,
     topic: SmolStr,
+    /// Whether the fetched events are known to follow the last message.
+    is_validated: bool,
+    opened_at: Instant,
+    /// When a bounded reader emitted its last message.
+    finished_at: Option<Instant>,
     unpack: U,
     bad: BadRecords,
     deleted: Option<Counter>,
 }
 
+fn lock(fetcher: &Mutex<Fetcher>) -> MutexGuard<'_, Fetcher> {
+    fetcher.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Applies the program's new resets. Returns false if the partition no longer exists.
+fn reset(fetcher: &Fetcher, options: &KafkaSource, split: &mut PartitionPosition) -> Result<bool, UserError> {
+    let (topic, partition) = (split.topic.clone(), split.partition);
+    for reset in options.resets_of(&topic).filter(|reset| reset.partition.is_none_or(|own| own == partition)) {
+        if split.resets.contains(&reset.label) {
+            continue;
+        }
+        if fetcher.client.topic(&topic)?.partitions <= partition {
+            return Ok(false);
+        }
+        let extent = Extent::find(&fetcher.client, &topic, partition..partition + 1)?;
+        split.next = extent.starts(options, &reset.to)?[0];
+        split.end = options.stop.as_ref().map(|stop| extent.ends(stop)).transpose()?.map(|ends| ends[0]);
+        (split.topic_id, split.last) = (None, None);
+        split.resets.push(reset.label.clone());
+    }
+    Ok(true)
+}
+
 impl<U: Unpack> PartitionReader<U> {
     pub(super) fn open(
-        consumer: Arc<SharedConsumer>,
+        fetcher: Arc<Mutex<Fetcher>>,
         options: &KafkaSource,
         unpack: U,
-        split: PartitionSplit,
+        mut split: PartitionPosition,
     ) -> Result<Self, UserError> {
-        if split.end.is_some() != options.is_bounded {
+        if split.end.is_some() != options.stop.is_some() {
             return Err(permanent(
                 "KafkaSource::bounded differs from the savepoint; undo that, or change the source's uid",
             ));
         }
         // A savepoint may have partitions of a topic that the program no longer names.
-        let is_wanted = options.topics.contains(&split.topic) && split.end.is_none_or(|end| split.next < end);
+        let exists = options.wants(&split.topic) && reset(&lock(&fetcher), options, &mut split)?;
+        let is_wanted = exists && split.end.is_none_or(|end| split.next < end);
+        let place = is_wanted.then(|| lock(&fetcher).add(&split)).transpose()?;
         Ok(Self {
-            queue: is_wanted.then(|| consumer.assign(&split)).transpose()?,
-            consumer,
+            fetcher,
+            place,
             topic: SmolStr::new(&split.topic),
             split,
-            is_drained: false,
+            is_validated: false,
+            opened_at: Instant::now(),
+            finished_at: None,
             unpack,
             bad: options.bad.clone(),
             deleted: options.deleted.clone(),
@@ -63,13 +109,49 @@ impl<U: Unpack> PartitionReader<U> {
     }
 
     #[cold]
+    fn other_log(&self, evidence: &str) -> UserError {
+        permanent(format!(
+            "{evidence}: the topic was created anew, or has lost records in an election; choose where to go on with \
+             KafkaSource::reset_topic or reset_partition"
+        ))
+    }
+
+    /// Compares the topic with the position's. Returns when it was last seen unchanged, or `None` before that.
+    fn check_identity(&mut self, fetcher: &Fetcher) -> Result<Option<Instant>, UserError> {
+        let views = fetcher.watcher.views();
+        let Some(view) = views.topics.get(&self.split.topic).filter(|view| view.asked_at >= self.opened_at) else {
+            return Ok(None);
+        };
+        // A broker learns of a new topic or partition only after a moment.
+        let is_settled = view.asked_at.duration_since(view.since) > PROPAGATION_TIME;
+        match &view.identity {
+            Ok(found) if found.id.is_some() && self.split.topic_id.is_some() && found.id != self.split.topic_id => {
+                Err(self.other_log("the topic has another id than before"))
+            }
+            Ok(found) if found.partitions > self.split.partition => {
+                self.split.topic_id = self.split.topic_id.take().or_else(|| found.id.clone());
+                Ok(Some(view.asked_at))
+            }
+            Ok(_) if is_settled => Err(self.other_log("the partition does not exist")),
+            Err(Code::UnknownTopicOrPartition) if is_settled => Err(permanent(
+                "the topic does not exist any more; create it and use KafkaSource::reset_topic, or leave it out",
+            )),
+            Err(code @ Code::TopicAuthorizationFailed) => {
+                Err(fetcher.client.explain("read the topic", &KafkaError::MetadataFetch(*code)))
+            }
+            Ok(_) | Err(_) => Ok(None),
+        }
+    }
+
+    #[cold]
     fn on_bad(
         &self,
-        message: &BorrowedMessage<'_>,
+        message: &RawMessage<'_>,
         reason: String,
         out: &mut impl SourceOutput<U::Out>,
     ) -> Result<(), UserError> {
-        let bad = || BadMessage { message: with_value(&self.topic, message, message.payload().map(Vec::from)), reason };
+        let place = Place { topic: &self.topic, partition: self.split.partition };
+        let bad = || BadMessage { message: place.with_value(message, message.value().map(Vec::from)), reason };
         match &self.bad {
             BadRecords::Fail => {
                 let advice = "KafkaSource::skip_bad_records or divert_bad_records lets the job go on";
@@ -81,99 +163,183 @@ impl<U: Unpack> PartitionReader<U> {
         Ok(())
     }
 
-    /// Handles an error in the partition's queue.
-    #[cold]
-    fn on_error(&mut self, error: &KafkaError) -> Result<Reading, UserError> {
-        let client = &self.consumer.client;
-        if matches!(error, KafkaError::PartitionEOF(_)) {
-            return self.end();
-        }
-        match error.rdkafka_error_code() {
-            Some(Code::AutoOffsetReset) => self.on_missing_offset(error),
-            // The client's metadata may be older than the partition. This look-up renews it.
-            Some(Code::UnknownPartition) if client.topic(&self.topic)?.partitions > self.split.partition => {
-                Ok(Reading::Wait(PAUSE))
+    /// Emits the buffered messages.
+    fn emit(&mut self, buffer: &mut Buffer, out: &mut impl SourceOutput<U::Out>) -> Result<Pause, UserError> {
+        for _ in 0..MESSAGES_PER_READ {
+            let Some(event) = buffer.pop() else { return Ok(Pause::Reading(Reading::Wait(PAUSE))) };
+            // A message of the same epoch proves that the log up to it is the same.
+            let epoch = if let Event::Message(message) = &event { message.epoch() } else { None };
+            if !matches!(event, Event::Error(..))
+                && !std::mem::replace(&mut self.is_validated, true)
+                && let Some(last) = self.split.last.filter(|last| Some(last.1) != epoch)
+            {
+                return Ok(Pause::Unvalidated(last));
             }
-            _ => Err(client.explain("fetch", error)),
+            let message = match event {
+                Event::Message(message) if self.split.end.is_some_and(|end| message.offset() >= end) => {
+                    return Ok(Pause::AtEnd);
+                }
+                Event::Message(message) => message,
+                Event::End(offset) if self.split.end.is_some_and(|end| offset >= end) => return Ok(Pause::AtEnd),
+                Event::End(_) if self.split.end.is_some() => return Ok(Pause::EarlyEnd),
+                Event::End(offset) => {
+                    // Pass the markers behind the last record. They would count as lag, and as a loss once they are deleted.
+                    self.split.next = self.split.next.max(offset);
+                    continue;
+                }
+                Event::Error(code, text) => return Ok(Pause::Error(code, text)),
+            };
+            if message.offset() < self.split.next
+                || epoch.zip(self.split.last).is_some_and(|(epoch, last)| epoch < last.1)
+            {
+                return Err(self.other_log(&format!("offset {} holds another record than before", message.offset())));
+            }
+            let place = Place { topic: &self.topic, partition: self.split.partition };
+            match (self.unpack.unpack(&place, &message), message.timestamp()) {
+                (Ok(Some(_)), None) if out.needs_time() => {
+                    self.on_bad(&message, "the message has no timestamp".to_owned(), out)?
+                }
+                (Ok(Some(record)), time) => out.emit_at(record, time.unwrap_or(i64::MIN)),
+                (Ok(None), _) => {}
+                (Err(DecodeError::Malformed(reason)), _) => self.on_bad(&message, reason, out)?,
+                (Err(DecodeError::Failed(error)), _) => return Err(error),
+            }
+            self.split.next = message.offset() + 1;
+            self.split.last = epoch.map(|epoch| (self.split.next, epoch));
+            if out.is_interrupted() {
+                break;
+            }
         }
+        Ok(Pause::Reading(Reading::More))
     }
 
-    fn on_missing_offset(&mut self, error: &KafkaError) -> Result<Reading, UserError> {
-        let client = &self.consumer.client;
-        let range = client.fetch_watermarks(&self.topic, self.split.partition, REQUEST_TIME);
-        let (oldest, end) = range.map_err(|error| client.explain("find the partition's offsets", &error))?;
-        let next = self.split.next;
+    fn offsets(&self, fetcher: &Fetcher) -> Result<(i64, i64), UserError> {
+        let range = fetcher.client.fetch_watermarks(&self.topic, self.split.partition, REQUEST_TIME);
+        range.map_err(|error| fetcher.client.explain("find the partition's offsets", &error))
+    }
+
+    /// Handles an offset that the log does not have.
+    #[cold]
+    fn on_missing_offset(&mut self, fetcher: &mut Fetcher, place: usize, text: &str) -> Result<(), UserError> {
+        if text.contains("truncation") || text.contains("No epoch found") {
+            return Err(self.other_log("the log no longer has the records that the job has read last"));
+        }
+        let (next, (oldest, end)) = (self.split.next, self.offsets(fetcher)?);
         if next > end {
-            return Err(permanent(format!(
-                "offset {next} is beyond the partition's end, {end}: the topic was created anew or has lost records; \
-                 give the source another uid and new starting offsets"
-            )));
+            return Err(self.other_log(&format!("offset {next} is beyond the partition's end, {end}")));
         }
-        if next >= oldest {
-            return Err(client.explain("fetch", error));
+        // The last message has been deleted since, so it cannot be validated.
+        let is_expired = self.split.last.take_if(|last| last.0 < oldest).is_some();
+        if next < oldest {
+            let Some(deleted) = &self.deleted else {
+                return Err(permanent(format!(
+                    "Kafka deleted unread records: offset {next} is next, but the oldest is {oldest}; \
+                     KafkaSource::skip_deleted_records accepts the loss, and a longer retention prevents it"
+                )));
+            };
+            deleted.add(oldest.min(self.split.end.unwrap_or(oldest)) - next);
+            self.split.next = oldest;
+        } else if !is_expired {
+            return Err(format!("cannot fetch: {text}; a restart checks the position").into());
         }
-        let Some(deleted) = &self.deleted else {
-            return Err(permanent(format!(
-                "Kafka deleted unread records: offset {next} is next, but the oldest is {oldest}; \
-                 KafkaSource::skip_deleted_records accepts the loss, and a longer retention prevents it"
-            )));
-        };
-        deleted.add(oldest - next);
-        self.split.next = oldest;
-        self.consumer.unassign(&self.split)?;
-        self.queue = Some(self.consumer.assign(&self.split)?);
-        Ok(Reading::More)
+        fetcher.release(place)
     }
 
-    fn end(&self) -> Result<Reading, UserError> {
-        self.consumer.unassign(&self.split).map(|()| Reading::Ended)
+    #[cold]
+    fn resume(&mut self, pause: Pause, fetcher: &mut Fetcher, place: usize) -> Result<Reading, UserError> {
+        match pause {
+            Pause::Reading(reading) => return Ok(reading),
+            Pause::Unvalidated(last) => {
+                let sought = fetcher.queue.validate(&self.topic, self.split.partition, last);
+                sought.map_err(|error| fetcher.client.explain("validate the position", &error))?;
+                fetcher.discard(place);
+            }
+            Pause::AtEnd => {
+                self.split.next = self.split.end.unwrap_or(self.split.next).max(self.split.next);
+                self.finished_at = Some(Instant::now());
+                fetcher.release(place)?;
+                fetcher.watcher.hurry();
+            }
+            Pause::EarlyEnd => match (self.offsets(fetcher)?.1, self.split.end) {
+                (found, Some(end)) if found < end => {
+                    return Err(
+                        self.other_log(&format!("the partition ends at offset {found}, but reached {end} before"))
+                    );
+                }
+                // A replica that lags reports its end too early.
+                _ => {}
+            },
+            Pause::Error(Code::AutoOffsetReset, text) => self.on_missing_offset(fetcher, place, &text)?,
+            // The client's metadata may be older than the partition. This look-up renews it.
+            Pause::Error(Code::UnknownPartition | Code::UnknownTopicOrPartition | Code::UnknownTopicId, _) => {
+                fetcher.client.topic(&self.topic)?;
+            }
+            Pause::Error(code, text) => {
+                fetcher.client.context().warn(&text);
+                return Err(fetcher.client.explain("fetch", &KafkaError::MessageConsumption(code)));
+            }
+        }
+        Ok(Reading::More)
     }
 }
 
 impl<U: Unpack> SplitReader for PartitionReader<U> {
     type Out = U::Out;
-    type Split = PartitionSplit;
+    type Split = PartitionPosition;
 
     fn read<O: SourceOutput<U::Out>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
-        self.consumer.attend()?;
-        let Some(queue) = &self.queue else { return Ok(Reading::Ended) };
-        self.is_drained = false;
-        let mut left = MESSAGES_PER_READ;
-        let error = loop {
-            let message = match queue.poll(Duration::ZERO) {
-                Some(Ok(message)) => message,
-                Some(Err(error)) => break error,
-                None => {
-                    self.is_drained = true;
-                    return Ok(Reading::Wait(PAUSE));
-                }
-            };
-            if self.split.end.is_some_and(|end| message.offset() >= end) {
-                return self.end();
+        let Some(place) = self.place else { return Ok(Reading::Ended) };
+        let shared = Arc::clone(&self.fetcher);
+        let fetcher = &mut *lock(&shared);
+        fetcher.attend()?;
+        let identified_at = self.check_identity(fetcher)?;
+        if let Some(finished_at) = self.finished_at {
+            // The last messages may have come from a topic that replaced this one.
+            if identified_at < Some(finished_at) {
+                return Ok(Reading::Wait(PAUSE));
             }
-            match self.unpack.unpack(&self.topic, &message) {
-                Ok(Some(record)) => out.emit_at(record, message.timestamp().to_millis().unwrap_or(i64::MIN)),
-                Ok(None) => {}
-                Err(DecodeError::Malformed(reason)) => self.on_bad(&message, reason, out)?,
-                Err(DecodeError::Failed(error)) => return Err(error),
+            fetcher.watcher.watch(&self.topic, self.split.partition, false);
+            return Ok(Reading::Ended);
+        }
+        if !fetcher.partitions[place].is_assigned && identified_at.is_some() {
+            self.is_validated = false;
+            fetcher.assign(place, self.split.next)?;
+        }
+        fetcher.fill(place, MESSAGES_PER_READ)?;
+        match fetcher.with_buffer(place, |buffer| self.emit(buffer, out))? {
+            Pause::Reading(reading) => Ok(reading),
+            pause @ (Pause::Unvalidated(_) | Pause::AtEnd | Pause::EarlyEnd | Pause::Error(..)) => {
+                self.resume(pause, fetcher, place)
             }
-            self.split.next = message.offset() + 1;
-            left -= 1;
-            if left == 0 || out.is_interrupted() {
-                return Ok(Reading::More);
-            }
-        };
-        self.on_error(&error)
+        }
     }
 
-    fn split(&self) -> PartitionSplit {
-        // Pass the markers behind the last record. They would count as lag, and as a loss once they are deleted.
-        let position = self.is_drained.then(|| self.consumer.position(&self.split)).flatten();
-        PartitionSplit { next: self.split.next.max(position.unwrap_or(0)), ..self.split.clone() }
+    fn split(&self) -> PartitionPosition {
+        self.split.clone()
     }
 
-    fn completed(&mut self, split: PartitionSplit) -> Result<(), UserError> {
-        self.consumer.commit_soon(split);
+    fn status(&self) -> SplitStatus {
+        let (fetcher, PartitionPosition { topic, partition, next, .. }) = (lock(&self.fetcher), &self.split);
+        let views = fetcher.watcher.views();
+        let end = views.ends.get(topic).and_then(|ends| ends.get(partition));
+        match end {
+            // The records of an open transaction wait too.
+            Some((end, at)) if at.elapsed() < END_AGE_MAX => match fetcher.queue.high_watermark(topic, *partition) {
+                Some(high) if *next >= high.max(*end) => SplitStatus::CaughtUp,
+                Some(_) | None => SplitStatus::Behind,
+            },
+            _ if end.map_or(self.opened_at, |(_, at)| *at).elapsed() < OUTAGE_AFTER => SplitStatus::Behind,
+            _ => {
+                let reason = views.error.as_ref().map_or("no answer".to_owned(), ToString::to_string);
+                SplitStatus::Unavailable(format!(
+                    "cannot reach the partitions of topic {topic:?}: {reason}; check the brokers and their addresses"
+                ))
+            }
+        }
+    }
+
+    fn completed(&mut self, split: PartitionPosition) -> Result<(), UserError> {
+        lock(&self.fetcher).commit_soon(split);
         Ok(())
     }
 }

@@ -2,10 +2,9 @@
 
 use std::marker::PhantomData;
 
-use rdkafka::Message as _;
-use rdkafka::message::{BorrowedMessage, Headers};
 use tidemill::{Data, Decode, DecodeError, SmolStr};
 
+use super::buffer::RawMessage;
 use crate::{Header, Message};
 
 /// Builds the records of a source.
@@ -13,7 +12,7 @@ pub trait Unpack: Clone + Send + Sync + 'static {
     type Out: Data;
 
     /// Returns `None` to leave the message out.
-    fn unpack(&mut self, topic: &SmolStr, message: &BorrowedMessage<'_>) -> Result<Option<Self::Out>, DecodeError>;
+    fn unpack(&mut self, place: &Place<'_>, message: &RawMessage<'_>) -> Result<Option<Self::Out>, DecodeError>;
 }
 
 /// The records of [`KafkaSource::values`](crate::KafkaSource::values).
@@ -23,6 +22,16 @@ pub struct Values<T, D>(D, PhantomData<T>);
 /// The records of [`KafkaSource::messages`](crate::KafkaSource::messages).
 #[derive(Clone)]
 pub struct Messages<T, D>(D, PhantomData<T>);
+
+/// The records of [`KafkaSource::keyed_messages`](crate::KafkaSource::keyed_messages).
+#[derive(Clone)]
+pub struct KeyedMessages<K, T, C, D>(C, Messages<T, D>, PhantomData<K>);
+
+impl<K, T, C, D> KeyedMessages<K, T, C, D> {
+    pub(super) fn new(key_format: C, format: D) -> Self {
+        Self(key_format, Messages::new(format), PhantomData)
+    }
+}
 
 impl<T, D> Values<T, D> {
     pub(super) fn new(format: D) -> Self {
@@ -40,8 +49,8 @@ impl<T: Data, D: Decode<T>> Unpack for Values<T, D> {
     type Out = T;
 
     #[inline]
-    fn unpack(&mut self, _topic: &SmolStr, message: &BorrowedMessage<'_>) -> Result<Option<T>, DecodeError> {
-        message.payload().map_or(Ok(None), |bytes| self.0.decode(bytes))
+    fn unpack(&mut self, _place: &Place<'_>, message: &RawMessage<'_>) -> Result<Option<T>, DecodeError> {
+        message.value().map_or(Ok(None), |bytes| self.0.decode(bytes))
     }
 }
 
@@ -49,25 +58,54 @@ impl<T: Data, D: Decode<T>> Unpack for Messages<T, D> {
     type Out = Message<T>;
 
     #[inline]
-    fn unpack(&mut self, topic: &SmolStr, message: &BorrowedMessage<'_>) -> Result<Option<Message<T>>, DecodeError> {
-        Ok(match message.payload() {
-            Some(bytes) => self.0.decode(bytes)?.map(|value| with_value(topic, message, Some(value))),
-            None => Some(with_value(topic, message, None)),
+    fn unpack(&mut self, place: &Place<'_>, message: &RawMessage<'_>) -> Result<Option<Message<T>>, DecodeError> {
+        if message.headers().any(|(name, _)| str::from_utf8(name).is_err()) {
+            return Err(DecodeError::Malformed("a header's name is no UTF-8".to_owned()));
+        }
+        Ok(match message.value() {
+            Some(bytes) => self.0.decode(bytes)?.map(|value| place.with_value(message, Some(value))),
+            None => Some(place.with_value(message, None)),
         })
     }
 }
 
-pub(super) fn with_value<T>(topic: &SmolStr, message: &BorrowedMessage<'_>, value: Option<T>) -> Message<T> {
-    let headers = message.headers().into_iter().flat_map(Headers::iter);
-    Message {
-        topic: topic.clone(),
-        partition: message.partition(),
-        offset: message.offset(),
-        timestamp: message.timestamp().to_millis(),
-        key: message.key().map(<[u8]>::to_vec),
-        value,
-        headers: headers
-            .map(|header| Header { key: header.key.to_owned(), value: header.value.map(Vec::from) })
-            .collect(),
+impl<K: Data, T: Data, C: Decode<K>, D: Decode<T>> Unpack for KeyedMessages<K, T, C, D> {
+    type Out = (Option<K>, Message<T>);
+
+    fn unpack(&mut self, place: &Place<'_>, message: &RawMessage<'_>) -> Result<Option<Self::Out>, DecodeError> {
+        let key = match message.key().map(|bytes| self.0.decode(bytes)) {
+            None => None,
+            Some(Ok(None)) => return Ok(None),
+            Some(Ok(key)) => key,
+            Some(Err(DecodeError::Malformed(reason))) => {
+                return Err(DecodeError::Malformed(format!("the key: {reason}")));
+            }
+            Some(Err(failed)) => return Err(failed),
+        };
+        Ok(self.1.unpack(place, message)?.map(|message| (key, message)))
+    }
+}
+
+/// The partition of a message.
+pub struct Place<'a> {
+    pub(super) topic: &'a SmolStr,
+    pub(super) partition: i32,
+}
+
+impl Place<'_> {
+    pub(super) fn with_value<T>(&self, message: &RawMessage<'_>, value: Option<T>) -> Message<T> {
+        let header = |(name, value): (_, Option<&[u8]>)| Header {
+            key: String::from_utf8_lossy(name).into_owned(),
+            value: value.map(Vec::from),
+        };
+        Message {
+            topic: self.topic.clone(),
+            partition: self.partition,
+            offset: message.offset(),
+            timestamp: message.timestamp(),
+            key: message.key().map(<[u8]>::to_vec),
+            value,
+            headers: message.headers().map(header).collect(),
+        }
     }
 }

@@ -1,0 +1,96 @@
+//! Where a sink's messages go, and what becomes of those that are refused.
+
+use std::io::Write;
+
+use rdkafka::admin::AdminClient;
+use rdkafka::producer::BaseProducer;
+use tidemill::{Counter, UserError, permanent};
+
+use super::marks;
+use super::producer::Sender;
+use super::staged::Staged;
+use super::topics::{Rules, Settings, Topics};
+use crate::Brokers;
+use crate::client::{Observed, Observer, REQUEST_TIME};
+
+#[derive(Clone)]
+pub(super) enum Refused {
+    Fail,
+    Skip(Counter),
+    /// Into this topic.
+    Divert(String),
+}
+
+#[derive(Clone)]
+pub(super) struct Output {
+    pub(super) brokers: Brokers,
+    pub(super) topic: String,
+    pub(super) has_further_topics: bool,
+    pub(super) marks_topic: String,
+    pub(super) id_prefix: String,
+    pub(super) refused: Refused,
+    pub(super) topics: Topics,
+}
+
+impl Output {
+    /// Checks the topics, and connects a producer that fits them.
+    pub(super) fn connect(&mut self, transactional_id: Option<&str>) -> Result<Sender, UserError> {
+        // Only a client that is polled tells why it cannot connect.
+        let probe: BaseProducer<Observer> = self.brokers.connect(&[], &[])?;
+        let (replicas, admin): (_, AdminClient<Observer>) =
+            (probe.topic(&self.topic)?.replicas, self.brokers.connect(&[], &[])?);
+        let settings = Settings::read(&admin, &self.topic)?;
+        self.topics.learn(&self.topic, Rules::new(&self.brokers, &settings)?);
+        let mut limit = settings.number("max.message.bytes").filter(|_| !self.has_further_topics);
+        if let Refused::Divert(topic) = &self.refused {
+            probe.topic(topic)?;
+            limit = limit.min(Settings::read(&admin, topic)?.number("max.message.bytes"));
+        }
+        if transactional_id.is_some() {
+            marks::prepare(&admin, &self.marks_topic, replicas, &settings)?;
+        }
+        Sender::connect(&self.brokers, transactional_id, limit)
+    }
+
+    /// Leaves out the topic's id: a topic that was created anew takes the unwritten records of its predecessor.
+    pub(super) fn describe(&self) -> Result<String, UserError> {
+        let Self { topic, marks_topic, id_prefix, .. } = self;
+        let probe: BaseProducer<Observer> = self.brokers.connect(&[], &[])?;
+        probe.topic(topic)?;
+        let cluster =
+            probe.handle().fetch_cluster_id(REQUEST_TIME).ok_or("the brokers do not tell their cluster's id")?;
+        Ok(format!(
+            "topic {topic:?} of cluster {cluster}, with marks in {marks_topic:?} and the id prefix {id_prefix:?}"
+        ))
+    }
+
+    #[cold]
+    pub(super) fn failure(message: &Staged<'_>, reason: &str) -> UserError {
+        let advice = "KafkaSink::skip_refused or divert_refused lets the job go on";
+        permanent(format!("topic {:?} refuses a record: {reason}; {advice}", message.topic))
+    }
+
+    /// Sends a message, or applies the policy if it is refused. Returns false if it is skipped.
+    #[inline]
+    pub(super) fn send(
+        &mut self,
+        sender: &Sender,
+        message: &Staged<'_>,
+        refusal: Option<String>,
+    ) -> Result<bool, UserError> {
+        let Some(reason) =
+            refusal.map_or_else(|| self.topics.refusal(&self.brokers, message), |known| Ok(Some(known)))?
+        else {
+            return sender.send(message.record()?).map(|()| true);
+        };
+        match &self.refused {
+            Refused::Fail => Err(Self::failure(message, &reason)),
+            Refused::Divert(topic) => sender.send(message.diverted(topic, &reason)?).map(|()| true),
+            Refused::Skip(_) => {
+                // A job's end writes outside its tasks, where no counter counts. A closed log must not fail the job.
+                let _ = writeln!(std::io::stderr(), "skipped a record for topic {:?}: {reason}", message.topic);
+                Ok(false)
+            }
+        }
+    }
+}

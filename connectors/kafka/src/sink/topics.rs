@@ -1,0 +1,153 @@
+//! What topics demand of a record. The sink checks that before a checkpoint stores the record.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use rdkafka::admin::{AdminClient, AdminOptions, ResourceSpecifier};
+use tidemill::UserError;
+
+use super::staged::Staged;
+use crate::Brokers;
+use crate::client::{Observed, Observer, REQUEST_TIME};
+
+/// The brokers' default of `max.message.bytes`.
+const MESSAGE_BYTES_DEFAULT: usize = 1_048_588;
+
+/// The default of `queue.buffering.max.kbytes`. A larger message would wait for room for ever.
+pub(super) const QUEUE_KBYTES: usize = 65_536;
+
+/// An upper bound on what Kafka's framing adds to a staged message.
+const FRAMING_BYTES: usize = 64;
+
+/// The age at which rules are read again before they refuse a record.
+const RULES_AGE_MAX: Duration = Duration::from_secs(10);
+
+/// A topic's settings. Empty without the right `DescribeConfigs`.
+pub(super) struct Settings(BTreeMap<String, String>);
+
+impl Settings {
+    pub(super) fn read(admin: &AdminClient<Observer>, topic: &str) -> Result<Self, UserError> {
+        let options = AdminOptions::new().request_timeout(Some(REQUEST_TIME));
+        let described =
+            futures_executor::block_on(admin.describe_configs([&ResourceSpecifier::Topic(topic)], &options));
+        let described =
+            described.map_err(|error| admin.explain(&format!("read the settings of topic {topic:?}"), &error))?;
+        let entries = described.into_iter().flatten().flat_map(|resource| resource.entries);
+        Ok(Self(entries.filter_map(|entry| Some((entry.name, entry.value?))).collect()))
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    pub(super) fn number<N: std::str::FromStr>(&self, name: &str) -> Option<N> {
+        self.get(name)?.parse().ok()
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rules {
+    exists: bool,
+    bytes_max: usize,
+    needs_key: bool,
+    /// How far a timestamp may lie behind and ahead, in milliseconds. `None` if every timestamp of the sink passes.
+    leeway: Option<(i64, i64)>,
+    read_at: Instant,
+}
+
+impl Rules {
+    pub(super) fn new(brokers: &Brokers, settings: &Settings) -> Result<Self, UserError> {
+        let (own, topic) = (brokers.number("message.max.bytes")?, settings.number("max.message.bytes"));
+        // The topic's limit applies after compression.
+        let is_packed = ["compression.type", "compression.codec"]
+            .iter()
+            .any(|key| brokers.get(key).is_ok_and(|codec| codec.is_some_and(|codec| codec != "none")));
+        let bytes_max =
+            own.into_iter().chain(topic.filter(|_| !is_packed || own.is_none())).min().unwrap_or(MESSAGE_BYTES_DEFAULT);
+        let queue = brokers.number("queue.buffering.max.kbytes")?.unwrap_or(QUEUE_KBYTES).saturating_mul(1024);
+        let limit = |side: &str| settings.number(&format!("message.timestamp.{side}.max.ms")).unwrap_or(i64::MAX);
+        let leeway = Some((limit("before"), limit("after"))).filter(|(before, after)| {
+            settings.get("message.timestamp.type") == Some("CreateTime")
+                && (*before < i64::MAX || *after < super::AHEAD_MS_MAX)
+        });
+        let needs_key = settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+        Ok(Self { exists: true, bytes_max: bytes_max.min(queue), needs_key, leeway, read_at: Instant::now() })
+    }
+
+    #[inline]
+    fn refusal(&self, message: &Staged<'_>) -> Option<String> {
+        let (bytes, limit) = (message.length + FRAMING_BYTES, self.bytes_max);
+        let is_untimely = |(before, after): (i64, i64)| {
+            message.time != 0 && !(-before..=after).contains(&message.time.saturating_sub(now_ms()))
+        };
+        if !self.exists {
+            Some("the topic does not exist; create it".to_owned())
+        } else if bytes > limit {
+            let settings =
+                "raise the topic's max.message.bytes, and the options message.max.bytes and queue.buffering.max.kbytes";
+            Some(format!("a message of {bytes} bytes exceeds the limit of {limit}; {settings}"))
+        } else if self.needs_key && message.key.is_none() {
+            Some("a compacted topic needs a key in every record".to_owned())
+        } else if self.leeway.is_some_and(is_untimely) {
+            Some(format!(
+                "the timestamp {} is out of range; widen the topic's message.timestamp.before.max.ms and after.max.ms",
+                message.time
+            ))
+        } else {
+            None
+        }
+    }
+}
+
+pub(super) fn now_ms() -> i64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis().try_into().unwrap_or(i64::MAX)
+}
+
+/// The rules of a sink's topics. Clones share what any of them has read.
+#[derive(Clone, Default)]
+pub(super) struct Topics {
+    shared: Arc<Mutex<BTreeMap<String, Rules>>>,
+    /// The last message's topic, which saves the lock.
+    last: Option<(String, Rules)>,
+}
+
+impl Topics {
+    pub(super) fn learn(&mut self, topic: &str, rules: Rules) {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner).insert(topic.to_owned(), rules);
+        self.last = Some((topic.to_owned(), rules));
+    }
+
+    /// Returns why a message's topic would refuse it. Checks nothing until a clone has connected.
+    #[inline]
+    pub(super) fn refusal(&mut self, brokers: &Brokers, message: &Staged<'_>) -> Result<Option<String>, UserError> {
+        match &self.last {
+            Some((topic, rules)) if topic == message.topic && rules.refusal(message).is_none() => Ok(None),
+            Some(_) | None => self.look_up(brokers, message),
+        }
+    }
+
+    fn look_up(&mut self, brokers: &Brokers, message: &Staged<'_>) -> Result<Option<String>, UserError> {
+        let shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let (known, is_unconnected) = (shared.get(message.topic).copied(), shared.is_empty());
+        drop(shared);
+        if is_unconnected {
+            return Ok(None);
+        }
+        let rules = match known
+            .filter(|rules| rules.read_at.elapsed() < RULES_AGE_MAX || rules.refusal(message).is_none())
+        {
+            Some(rules) => rules,
+            None => {
+                let admin: AdminClient<Observer> = brokers.connect(&[], &[])?;
+                let exists = !message.topic.is_empty()
+                    && !message.topic.contains('\0')
+                    && admin.await_topic(message.topic)?.is_some();
+                let settings = if exists { Settings::read(&admin, message.topic)? } else { Settings(BTreeMap::new()) };
+                Rules { exists, ..Rules::new(brokers, &settings)? }
+            }
+        };
+        self.learn(message.topic, rules);
+        Ok(rules.refusal(message))
+    }
+}

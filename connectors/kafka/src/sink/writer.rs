@@ -1,0 +1,158 @@
+//! One transactional id. It writes staged messages in transactions that end well within their time limit.
+
+use std::time::{Duration, Instant};
+
+use rdkafka::producer::{BaseRecord, Producer};
+use tidemill::UserError;
+
+use super::marks::{self, Mark, MarkReader};
+use super::producer::Sender;
+use super::staged::Staged;
+use super::{Output, Refused};
+use crate::client::{Observed, REQUEST_TIME};
+
+/// The time limit for fencing a writer, and for a commit.
+const TRANSACTION_TIME: Duration = Duration::from_secs(60);
+
+/// The bytes of a writer's first transaction. Even a sub-task's share of a small quota commits them in time.
+const FIRST_BYTES: usize = 128 * 1024;
+
+/// The interval at which the bookmark moves on. It costs a request.
+const BOOKMARK_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(super) struct Writer {
+    sender: Sender,
+    pub(super) name: String,
+    /// The newest committed mark that this writer knows of.
+    pub(super) mark: Mark,
+    /// An offset in the topic of marks, at or before the newest mark, and when it was taken.
+    pub(super) bookmark: Option<(i64, Instant)>,
+    /// The bytes that the next transaction may take.
+    budget: usize,
+    /// The duration that transactions aim at.
+    target: Duration,
+}
+
+impl Writer {
+    pub(super) fn take_over(output: &mut Output, name: &str) -> Result<Self, UserError> {
+        let id = format!("{}{name}", output.id_prefix);
+        let sender = output.connect(Some(&id))?;
+        let taken = sender.client.init_transactions(TRANSACTION_TIME);
+        taken.map_err(|error| sender.client.explain(&format!("take over transactional id {id}"), &error))?;
+        let limit = output
+            .brokers
+            .number("transaction.timeout.ms")?
+            .map_or(TRANSACTION_TIME, |ms| Duration::from_millis(ms as u64));
+        Ok(Self {
+            sender,
+            name: name.to_owned(),
+            mark: Mark::default(),
+            bookmark: None,
+            budget: FIRST_BYTES,
+            target: limit / 12,
+        })
+    }
+
+    pub(super) fn write(&mut self, output: &mut Output, staged: &[u8], number: u64) -> Result<(), UserError> {
+        self.sender.client.serve();
+        let bookmark = match self.bookmark.filter(|(_, at)| at.elapsed() < BOOKMARK_INTERVAL) {
+            Some(recent) => Some(recent),
+            // A new topic has no leader for a moment. An older bookmark only costs time.
+            None => {
+                match self.sender.client.client().fetch_watermarks(&output.marks_topic, marks::PARTITION, REQUEST_TIME)
+                {
+                    Ok((_, end)) => Some((end, Instant::now())),
+                    Err(_) => self.bookmark,
+                }
+            }
+        };
+        let mut refusal = None;
+        loop {
+            let (done, started) = (self.mark.further, Instant::now());
+            let (part, count) = self.next_part(staged.get(done..).unwrap_or_default(), &output.topic)?;
+            let mark = match (done + part.len()).checked_sub(staged.len()) {
+                Some(further) => Mark { number, further },
+                None => Mark { further: done + part.len(), ..self.mark },
+            };
+            let is_known = refusal.is_some();
+            let Err(error) = self.transact(output, part, mark, refusal.take()) else {
+                self.mark = mark;
+                self.pace(part.len(), started.elapsed());
+                if done + part.len() >= staged.len() {
+                    break;
+                }
+                continue;
+            };
+            // Find the refused record by halving. A batch that is too large passes that way too.
+            let Some(reason) = self.sender.take_refusal().filter(|_| !is_known && count > 0) else { return Err(error) };
+            let aborted = self.sender.client.abort_transaction(TRANSACTION_TIME);
+            aborted.map_err(|error| self.sender.client.explain("abort a refused transaction", &error))?;
+            (self.budget, refusal) = (part.len() / 2, Some(reason).filter(|_| count == 1));
+        }
+        self.bookmark = bookmark;
+        if staged.is_empty() && number == 0 {
+            // Only a restore reads marks, and would be the first to lack the right.
+            let start = bookmark.map_or(0, |(offset, _)| offset);
+            MarkReader::connect(&output.brokers, &output.marks_topic, "read_uncommitted")?.read(
+                &self.name,
+                start,
+                start + 1,
+                0,
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Returns the first messages that fit the budget, at least one; and their number, or 2 for all that are left.
+    fn next_part<'a>(&self, staged: &'a [u8], topic: &str) -> Result<(&'a [u8], usize), UserError> {
+        let (mut rest, mut length, mut count) = (staged, 0, 0);
+        while !rest.is_empty() {
+            if count == 2 && staged.len() <= self.budget {
+                return Ok((staged, count));
+            }
+            let message = Staged::take(&mut rest, topic)?.length;
+            if count > 0 && length + message > self.budget {
+                break;
+            }
+            (length, count) = (length + message, count + 1);
+        }
+        Ok((&staged[..length], count))
+    }
+
+    /// Adapts the budget to a transaction's duration. A small transaction says little about the rate.
+    fn pace(&mut self, bytes: usize, took: Duration) {
+        if took > self.target {
+            let share = self.target.as_millis().saturating_mul(bytes as u128) / took.as_millis().max(1);
+            self.budget = usize::try_from(share).unwrap_or(usize::MAX).max(FIRST_BYTES / 8);
+        } else if took < self.target / 4 {
+            self.budget = self.budget.max(bytes.saturating_mul(3));
+        }
+    }
+
+    /// Commits messages with their mark. `refusal` tells why the brokers have refused the only message.
+    fn transact(
+        &self,
+        output: &mut Output,
+        staged: &[u8],
+        mark: Mark,
+        mut refusal: Option<String>,
+    ) -> Result<(), UserError> {
+        let (sender, topic, mut skipped) = (&self.sender, output.topic.clone(), 0);
+        let mut staged = staged;
+        let failed = |error| sender.client.explain(&format!("commit to topic {topic:?}"), &error);
+        sender.client.begin_transaction().map_err(failed)?;
+        while !staged.is_empty() {
+            skipped += i64::from(!output.send(sender, &Staged::take(&mut staged, &topic)?, refusal.take())?);
+        }
+        // Send the mark last. While it is uncommitted, restarting sinks must wait to read their marks.
+        sender.flush()?;
+        let record = BaseRecord::to(&output.marks_topic).partition(marks::PARTITION).key(self.name.as_bytes());
+        sender.send(record.payload(mark.to_string().as_bytes()))?;
+        sender.flush()?;
+        sender.client.commit_transaction(TRANSACTION_TIME).map_err(failed)?;
+        if let Refused::Skip(counter) = &output.refused {
+            counter.add(skipped);
+        }
+        Ok(())
+    }
+}

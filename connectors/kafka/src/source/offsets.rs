@@ -1,0 +1,123 @@
+//! Resolves starting and stopping positions to offsets.
+
+use std::ops::Range;
+use std::time::{Duration, Instant, SystemTime};
+
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::KafkaResult;
+use rdkafka::{Offset, TopicPartitionList};
+use tidemill::{UserError, permanent};
+
+use super::consumer::Offsets;
+use super::{KafkaSource, StartingOffsets, StoppingOffsets};
+use crate::client::{Observed, Observer, REQUEST_TIME, code_of, is_forbidden};
+
+/// Some partitions of a topic, with their ends.
+pub(super) struct Extent<'a> {
+    client: &'a BaseConsumer<Observer>,
+    topic: &'a str,
+    partitions: Range<i32>,
+    latest: Vec<i64>,
+}
+
+impl<'a> Extent<'a> {
+    /// Asks for the ends first, so a record that arrives during a search by time is not skipped.
+    pub(super) fn find(
+        client: &'a BaseConsumer<Observer>,
+        topic: &'a str,
+        partitions: Range<i32>,
+    ) -> Result<Self, UserError> {
+        let extent = Self { client, topic, partitions, latest: Vec::new() };
+        Ok(Self { latest: extent.or(extent.ask(Offset::End)?, &[])?, ..extent })
+    }
+
+    /// Asks for one offset of each partition. An answer is `None` if the partition has no such offset.
+    fn ask(&self, wanted: Offset) -> Result<Vec<Option<i64>>, UserError> {
+        let Self { client, topic, partitions, .. } = self;
+        let ask = || -> KafkaResult<_> {
+            let mut list = TopicPartitionList::new();
+            partitions.clone().try_for_each(|partition| list.add_partition_offset(topic, partition, wanted))?;
+            let list = if wanted == Offset::Stored {
+                client.committed_offsets(list, REQUEST_TIME)?
+            } else {
+                client.offsets_for_times(list, REQUEST_TIME)?
+            };
+            list.elements().iter().try_for_each(|element| element.error())?;
+            let offset = |partition| list.find_partition(topic, partition)?.offset().to_raw().filter(|raw| *raw >= 0);
+            Ok(partitions.clone().map(offset).collect())
+        };
+        // A new partition has no leader for a moment.
+        let started = Instant::now();
+        loop {
+            match ask() {
+                Ok(offsets) => return Ok(offsets),
+                Err(error) if started.elapsed() > REQUEST_TIME || is_forbidden(code_of(&error)) => {
+                    return Err(client.explain(&format!("find offsets of topic {topic:?}"), &error));
+                }
+                Err(_) => std::thread::sleep(Duration::from_millis(100)),
+            }
+        }
+    }
+
+    fn or(&self, chosen: Vec<Option<i64>>, otherwise: &[i64]) -> Result<Vec<i64>, UserError> {
+        let all: Option<_> =
+            chosen.into_iter().enumerate().map(|(at, offset)| offset.or(otherwise.get(at).copied())).collect();
+        all.ok_or_else(|| format!("a partition of topic {:?} gave no offset; check its leader", self.topic).into())
+    }
+
+    fn given(&self, offsets: &Offsets) -> Vec<Option<i64>> {
+        self.partitions.clone().map(|partition| offsets.get(&(self.topic.to_owned(), partition)).copied()).collect()
+    }
+
+    pub(super) fn starts(&self, options: &KafkaSource, start: &StartingOffsets) -> Result<Vec<i64>, UserError> {
+        let earliest = self.or(self.ask(Offset::Beginning)?, &[])?;
+        let starts = match start {
+            StartingOffsets::Earliest => earliest,
+            StartingOffsets::Latest => self.latest.clone(),
+            StartingOffsets::Timestamp(time) => self.or(self.ask(Offset::Offset(0.max(*time)))?, &self.latest)?,
+            StartingOffsets::Committed if options.group.is_none() => {
+                return Err(permanent("StartingOffsets::Committed needs a group; name it with KafkaSource::group_id"));
+            }
+            StartingOffsets::Committed => self.or(self.ask(Offset::Stored)?, &earliest)?,
+            StartingOffsets::Offsets(given) => self.or(self.given(given), &earliest)?,
+        };
+        // An unbounded reader notices this itself, and may begin inside an open transaction.
+        if options.stop.is_some() { self.existing(starts, "starting") } else { Ok(starts) }
+    }
+
+    pub(super) fn ends(&self, stop: &StoppingOffsets) -> Result<Vec<i64>, UserError> {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+        match stop {
+            StoppingOffsets::Latest => Ok(self.latest.clone()),
+            StoppingOffsets::Timestamp(time) if u128::try_from(*time).is_ok_and(|time| time > now) => Err(permanent(
+                format!("the stopping time {time} lies in the future; give milliseconds, or start later"),
+            )),
+            StoppingOffsets::Timestamp(time) => self.or(self.ask(Offset::Offset(0.max(*time)))?, &self.latest),
+            StoppingOffsets::Offsets(given) => self.existing(self.or(self.given(given), &self.latest)?, "stopping"),
+        }
+    }
+
+    fn existing(&self, offsets: Vec<i64>, role: &str) -> Result<Vec<i64>, UserError> {
+        match self.partitions.clone().zip(&offsets).zip(&self.latest).find(|((_, offset), end)| offset > end) {
+            Some(((partition, offset), end)) => Err(permanent(format!(
+                "the {role} offset {offset} of {}-{partition} is beyond the partition's end, {end}; correct it",
+                self.topic
+            ))),
+            None => Ok(offsets),
+        }
+    }
+}
+
+/// Refuses offsets of partitions that the source does not have. `count` is the number of `topic`'s partitions.
+pub(super) fn check_given(options: &KafkaSource, topic: &str, count: i32) -> Result<(), UserError> {
+    let starts = if let StartingOffsets::Offsets(given) = &options.start { Some(given) } else { None };
+    let ends = if let Some(StoppingOffsets::Offsets(given)) = &options.stop { Some(given) } else { None };
+    for ((name, partition), offset) in starts.into_iter().chain(ends).flatten() {
+        if *offset < 0 || !options.wants(name) || name == topic && !(0..count).contains(partition) {
+            return Err(permanent(format!(
+                "the source has no such partition or offset as {name}-{partition} at {offset}; correct its offsets"
+            )));
+        }
+    }
+    Ok(())
+}
