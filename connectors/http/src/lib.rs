@@ -3,15 +3,30 @@
 #![deny(missing_docs)]
 
 use std::error::Error;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
-use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-use reqwest::{Client, StatusCode, Url};
-use tidemill::{Answer, BatchSink, Data, Encode, UserError, permanent};
+use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
+use reqwest::{Certificate, Client, Url};
+use tidemill::{Answer, BatchSink, Data, Encode, UserError, permanent, refused_batch, retry_after};
 use uuid::Uuid;
 
 type Value = Arc<dyn Fn() -> Result<String, UserError> + Send + Sync>;
 type Key<T> = Arc<dyn Fn(&T) -> String + Send + Sync>;
+
+/// What an HTTP status means for a request's records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reaction {
+    /// The server has the records.
+    Done,
+    /// The request is repeated.
+    Repeat,
+    /// The server will never take some of the records. The request is halved until they are found.
+    Refuse,
+    /// The job fails without a restart.
+    Fail,
+}
 
 /// Posts each batch of records to a URL. Pass it to `sink_in_batches`.
 #[derive(Clone)]
@@ -23,6 +38,9 @@ pub struct HttpSink<T, E> {
     headers: Vec<(String, Value)>,
     /// `None`: records have no order.
     key: Option<Key<T>>,
+    reactions: Vec<(u16, Reaction)>,
+    /// A PEM file with further authorities.
+    roots: Option<PathBuf>,
     /// `None` before a lane's first request.
     client: Option<Client>,
 }
@@ -37,7 +55,16 @@ pub struct Item {
 impl<T: Data, E: Encode<T>> HttpSink<T, E> {
     /// Posts bodies with one record per line, as `application/x-ndjson`.
     pub fn new(url: impl Into<String>, format: E) -> Self {
-        Self { url: url.into(), format, is_array: false, headers: Vec::new(), key: None, client: None }
+        Self {
+            url: url.into(),
+            format,
+            is_array: false,
+            headers: Vec::new(),
+            key: None,
+            reactions: Vec::new(),
+            roots: None,
+            client: None,
+        }
     }
 
     /// Posts each batch as one JSON array, as `application/json`.
@@ -66,6 +93,27 @@ impl<T: Data, E: Encode<T>> HttpSink<T, E> {
         Self { key: Some(Arc::new(key)), ..self }
     }
 
+    /// Overrides the reaction to a status, such as 401 while a token is renewed.
+    pub fn on_status(mut self, status: u16, reaction: Reaction) -> Self {
+        self.reactions.push((status, reaction));
+        self
+    }
+
+    /// Trusts the certificates in this PEM file on each task manager, beside the system's certificates.
+    pub fn root_certificate(self, path: impl Into<PathBuf>) -> Self {
+        Self { roots: Some(path.into()), ..self }
+    }
+
+    fn reaction(&self, status: u16) -> Reaction {
+        let chosen = self.reactions.iter().rev().find(|(own, _)| *own == status);
+        chosen.map(|(_, reaction)| *reaction).unwrap_or(match status {
+            200..300 => Reaction::Done,
+            400 | 413 | 422 => Reaction::Refuse,
+            408 | 409 | 429 | 500..600 => Reaction::Repeat,
+            _ => Reaction::Fail,
+        })
+    }
+
     fn headers(&self, items: &[Item]) -> Result<HeaderMap, UserError> {
         let mut headers = HeaderMap::new();
         let kind = if self.is_array { "application/json" } else { "application/x-ndjson" };
@@ -85,7 +133,7 @@ impl<T: Data, E: Encode<T>> HttpSink<T, E> {
     }
 
     /// Sends one request, whose answer applies to all its items.
-    async fn post(&mut self, items: &[Item]) -> Result<Answer, UserError> {
+    async fn post(&mut self, items: &[Item]) -> Result<(), UserError> {
         let url = Url::parse(&self.url).ok().filter(|url| ["http", "https"].contains(&url.scheme()));
         let url = url.ok_or_else(|| permanent("the sink's URL is invalid; write it as https://host/path"))?;
         // The path and the query may hold a token.
@@ -98,35 +146,53 @@ impl<T: Data, E: Encode<T>> HttpSink<T, E> {
             )
         };
         let records: Vec<&[u8]> = items.iter().map(|item| &item.bytes[..]).collect();
+        let refused = |reason: &str| {
+            refused_batch(format!("{reason}, for the record {:.200}", String::from_utf8_lossy(records[0])))
+        };
+        if !self.is_array && records.iter().any(|record| record.contains(&b'\n') || record.contains(&b'\r')) {
+            return Err(refused(&format!("{action}: a line break would make two records of one")));
+        }
         let body = if self.is_array {
             [b"[", &records.join(&b',')[..], b"]"].concat()
         } else {
             [&records.join(&b'\n')[..], b"\n"].concat()
         };
-        let (headers, client) = (self.headers(items)?, self.client.take().map_or_else(connect, Ok).map_err(failed)?);
+        let (headers, client) =
+            (self.headers(items)?, self.client.take().map_or_else(|| connect(self.roots.as_deref()), Ok)?);
         let response = self.client.insert(client).post(url).headers(headers).body(body).send().await.map_err(failed)?;
+        let pause = response.headers().get(RETRY_AFTER).and_then(|value| pause(value.to_str().ok()?));
         let (status, text) = (response.status(), response.text().await.unwrap_or_default());
         let reason = format!("{action}: {status} {:.200}", text.trim().escape_debug().to_string());
-        match status {
-            _ if status.is_success() => Ok(Answer::Done),
-            StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE | StatusCode::UNPROCESSABLE_ENTITY => {
-                Ok(Answer::Refused(format!("{reason}, for the record {:.200}", String::from_utf8_lossy(records[0]))))
+        match self.reaction(status.as_u16()) {
+            Reaction::Done => Ok(()),
+            Reaction::Refuse => Err(refused(&reason)),
+            Reaction::Repeat => Err(retry_after(pause.unwrap_or_default(), reason)),
+            Reaction::Fail => {
+                Err(permanent(format!("{reason}; check the URL and the headers, or use HttpSink::on_status")))
             }
-            StatusCode::REQUEST_TIMEOUT | StatusCode::CONFLICT | StatusCode::TOO_MANY_REQUESTS => {
-                Ok(Answer::Again(reason))
-            }
-            _ if status.is_server_error() => Ok(Answer::Again(reason)),
-            _ => Err(permanent(format!("{reason}; check the URL and the headers"))),
         }
     }
 }
 
-fn connect() -> reqwest::Result<Client> {
+/// Parses `Retry-After`: seconds, or a date.
+fn pause(text: &str) -> Option<Duration> {
+    let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).ok();
+    text.trim().parse().ok().map(Duration::from_secs).or_else(until_date)
+}
+
+fn connect(roots: Option<&Path>) -> Result<Client, UserError> {
     // Fails only if the program has chosen a provider already.
     #[allow(deprecated, reason = "ring exchanges no post-quantum keys, but its rival needs cmake")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     // A redirect would turn the request into a GET that succeeds without the records.
-    Client::builder().redirect(reqwest::redirect::Policy::none()).build()
+    let mut builder = Client::builder().redirect(reqwest::redirect::Policy::none());
+    if let Some(path) = roots {
+        let read = || Ok::<_, UserError>(Certificate::from_pem_bundle(&std::fs::read(path)?)?);
+        builder = builder.tls_certs_merge(read().map_err(|error| {
+            format!("cannot read certificates in {}: {error}; put a PEM file on every task manager", path.display())
+        })?);
+    }
+    Ok(builder.build()?)
 }
 
 impl<T: Data, E: Encode<T>> BatchSink<T> for HttpSink<T, E> {
@@ -147,19 +213,10 @@ impl<T: Data, E: Encode<T>> BatchSink<T> for HttpSink<T, E> {
     }
 
     async fn send(&mut self, batch: &[Item]) -> Result<Vec<Answer>, UserError> {
-        let (mut answers, mut parts) = (Vec::new(), vec![batch]);
-        while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
-            match self.post(part).await? {
-                // Find the refused records by halving.
-                Answer::Refused(_) if part.len() > 1 => parts.extend(part.chunks(part.len().div_ceil(2)).rev()),
-                again @ Answer::Again(_) => {
-                    answers.resize(batch.len(), again);
-                    break;
-                }
-                answer @ (Answer::Done | Answer::Refused(_)) => answers.resize(answers.len() + part.len(), answer),
-            }
+        if !batch.is_empty() {
+            self.post(batch).await?;
         }
-        Ok(answers)
+        Ok(vec![Answer::Done; batch.len()])
     }
 }
 

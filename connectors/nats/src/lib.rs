@@ -3,13 +3,13 @@
 #![deny(missing_docs)]
 
 use std::error::Error;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 pub use async_nats::ConnectOptions;
 use async_nats::header::{HeaderValue, NATS_MESSAGE_ID};
 use async_nats::jetstream::context::{PublishError, PublishErrorKind};
 use async_nats::jetstream::{self, Context, ErrorCode};
-use async_nats::{ConnectErrorKind, HeaderMap};
+use async_nats::{ConnectErrorKind, Event, HeaderMap, ServerAddr};
 use bytes::Bytes;
 use tidemill::{Answer, BatchSink, Data, Encode, UserError, permanent};
 
@@ -18,6 +18,9 @@ type Choose<T> = Arc<dyn Fn(&T) -> String + Send + Sync>;
 
 /// Most messages that await their acknowledgement. The client blocks at 5,000.
 const UNACKNOWLEDGED_MAX: usize = 1000;
+
+/// The longest subject. By default, servers close a connection whose command exceeds 4,096 bytes.
+const SUBJECT_BYTES_MAX: usize = 4000;
 
 /// Publishes each record to a subject of an existing stream. Pass it to `sink_in_batches`.
 #[derive(Clone)]
@@ -30,12 +33,15 @@ pub struct NatsSink<T, E> {
     id: Choose<T>,
     /// `None` before a lane's first request.
     context: Option<Context>,
+    /// The server's last complaint. It answers a forbidden message only in this way.
+    complaint: Arc<Mutex<Option<String>>>,
 }
 
 /// An encoded record.
 pub struct Item {
     subject: String,
-    id: HeaderValue,
+    /// The error tells why NATS cannot carry the subject or the id.
+    id: Result<HeaderValue, String>,
     payload: Bytes,
 }
 
@@ -49,6 +55,7 @@ impl<T: Data, E: Encode<T>> NatsSink<T, E> {
             subject: Arc::new(subject),
             id: Arc::new(|_| uuid::Uuid::new_v4().to_string()),
             context: None,
+            complaint: Arc::default(),
         }
     }
 
@@ -62,8 +69,23 @@ impl<T: Data, E: Encode<T>> NatsSink<T, E> {
         Self { options: Arc::new(options), ..self }
     }
 
-    async fn connect(&self) -> Result<Context, UserError> {
-        let (options, servers) = ((self.options)()?, self.servers.split(',').collect::<Vec<_>>());
+    async fn connect(&mut self) -> Result<Context, UserError> {
+        let (mut options, servers) = ((self.options)()?, self.servers.split(',').map(str::trim).collect::<Vec<_>>());
+        let decode = |text: &str| percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned();
+        let addresses: Vec<ServerAddr> = servers.iter().flat_map(|server| server.parse()).collect();
+        options = match addresses.iter().find_map(|address| Some((address.username()?, address.password()))) {
+            Some((user, Some(password))) => options.user_and_password(decode(user), decode(password)),
+            Some((token, None)) => options.token(decode(token)),
+            None => options,
+        };
+        self.complaint = Arc::default();
+        let complaint = Arc::clone(&self.complaint);
+        let options = options.event_callback(move |event| {
+            if let Event::ServerError(error) = event {
+                *complaint.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.to_string());
+            }
+            std::future::ready(())
+        });
         let hosts: Vec<_> = servers.iter().filter_map(|server| server.rsplit('@').next()).collect();
         options.connect(&servers).await.map(jetstream::new).map_err(|error| {
             let reason = format!("connect to NATS at {}: {error}", hosts.join(","));
@@ -76,13 +98,34 @@ impl<T: Data, E: Encode<T>> NatsSink<T, E> {
 }
 
 /// Refuses an item that is too large. Any other error fails the request.
-fn refusal(item: &Item, error: &PublishError) -> Result<Answer, UserError> {
+fn refusal(item: &Item, error: &PublishError, complaint: &Mutex<Option<String>>) -> Result<Answer, UserError> {
     let reason = format!("publish to NATS subject {:?}: {error}", item.subject);
     let code = error.source().and_then(|cause| cause.downcast_ref()).map(jetstream::Error::error_code);
     if error.kind() == PublishErrorKind::MaxPayloadExceeded || code == Some(ErrorCode::STREAM_MESSAGE_EXCEEDS_MAXIMUM) {
         return Ok(Answer::Refused(reason));
     }
-    Err(reason.into())
+    match &*complaint.lock().unwrap_or_else(PoisonError::into_inner) {
+        Some(complaint) if complaint.to_lowercase().contains("permissions violation") => Err(permanent(format!(
+            "{reason}, after: {complaint}; let the user publish there, and subscribe to _INBOX.>"
+        ))),
+        Some(complaint) => Err(format!("{reason}, after: {complaint}").into()),
+        None => Err(reason.into()),
+    }
+}
+
+/// Returns the id as a header, unless the protocol cannot carry it or the subject unchanged.
+fn checked(subject: &str, id: &str) -> Result<HeaderValue, String> {
+    let is_word = |word: &str| {
+        !["", "*", ">"].contains(&word) && !word.contains(|letter: char| letter.is_whitespace() || letter.is_control())
+    };
+    if subject.len() > SUBJECT_BYTES_MAX || !subject.split('.').all(is_word) {
+        let start: String = subject.chars().take(100).collect();
+        return Err(format!(
+            "{start:?} is no NATS subject; join words with dots, without wildcards, in {SUBJECT_BYTES_MAX} bytes"
+        ));
+    }
+    let header = id.parse().ok().filter(|_| id.trim() == id && !id.is_empty());
+    header.ok_or_else(|| format!("message id {id:?} is invalid; use a text without line breaks or blanks around it"))
 }
 
 impl<T: Data, E: Encode<T>> BatchSink<T> for NatsSink<T, E> {
@@ -90,10 +133,7 @@ impl<T: Data, E: Encode<T>> BatchSink<T> for NatsSink<T, E> {
 
     fn item(&mut self, record: T, _time: i64) -> Result<Item, UserError> {
         let (subject, id, mut payload) = ((self.subject)(&record), (self.id)(&record), Vec::new());
-        if subject.contains(char::is_whitespace) || subject.split('.').any(|word| ["", "*", ">"].contains(&word)) {
-            return Err(permanent(format!("{subject:?} is no NATS subject; join words with dots, without wildcards")));
-        }
-        let id = id.parse().map_err(|_| permanent(format!("message id {id:?} is invalid; leave line breaks out")))?;
+        let id = checked(&subject, &id);
         self.format.encode(&record, &mut payload)?;
         Ok(Item { subject, id, payload: payload.into() })
     }
@@ -115,12 +155,22 @@ impl<T: Data, E: Encode<T>> BatchSink<T> for NatsSink<T, E> {
         for items in batch.chunks(UNACKNOWLEDGED_MAX) {
             let mut published = Vec::new();
             for item in items {
-                let headers = HeaderMap::from_iter([(NATS_MESSAGE_ID, item.id.clone())]);
-                published.push(context.publish_with_headers(item.subject.clone(), headers, item.payload.clone()).await);
+                published.push(match &item.id {
+                    Ok(id) => {
+                        let headers = HeaderMap::from_iter([(NATS_MESSAGE_ID, id.clone())]);
+                        Ok(context.publish_with_headers(item.subject.clone(), headers, item.payload.clone()).await)
+                    }
+                    Err(reason) => Err(Answer::Refused(reason.clone())),
+                });
             }
             for (item, published) in items.iter().zip(published) {
-                let acknowledged = async { published?.await }.await;
-                answers.push(acknowledged.map_or_else(|error| refusal(item, &error), |_| Ok(Answer::Done))?);
+                answers.push(match published {
+                    Ok(published) => match async { published?.await }.await {
+                        Ok(_) => Answer::Done,
+                        Err(error) => refusal(item, &error, &self.complaint)?,
+                    },
+                    Err(refused) => refused,
+                });
             }
         }
         Ok(answers)

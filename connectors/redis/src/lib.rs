@@ -12,6 +12,11 @@ use tidemill::{Answer, BatchSink, Data, Encode, UserError, permanent};
 type Password = Arc<dyn Fn() -> Result<String, UserError> + Send + Sync>;
 type Choose<T, R> = Arc<dyn Fn(&T) -> R + Send + Sync>;
 
+/// Sets a field and the key's expiry. A script stops at a refusal, so a key of another type does not expire.
+const SET_EXPIRING: &str = "local set = redis.pcall('HSET', KEYS[1], ARGV[1], ARGV[2])
+    if type(set) == 'table' then return set end
+    return redis.call('PEXPIRE', KEYS[1], ARGV[3])";
+
 /// Stores each record under a key. Pass it to `sink_in_batches`.
 #[derive(Clone)]
 #[must_use]
@@ -85,18 +90,17 @@ impl<T: Data, E: Encode<T>> RedisSink<T, E> {
         }
     }
 
-    /// Adds an item's commands, and returns their number.
-    fn add(&self, pipeline: &mut Pipeline, Item { key, field, value }: &Item) -> usize {
-        let before = pipeline.len();
+    fn add(&self, pipeline: &mut Pipeline, Item { key, field, value }: &Item) {
         match (field, value, self.expiry_ms) {
             (None, None, _) => pipeline.del(key),
             (None, Some(value), None) => pipeline.set(key, value),
             (None, Some(value), Some(time)) => pipeline.pset_ex(key, value, time),
             (Some(field), None, _) => pipeline.hdel(key, field),
             (Some(field), Some(value), None) => pipeline.hset(key, field, value),
-            (Some(field), Some(value), Some(time)) => pipeline.hset(key, field, value).pexpire(key, time.cast_signed()),
+            (Some(field), Some(value), Some(time)) => {
+                pipeline.cmd("EVAL").arg(SET_EXPIRING).arg(1).arg(key).arg(field).arg(value).arg(time)
+            }
         };
-        pipeline.len() - before
     }
 }
 
@@ -121,30 +125,25 @@ impl<T: Data, E: Encode<T>> BatchSink<T> for RedisSink<T, E> {
 
     async fn send(&mut self, batch: &[Item]) -> Result<Vec<Answer>, UserError> {
         let mut pipeline = Pipeline::new();
-        let commands: Vec<usize> = batch.iter().map(|item| self.add(&mut pipeline, item)).collect();
+        batch.iter().for_each(|item| self.add(&mut pipeline, item));
         let connection = match self.connection.take() {
             Some(connection) => connection,
             None => self.connect().await?,
         };
         let replies = self.connection.insert(connection).req_packed_commands(&pipeline, 0, pipeline.len()).await;
-        let mut replies = replies.map_err(|error| format!("write to Redis: {error}"))?.into_iter();
-        let answer = |(item, commands): (&Item, usize)| {
-            let mut answer = Answer::Done;
-            for reply in replies.by_ref().take(commands) {
-                let Value::ServerError(error) = reply else { continue };
-                let reason =
-                    format!("write Redis key {:?}: {} {}", item.key, error.code(), error.details().unwrap_or_default());
-                answer = match error.code() {
-                    "WRONGTYPE" => Answer::Refused(reason),
-                    "NOAUTH" | "NOPERM" => return Err(permanent(format!("{reason}; check the user and the password"))),
-                    "MOVED" | "ASK" => return Err(permanent(format!("{reason}; put a proxy before a Redis Cluster"))),
-                    // Connect anew: the name may lead to another primary by now.
-                    _ => return Err(reason.into()),
-                };
+        let answer = |(item, reply): (&Item, Value)| {
+            let Value::ServerError(error) = reply else { return Ok(Answer::Done) };
+            let reason =
+                format!("write Redis key {:?}: {} {}", item.key, error.code(), error.details().unwrap_or_default());
+            match error.code() {
+                "WRONGTYPE" => Ok(Answer::Refused(reason)),
+                "NOAUTH" | "NOPERM" => Err(permanent(format!("{reason}; check the user and the password"))),
+                "MOVED" | "ASK" => Err(permanent(format!("{reason}; put a proxy before a Redis Cluster"))),
+                // Connect anew: the name may lead to another primary by now.
+                _ => Err(reason.into()),
             }
-            Ok(answer)
         };
-        batch.iter().zip(commands).map(answer).collect()
+        batch.iter().zip(replies.map_err(|error| format!("write to Redis: {error}"))?).map(answer).collect()
     }
 }
 
