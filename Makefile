@@ -5,7 +5,7 @@ SHELL := /bin/bash
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
 .PHONY: help chaos chaos-mutants demo install uninstall test test-failpoints matrix verify verify-unsafe fix sim sim-soak mutants bench bench-checkpoints bench-control bench-disk \
-  fuzz soak-elections microbench golden setup build-release connectors bench-kafka build build-programs servers advisories
+  fuzz soak-elections microbench golden setup build-release connectors connectors-slow bench-kafka build build-programs servers advisories
 
 # Build output folder. Set it to share one folder between checkouts.
 override CARGO_TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
@@ -80,7 +80,11 @@ advisories: ## Look up the dependencies in the RustSec database; needs the inter
 
 connectors: build-programs servers ## Run only the connectors' tests against real servers; FILTER=kafka selects tests.
 	$(TEST_ENVIRONMENT)
-	cargo test $(EVERYTHING) --test connectors -- --test-threads 3 $(if $(FILTER),--nocapture $(FILTER))
+	cargo test $(EVERYTHING) --test connectors -- --test-threads 3 --skip slow:: $(if $(FILTER),--nocapture $(FILTER))
+
+connectors-slow: build-programs servers ## Run the connectors' tests that need three brokers, access rules or quotas.
+	$(TEST_ENVIRONMENT)
+	cargo test $(EVERYTHING) --test connectors -- --test-threads 2 slow::
 
 example-%: ## Run a connector's example with its own server, such as example-kafka; see docs/connectors.
 	scripts/connector_servers.sh $*
@@ -90,7 +94,7 @@ bench-kafka: ## Compare the Kafka connector's throughput and delay with plain rd
 	scripts/connector_servers.sh kafka
 	cargo run --release -p tidemill-kafka --example kafka_bench
 
-verify-unsafe: setup ## Run the tests of unsafe code under valgrind.
+verify-unsafe: setup servers ## Run the tests of unsafe code under valgrind.
 	$(ENVIRONMENT)
 	scripts/verify_unsafe.sh
 

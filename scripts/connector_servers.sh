@@ -37,6 +37,29 @@ install_postgres() {
   ln -sfn "$(dirname "$(compgen -G "$pattern" | sort -V | tail -n 1)")" "$servers/postgres"
 }
 
+install_postgres18() {
+  [ -e "$servers/postgres18" ] && return
+  has micromamba || die "PostgreSQL 18 comes from conda-forge: install micromamba, then try again"
+  # An environment cannot be moved. The link marks it as complete.
+  rm -rf "$servers/postgres18.env"
+  micromamba create -q -y -p "$servers/postgres18.env" -c conda-forge postgresql=18 >&2
+  ln -s postgres18.env/bin "$servers/postgres18"
+}
+
+install_pgbouncer() {
+  unpack_package pgbouncer "$servers/pgbouncer"
+  "$servers/pgbouncer/usr/sbin/pgbouncer" --version >/dev/null 2>&1 || install_packages libevent-2.1-7 libc-ares2
+}
+
+# Other readers and writers of Parquet and Avro.
+install_peers() {
+  [ -x "$servers/peers/ruff" ] && return
+  python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
+  python3 -m venv "$servers/peers.env"
+  "$servers/peers.env/bin/pip" install -q --no-compile pyarrow duckdb fastavro 'ruff>=0.14,<0.15'
+  ln -sfn peers.env/bin "$servers/peers"
+}
+
 install_files() {
   [ -x "$servers/moto_server" ] && return
   if has moto_server; then
@@ -73,7 +96,7 @@ install_redis() {
   install_packages build-essential openssl pkg-config libssl-dev zlib1g-dev
 
 [ "$*" != none ] || exit 0
-all=(kafka postgres files formats http redis nats)
+all=(kafka postgres postgres18 pgbouncer peers files formats http redis nats)
 for server in "${@:-${all[@]}}"; do
   [[ " ${all[*]} " == *" $server "* ]] || die "there is no connector '$server'; choose among: ${all[*]}"
   "install_$server"

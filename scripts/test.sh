@@ -21,7 +21,7 @@ lane() {
     name=$(basename "${program%-*}")
     # shellcheck disable=SC2053 # The pattern is a glob.
     [[ $name == $pattern ]] || continue
-    step "$name" env -C "$folder" CARGO_MANIFEST_DIR="$folder" "$program" "$filter"
+    step "$name" env -C "$folder" CARGO_MANIFEST_DIR="$folder" "$program" "$filter" --skip slow::
   done <"$steps/programs"
 }
 

@@ -31,6 +31,7 @@ build_some_of_rocksdb() {
 
 step formatting cargo fmt --all --check
 step "shell lints" shellcheck --severity=warning --shell=bash --external-sources .ci/run scripts/*.sh
+step "Python lints" scripts/check_python.sh
 step "licences and sources" cargo deny --workspace --locked check licenses bans sources
 step build make build
 

@@ -39,21 +39,48 @@ fn java(arguments: &[&str]) -> Vec<String> {
 
 impl Broker {
     pub fn start() -> Self {
-        let folder = Folder::default();
-        let [address, secure_address, controller] = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+        Self::cluster(1, "").remove(0)
+    }
+
+    /// Starts brokers with further settings. The first is also the controller, and has Kafka's own topics.
+    pub fn cluster(count: u32, settings: &str) -> Vec<Self> {
+        let controller = format!("127.0.0.1:{}", free_port());
+        let first = Self::node(1, &controller, settings);
+        if count > 1 {
+            let config = first.config().set("transactional.id", "first").set("group.id", "first").clone();
+            config.create::<BaseProducer>().unwrap().init_transactions(TIME).unwrap();
+            let mut list = TopicPartitionList::new();
+            list.add_partition("first", 0);
+            config.create::<BaseConsumer>().unwrap().committed_offsets(list, TIME).unwrap();
+        }
+        [first].into_iter().chain((2..=count).map(|id| Self::node(id, &controller, settings))).collect()
+    }
+
+    fn node(id: u32, controller: &str, further: &str) -> Self {
+        let (folder, [address, secure_address]) =
+            (Folder::default(), [(); 2].map(|()| format!("127.0.0.1:{}", free_port())));
+        let (role, listener) =
+            if id == 1 { (",controller", format!(",CONTROLLER://{controller}")) } else { ("", String::new()) };
         let certificate = folder.certify();
         let keys = [folder.path("key.pem"), certificate.clone()].map(|path| fs::read(path).unwrap());
         let (keys, data) = (folder.write("keys.pem", keys.concat()), folder.path("data"));
         let settings = format!(
-            "process.roles=broker,controller
-             node.id=1
-             listeners=PLAINTEXT://{address},SASL_SSL://{secure_address},CONTROLLER://{controller}
+            "process.roles=broker{role}
+             node.id={id}
+             listeners=PLAINTEXT://{address},SASL_SSL://{secure_address}{listener}
              controller.listener.names=CONTROLLER
              listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT
              controller.quorum.bootstrap.servers={controller}
              ssl.keystore.type=PEM
              ssl.keystore.location={keys}
-             sasl.enabled.mechanisms=PLAIN
+             sasl.enabled.mechanisms=PLAIN,OAUTHBEARER,SCRAM-SHA-256
+             listener.name.sasl_ssl.oauthbearer.sasl.jaas.config=\
+                 org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \
+                 unsecuredLoginStringClaim_sub=\"broker\";
+             listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config=\
+                 org.apache.kafka.common.security.scram.ScramLoginModule required;
+             broker.session.timeout.ms=6000
+             broker.heartbeat.interval.ms=500
              listener.name.sasl_ssl.plain.sasl.jaas.config=\
                  org.apache.kafka.common.security.plain.PlainLoginModule required user_tide=\"mill\";
              log.dirs={data}
@@ -64,18 +91,34 @@ impl Broker {
              transaction.state.log.num.partitions=1
              transaction.state.log.replication.factor=1
              transaction.state.log.min.isr=1
-             transaction.abort.timed.out.transaction.cleanup.interval.ms=200"
+             transaction.abort.timed.out.transaction.cleanup.interval.ms=200
+             {further}"
         );
         let settings = folder.write("server.properties", settings);
-        let format = java(&["kafka.tools.StorageTool", "format", "--standalone", "-t", "tidemill", "-c", &settings]);
-        output(Command::new(&format[0]).args(&format[1..]));
+        let format = java(&["kafka.tools.StorageTool", "format", "-t", "tidemill", "-c", &settings]);
+        output(Command::new(&format[0]).args(&format[1..]).args((id == 1).then_some("--standalone")));
         let mut broker = Self { address, secure_address, certificate, process: None, folder };
         broker.kill_and_restart();
         broker
     }
 
-    pub fn kill_and_restart(&mut self) {
+    pub fn kill(&mut self) {
         self.process = None;
+    }
+
+    /// Runs one of Kafka's tools against this broker.
+    pub fn tool(&self, class: &str, arguments: &str) -> String {
+        let words = java(&[class, "--bootstrap-server", &self.address]);
+        output(Command::new(&words[0]).args(&words[1..]).args(arguments.split(' ')))
+    }
+
+    /// Returns the path of a partition's first log file.
+    pub fn segment(&self, topic: &str, partition: i32) -> String {
+        self.folder.path(&format!("data/{topic}-{partition}/{:020}.log", 0))
+    }
+
+    pub fn kill_and_restart(&mut self) {
+        self.kill();
         let words = java(&["kafka.Kafka", &self.folder.path("server.properties")]);
         self.process = Some(Process::start(&words, &self.folder.path("log"), "KILL"));
         let client = self.producer();
@@ -85,6 +128,7 @@ impl Broker {
     pub fn config(&self) -> ClientConfig {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", &self.address).set("reconnect.backoff.max.ms", "500");
+        config.set("allow.auto.create.topics", "false");
         config
     }
 
@@ -93,9 +137,20 @@ impl Broker {
     }
 
     pub fn create_topic(&self, topic: &str, partitions: i32) {
-        let (new, admin) = (NewTopic::new(topic, partitions, TopicReplication::Fixed(1)), self.admin());
-        block_on(admin.create_topics([&new], &AdminOptions::new())).unwrap().remove(0).unwrap();
-        self.await_partitions(topic, partitions);
+        self.create(&NewTopic::new(topic, partitions, TopicReplication::Fixed(1)));
+    }
+
+    pub fn create(&self, new: &NewTopic<'_>) {
+        block_on(self.admin().create_topics([new], &AdminOptions::new())).unwrap().remove(0).unwrap();
+        self.await_partitions(new.name, new.num_partitions);
+    }
+
+    pub fn delete_topic(&self, topic: &str) {
+        block_on(self.admin().delete_topics(&[topic], &AdminOptions::new())).unwrap().remove(0).unwrap();
+        let client = self.producer();
+        until("the topic is gone", || {
+            client.client().fetch_metadata(None, TIME).unwrap().topics().iter().all(|own| own.name() != topic)
+        });
     }
 
     pub fn await_partitions(&self, topic: &str, partitions: i32) {

@@ -9,5 +9,5 @@ mod service;
 
 pub use kafka::Broker;
 pub use postgres::Postgres;
-pub use process::{Folder, Process, free_port, output, until};
+pub use process::{Folder, Process, free_port, output, python, until};
 pub use service::{Service, s3_options};

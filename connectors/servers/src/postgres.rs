@@ -2,16 +2,23 @@
 
 use std::process::Command;
 
+use crate::Service;
 use crate::process::{Folder, Process, free_port, installed, output, until};
 
 /// The account that replaces root, which PostgreSQL refuses.
 const UNPRIVILEGED: &str = "65534";
 
+/// Lets that account run a server that is installed below root's home folder.
+const READS_ANYTHING: [&str; 3] =
+    ["--securebits=+no_setuid_fixup", "--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search"];
+
 pub struct Postgres {
     /// The connection string, with the password.
     pub address: String,
     pub certificate: String,
-    port: String,
+    pub port: String,
+    /// The name under which the version is installed.
+    version: &'static str,
     /// `None` only during a restart.
     process: Option<Process>,
     folder: Folder,
@@ -21,10 +28,13 @@ fn is_root() -> bool {
     output(Command::new("id").arg("-u")) == "0"
 }
 
-fn words(program: &str, arguments: &[&str]) -> Vec<String> {
-    let program = installed("postgres").canonicalize().unwrap().join(program).display().to_string();
+fn words(version: &str, program: &str, arguments: &[&str]) -> Vec<String> {
+    let program = installed(version).canonicalize().unwrap().join(program).display().to_string();
     let mut words = if is_root() {
         vec!["setpriv", "--reuid", UNPRIVILEGED, "--regid", UNPRIVILEGED, "--clear-groups"]
+            .into_iter()
+            .chain(READS_ANYTHING)
+            .collect()
     } else {
         vec![]
     };
@@ -33,13 +43,22 @@ fn words(program: &str, arguments: &[&str]) -> Vec<String> {
 }
 
 impl Postgres {
+    /// Starts the system's version.
     pub fn start() -> Self {
+        Self::of("postgres")
+    }
+
+    pub fn start_18() -> Self {
+        Self::of("postgres18")
+    }
+
+    fn of(version: &'static str) -> Self {
         let (folder, port) = (Folder::default(), free_port().to_string());
         let (certificate, root, data) = (folder.certify(), folder.path(""), folder.path("data"));
         if is_root() {
             output(Command::new("chown").args(["-R", UNPRIVILEGED, &root]));
         }
-        let init = words("initdb", &["--no-sync", "--no-locale", "-E", "UTF8", "-U", "tide", &data]);
+        let init = words(version, "initdb", &["--no-sync", "--no-locale", "-E", "UTF8", "-U", "tide", &data]);
         output(Command::new(&init[0]).args(&init[1..]).current_dir(&root));
         folder.write("data/pg_hba.conf", "local all all trust\nhostssl all all 127.0.0.1/32 scram-sha-256\n");
         let settings = format!(
@@ -47,6 +66,8 @@ impl Postgres {
              port = {port}
              unix_socket_directories = '{data}'
              wal_level = logical
+             max_replication_slots = 100
+             max_wal_senders = 30
              fsync = off
              ssl = on
              ssl_cert_file = '{certificate}'
@@ -55,16 +76,56 @@ impl Postgres {
         );
         folder.write("data/postgresql.conf", settings);
         let address = format!("host=127.0.0.1 port={port} user=tide dbname=postgres password=mill");
-        let mut server = Self { address, certificate, port, process: None, folder };
+        let mut server = Self { address, certificate, port, version, process: None, folder };
         server.kill_and_restart();
         server.sql("ALTER ROLE tide PASSWORD 'mill'");
         server
     }
 
+    /// Ends the server without a checkpoint.
+    pub fn kill(&mut self) {
+        self.process = None;
+    }
+
+    /// Shuts the server down as `pg_ctl stop -m fast` does, and waits for its end.
+    pub fn shut_down(&mut self) {
+        let words =
+            words(self.version, "pg_ctl", &["stop", "-m", "fast", "-t", "200", "-D", &self.folder.path("data")]);
+        output(Command::new(&words[0]).args(&words[1..]).current_dir(self.folder.path("")));
+        self.kill();
+    }
+
+    /// Copies the data folder while the server is down: to `backup`, or back from there.
+    pub fn copy_data(&mut self, from: &str, to: &str) {
+        self.shut_down();
+        output(Command::new("rm").args(["-rf", &self.folder.path(to)]));
+        output(Command::new("cp").args(["-a", &self.folder.path(from), &self.folder.path(to)]));
+        self.kill_and_restart();
+    }
+
+    /// Starts PgBouncer in transaction mode, with one connection to this server. Returns it with its connection string.
+    pub fn pooled(&self) -> (Service, String) {
+        let settings = format!(
+            "[databases]\n* = host={} port={} user=tide\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = @port\n\
+             unix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 1\n",
+            self.folder.path("data"),
+            self.port
+        );
+        let user = if is_root() {
+            format!("setpriv --reuid {UNPRIVILEGED} {}", READS_ANYTHING.join(" "))
+        } else {
+            String::new()
+        };
+        let pool =
+            Service::start("pgbouncer", &format!("{user} @installed/usr/sbin/pgbouncer @own/settings"), &settings);
+        let address = format!("postgresql://tide@{}/postgres", pool.address);
+        (pool, address)
+    }
+
     /// Ends the server without a checkpoint, so it starts with crash recovery.
     pub fn kill_and_restart(&mut self) {
         self.process = None;
-        let words = words("postgres", &["-D", &self.folder.path("data")]);
+        let words = words(self.version, "postgres", &["-D", &self.folder.path("data")]);
         self.process = Some(Process::start(&words, &self.folder.path("log"), "QUIT"));
         until("PostgreSQL answers", || self.psql("SELECT").output().unwrap().status.success());
     }

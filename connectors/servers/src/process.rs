@@ -44,6 +44,16 @@ pub(crate) fn installed(name: &str) -> PathBuf {
     path
 }
 
+/// Runs a Python program that may import pyarrow, DuckDB and fastavro, in a folder. Returns its standard output.
+#[track_caller]
+pub fn python(folder: &str, program: &str) -> String {
+    output(
+        Command::new(installed("peers").canonicalize().unwrap().join("python"))
+            .args(["-c", program])
+            .current_dir(folder),
+    )
+}
+
 /// A shell that cleans up when this value is dropped.
 pub struct Process {
     shell: Child,

@@ -20,7 +20,7 @@ pub struct Service {
 
 impl Service {
     /// Starts a server. In the command and in the file `settings`, words with `@` stand for the ports and folders.
-    fn start(server: &str, command: &str, settings: &str) -> Self {
+    pub(crate) fn start(server: &str, command: &str, settings: &str) -> Self {
         let (folder, [port, secure]) = (Folder::default(), [(); 2].map(|()| free_port().to_string()));
         let fill = |text: &str| {
             let text = text.replace("@port", &port).replace("@secure", &secure).replace("@own/", &folder.path(""));
@@ -39,15 +39,25 @@ impl Service {
         service
     }
 
-    pub fn kill_and_restart(&mut self) {
+    pub fn kill(&mut self) {
         self.process = None;
+    }
+
+    pub fn kill_and_restart(&mut self) {
+        self.kill();
         self.process = Some(Process::start(&self.words, &self.folder.path("log"), "KILL"));
         until("the server listens", || TcpStream::connect(&self.address).is_ok());
     }
 
     /// Repeats an HTTP request, such as `PUT /bucket`, until it succeeds.
     pub fn request(&self, request: &str, body: &[u8]) {
-        let head = format!("{request} HTTP/1.0\r\nHost: {}\r\nContent-Length: {}\r\n\r\n", self.address, body.len());
+        // moto lets no anonymous request replace an object. It checks no signature.
+        const LOGIN: &str = "Authorization: AWS4-HMAC-SHA256 Credential=tide/20260101/us-east-1/s3/aws4_request";
+        let head = format!(
+            "{request} HTTP/1.0\r\n{LOGIN}\r\nHost: {}\r\nContent-Length: {}\r\n\r\n",
+            self.address,
+            body.len()
+        );
         until("the server answers", || {
             let (mut socket, mut answer) = (TcpStream::connect(&self.address).unwrap(), String::new());
             socket.write_all(&[head.as_bytes(), body].concat()).unwrap();
@@ -75,7 +85,8 @@ impl Service {
 
     /// Starts nginx, which logs requests as JSON in the file `requests`. It wants `Authorization: mill`.
     ///
-    /// `/small` takes 20 bytes at most, `/slow` takes five requests per second, and `/moved` redirects.
+    /// `/small` takes 20 bytes at most, `/slow` takes five requests per second, `/picky` has both limits,
+    /// `/busy` asks for a pause of 3 s, and `/moved` redirects.
     pub fn nginx() -> Self {
         let settings = r#"daemon off; master_process off; pid @own/pid; events {}
             http {
@@ -87,17 +98,48 @@ impl Service {
                 server {
                     listen 127.0.0.1:@port; listen 127.0.0.1:@secure ssl;
                     ssl_certificate @own/certificate.pem; ssl_certificate_key @own/key.pem;
-                    if ($http_authorization != mill) { return 401; }
+                    if ($http_authorization !~ "^(Bearer )?mill$") { return 401; }
                     # Only a proxy reads the body. The inner proxy logs it before the outer proxy answers.
                     location = /done { access_log off; return 204; }
                     location = /logged { proxy_pass http://127.0.0.1:@port/done; }
                     location = / { access_log off; proxy_pass http://127.0.0.1:@port/logged; }
                     location = /small { client_max_body_size 20; proxy_pass http://127.0.0.1:@port/done; }
                     location = /slow { limit_req zone=slow; proxy_pass http://127.0.0.1:@port/done; }
+                    location = /busy { add_header Retry-After 3 always; return 503; }
+                    location = /picky { limit_req zone=slow; proxy_pass http://127.0.0.1:@port/small; }
                     location = /moved { return 302 /done; }
                 }
             }"#;
         Self::start("nginx", "@installed/usr/sbin/nginx -e stderr -c @own/settings", settings)
+    }
+
+    /// Starts nginx before another server. It demands TLS and `Authorization: Bearer mill`.
+    pub fn guard(upstream: &str) -> Self {
+        let settings = r#"daemon off; master_process off; pid @own/pid; events {}
+            http {
+                client_body_temp_path @own/t; proxy_temp_path @own/t; fastcgi_temp_path @own/t;
+                uwsgi_temp_path @own/t; scgi_temp_path @own/t; access_log @own/requests;
+                server {
+                    listen 127.0.0.1:@port ssl; ssl_certificate @own/certificate.pem; ssl_certificate_key @own/key.pem;
+                    if ($http_authorization != "Bearer mill") { return 401; }
+                    location / { proxy_set_header Authorization ""; proxy_pass http://@upstream; }
+                }
+            }"#;
+        Self::start(
+            "nginx",
+            "@installed/usr/sbin/nginx -e stderr -c @own/settings",
+            &settings.replace("@upstream", upstream),
+        )
+    }
+
+    /// Starts NATS with JetStream and without TLS. The user `tide` with the password `m@ll` may not publish to `numbers.x`.
+    pub fn nats_with_users() -> Self {
+        let settings = r#"authorization { users = [{ user: tide, password: "m@ll", permissions: { publish: { deny: numbers.x } } }] }"#;
+        Self::start(
+            "nats-server",
+            "@installed/usr/sbin/nats-server -a 127.0.0.1 -p @port -js -sd @own/ -c @own/settings",
+            settings,
+        )
     }
 
     /// Starts Redis with the password `mill`.

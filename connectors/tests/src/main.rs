@@ -1,5 +1,6 @@
 //! The jobs that the tests run in other processes. The first argument chooses the job.
 
+mod manual;
 mod stored;
 mod trap;
 
@@ -53,6 +54,9 @@ fn nats_login(certificate: &str) -> impl Fn() -> Result<ConnectOptions, UserErro
 }
 
 fn main() -> Result<(), UserError> {
+    if let Ok(page) = std::env::var("MANUAL_PAGE") {
+        return Ok(manual::run(&page)?);
+    }
     let env = Environment::from_args()?;
     let rows = || numbers(&env).map(|number| Number { number }).uid("rows");
     let sink = match env.args().iter().map(String::as_str).collect::<Vec<_>>()[..] {
@@ -60,6 +64,14 @@ fn main() -> Result<(), UserError> {
         ["kafka-trapped", brokers, to, folder] => {
             numbers(&env).sink_with_marks(trap::Trap { sink: by_digit(brokers, to), folder: folder.into() })
         }
+        ["kafka-copy-trapped", brokers, from, to, folder] => {
+            let sink = trap::Trap { sink: by_digit(brokers, to), folder: folder.into() };
+            topics(&env, brokers, from, "source").sink_with_marks(sink)
+        }
+        ["kafka-copy-at-least-once", brokers, from, to] => {
+            topics(&env, brokers, from, "source").sink_to(by_digit(brokers, to).at_least_once())
+        }
+        ["kafka-marks", brokers, to, marks] => numbers(&env).sink_with_marks(by_digit(brokers, to).marks_topic(marks)),
         ["kafka-at-least-once", brokers, to] => numbers(&env).sink_to(by_digit(brokers, to).at_least_once()),
         ["kafka-readers", brokers, from, to] => {
             let reader = |number| (number, format!("{} {:?}", std::process::id(), std::thread::current().id()));
@@ -85,6 +97,11 @@ fn main() -> Result<(), UserError> {
                 PostgresSource::<Account>::new(database.clone(), "accounts", "accounts").snapshot_chunk_rows(20);
             let changes = env.from_source(source).uid("source").map(|change| serde_json::json!({ "change": change }));
             changes.uid("rows").sink_with_marks(PostgresSink::new(database, "changes"))
+        }
+        ["postgres-mirror", address] => {
+            let changes =
+                env.from_source(PostgresSource::<Account>::new(address, "accounts", "accounts")).uid("source");
+            changes.sink_with_marks(PostgresSink::new(address, "mirror").changes())
         }
         ["files", s3] => {
             let sink = FolderSink::new(in_s3(s3, "s3://lake/once"), Parquet::new());

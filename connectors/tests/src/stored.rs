@@ -12,7 +12,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tidemill::{
     BatchOptions, Boundedness, Data, DataSink, Discovery, Environment, Gathering, Json, MarkedSink, OutputTag, Reading,
-    Source, SourceOutput, SplitEnumerator, SplitReader, UserError,
+    Source, SourceOutput, SplitEnumerator, SplitReader, SplitStatus, StateUpgrade, UserError,
 };
 use tidemill_files::{AvroFiles, FolderSink, FolderSource, Lines, Parquet};
 use tidemill_http::HttpSink;
@@ -134,6 +134,14 @@ impl<S: Source> Source for Limited<S> {
     fn reader(&self, split: S::Split) -> Result<Self::Reader, UserError> {
         Ok(Limited { inner: self.inner.reader(split)?, folder: self.folder.clone(), emitted: self.emitted.clone() })
     }
+
+    fn set_job(&mut self, job: &str) {
+        self.inner.set_job(job);
+    }
+
+    fn upgrade(&self) -> Option<StateUpgrade<S::Split, <S::Enumerator as SplitEnumerator>::State>> {
+        self.inner.upgrade()
+    }
 }
 
 impl<R: SplitReader> SplitReader for Limited<R> {
@@ -153,6 +161,10 @@ impl<R: SplitReader> SplitReader for Limited<R> {
 
     fn split(&self) -> R::Split {
         self.inner.split()
+    }
+
+    fn status(&self) -> SplitStatus {
+        self.inner.status()
     }
 
     fn completed(&mut self, split: R::Split) -> Result<(), UserError> {
@@ -221,6 +233,18 @@ impl<T, S: MarkedSink<T>> MarkedSink<T> for Withholding<S> {
 
     fn mark(&mut self, writer: &str) -> Result<Option<u64>, UserError> {
         self.inner.mark(writer)
+    }
+
+    fn destination(&mut self) -> Result<Option<String>, UserError> {
+        self.inner.destination()
+    }
+
+    fn bookmark(&self) -> Option<u64> {
+        self.inner.bookmark()
+    }
+
+    fn mark_from(&mut self, writer: &str, bookmark: u64, enough: u64) -> Result<Option<u64>, UserError> {
+        self.inner.mark_from(writer, bookmark, enough)
     }
 
     fn take_over(&mut self, writer: &str) -> Result<(), UserError> {

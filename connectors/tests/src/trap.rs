@@ -41,11 +41,31 @@ impl<T, S: MarkedSink<T>> MarkedSink<T> for Trap<S> {
         self.sink.mark(writer)
     }
 
+    fn destination(&mut self) -> Result<Option<String>, UserError> {
+        self.sink.destination()
+    }
+
+    fn bookmark(&self) -> Option<u64> {
+        self.sink.bookmark()
+    }
+
+    fn mark_from(&mut self, writer: &str, bookmark: u64, enough: u64) -> Result<Option<u64>, UserError> {
+        self.crash_at("while-recovering");
+        self.sink.mark_from(writer, bookmark, enough)
+    }
+
     fn take_over(&mut self, writer: &str) -> Result<(), UserError> {
         self.sink.take_over(writer)
     }
 
     fn write(&mut self, staged: &[u8], mark: u64) -> Result<(), UserError> {
+        // An outage lasts while its file exists. Once the file has a text, writes fail.
+        while let Some(text) = fs::read_to_string(self.folder.join("outage")).ok().filter(|_| !staged.is_empty()) {
+            if !text.is_empty() {
+                return Err(text.into());
+            }
+            std::thread::park_timeout(Duration::from_millis(50));
+        }
         self.crash_at("before-commit");
         if self.springs("between-pieces") {
             std::thread::park_timeout(PILE_UP);

@@ -64,15 +64,21 @@ const CRATES: &[Crate] = &[
         contents: "the fluent API, submission, the embedded cluster, the command line",
         may_use: "model proto storage security dataflow coordinator",
     },
+    Crate { name: "tidemill-contract", contents: "the conformance test of connectors", may_use: "client" },
+    Crate {
+        name: "tidemill-types",
+        contents: "exact conversions between Rust's types and those of formats; Avro's encoding",
+        may_use: "",
+    },
     Crate {
         name: "tidemill-files",
         contents: "Parquet, Avro and text files, on disk and in S3",
-        may_use: "client test-servers",
+        may_use: "storage client types test-servers",
     },
     Crate {
         name: "tidemill-formats",
         contents: "Avro and Protobuf messages, with a schema registry",
-        may_use: "client kafka test-servers",
+        may_use: "client types kafka test-servers",
     },
     Crate { name: "tidemill-http", contents: "the HTTP sink", may_use: "client test-servers" },
     Crate { name: "tidemill-kafka", contents: "Kafka's source and sinks", may_use: "client test-servers" },
@@ -80,7 +86,7 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "tidemill-postgres",
         contents: "PostgreSQL's sink and change capture",
-        may_use: "client test-servers",
+        may_use: "client types test-servers",
     },
     Crate { name: "tidemill-redis", contents: "the Redis sink", may_use: "client test-servers" },
     Crate {
@@ -91,7 +97,7 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "tidemill-connector-tests",
         contents: "the connectors' tests, and snapshots of their releases",
-        may_use: "client files formats http kafka nats postgres redis test-servers",
+        may_use: "client contract types files formats http kafka nats postgres redis test-servers",
     },
     Crate {
         name: "tidemill-demo",

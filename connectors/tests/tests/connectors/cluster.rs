@@ -67,7 +67,7 @@ impl Cluster {
     }
 
     /// Returns `Null` while the cluster has no leader.
-    fn ask(&self, words: &[&str]) -> Value {
+    pub(crate) fn ask(&self, words: &[&str]) -> Value {
         serde_json::from_slice(&self.command(words).arg("--json").output().unwrap().stdout).unwrap_or_default()
     }
 
@@ -77,6 +77,18 @@ impl Cluster {
 
     /// Submits a job. A parallelism above 2 needs both task managers.
     pub(crate) fn run(&mut self, parallelism: u32, savepoint: Option<&str>, arguments: &[&str]) {
+        self.job = output(&mut self.submission(parallelism, savepoint, arguments));
+    }
+
+    /// Submits a job that may fail before it runs.
+    pub(crate) fn submit(&mut self, parallelism: u32, savepoint: Option<&str>, arguments: &[&str]) {
+        self.submission(parallelism, savepoint, arguments).output().unwrap();
+        let jobs = self.ask(&["list"]);
+        let newest = jobs["jobs"].as_array().unwrap().iter().max_by_key(|job| job["submitted_ms"].as_u64().unwrap());
+        newest.unwrap()["id"].as_str().unwrap().clone_into(&mut self.job);
+    }
+
+    fn submission(&self, parallelism: u32, savepoint: Option<&str>, arguments: &[&str]) -> Command {
         let settings = [
             "execution.runtime-mode=streaming",
             "execution.checkpointing.interval=300 ms",
@@ -86,7 +98,8 @@ impl Cluster {
         let mut command = self.command(&["run", "-d", "-p", &parallelism.to_string()]);
         command.args(settings.iter().chain(&self.settings).flat_map(|setting| ["-D", setting]));
         command.args(savepoint.into_iter().flat_map(|path| ["-s", path]));
-        self.job = output(command.args([JOB, "--"]).args(arguments));
+        command.args([JOB, "--"]).args(arguments);
+        command
     }
 
     /// Waits for a checkpoint that begins after this call.
@@ -97,6 +110,14 @@ impl Cluster {
             assert_ne!(status["status"].as_str().map(str::to_lowercase).as_deref(), Some("failed"));
             status["checkpoints_completed"].as_u64().is_some_and(|count| count >= *first.get_or_insert(count) + 2)
         });
+    }
+
+    /// Waits until the job has failed for good, and returns the cause.
+    pub(crate) fn await_failure(&self) -> String {
+        until("the job fails", || {
+            self.status()["status"].as_str().is_some_and(|status| status.eq_ignore_ascii_case("failed"))
+        });
+        self.status()["failure"]["message"].as_str().unwrap().to_owned()
     }
 
     /// Stops the job, and returns its savepoint.

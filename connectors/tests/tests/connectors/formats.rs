@@ -51,8 +51,6 @@ fn bare_messages_have_the_bytes_of_the_specifications() {
     assert_fails(avro.decode(b"\x02\x04x"), &["read Avro"]);
     assert_fails(encode(Avro::new(NEW).unwrap()), &["fit the schema"]);
     assert_eq!(encode(Protobuf::new()).unwrap(), b"\x08\x01\x12\x01x");
-    let nested = b"\0\0\0\0\x07\x04\x02\0\x08\x01\x12\x01x";
-    assert_eq!(Registry::new("").protobuf_reader().decode(nested).unwrap(), Some(old()));
 }
 
 #[test]
@@ -90,4 +88,60 @@ fn a_topic_with_two_schemas_is_read_and_an_outage_of_the_registry_skips_nothing(
     assert!(matches!(misled, Err(DecodeError::Failed(_))), "{misled:?}");
     drop(server);
     assert_fails(read(), &["ask the schema registry at", "Connection refused"]);
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize, prost::Message)]
+struct Refund {
+    #[prost(int32, tag = "1")]
+    id: i32,
+}
+
+fn encoded<T>(mut format: impl Encode<T>, record: &T) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    format.encode(record, &mut bytes).unwrap();
+    bytes
+}
+
+#[track_caller]
+fn assert_bad<T>(decoded: Result<Option<T>, DecodeError>, part: &str) {
+    let Err(DecodeError::Malformed(reason)) = decoded else { panic!("no bad record: {:?}", decoded.err()) };
+    assert!(reason.contains(part), "{reason}");
+}
+
+#[test]
+fn a_guarded_registry_tells_kinds_types_and_references_apart() {
+    let (server, url) = Service::schema_registry();
+    let guard = Service::guard(&server.address);
+    let url = url.replace(&format!("http://{}", server.address), &format!("https://{}", guard.address));
+    let strict = Registry::new(&url).root_certificate(&guard.certificate).bearer_token(|| Ok("mill".to_owned()));
+    let registry = strict.clone().auto_register();
+    assert_fails(encode(Registry::new(&url).avro_writer("avro", OLD).unwrap()), &["certificate"]);
+
+    let proto = "syntax = \"proto3\"; package shop; message Old { int32 id = 1; string gone = 2; message Refund { int32 id = 1; } }";
+    let payment = encoded(registry.protobuf_writer("proto", proto), &old());
+    let refund = encoded(registry.protobuf_writer("proto", proto), &Refund { id: 1 });
+    assert_eq!(refund[5..], *b"\x04\0\0\x08\x01");
+    assert_eq!(registry.protobuf_reader().decode(&payment).unwrap(), Some(old()));
+    assert_eq!(registry.protobuf_reader().decode(&refund).unwrap(), Some(Refund { id: 1 }));
+    assert_bad(registry.protobuf_reader::<Old>().decode(&refund), "Refund");
+
+    let avro = encoded(registry.avro_writer("avro", OLD).unwrap(), &old());
+    assert_eq!(encoded(strict.avro_writer("avro", &OLD.replace(", ", ",\n  ")).unwrap(), &old()), avro);
+    let json = encoded(
+        registry.json_writer("json", r#"{"$schema": "http://json-schema.org/draft-07/schema#", "type": "object"}"#),
+        &old(),
+    );
+    assert_eq!(registry.json_reader().decode(&json).unwrap(), Some(old()));
+    assert_bad(registry.protobuf_reader::<Old>().decode(&avro), "is of the kind");
+    assert_bad(registry.avro_reader::<Old>().decode(&json), "is of the kind");
+
+    let referring = registry.clone().reference("Old", "avro", 1);
+    let list = encoded(referring.avro_writer("list", r#"{"type": "array", "items": "Old"}"#).unwrap(), &vec![old()]);
+    assert_eq!(strict.avro_reader().decode(&list).unwrap(), Some(vec![old()]));
+    let raw = encoded(registry.avro_writer("raw", "\"bytes\"").unwrap(), &vec![2_u8, 7]);
+    assert_eq!((&raw[5..], strict.avro_reader().decode(&raw).unwrap()), (&[2, 7][..], Some(vec![2_u8, 7])));
+
+    let mut reader = strict.avro_reader::<Old>();
+    (0..100).for_each(|_| assert_bad(reader.decode(b"\0\0\0\0\x7f"), "has no schema 127"));
+    assert!(std::fs::read_to_string(guard.folder.path("requests")).unwrap().matches("/ids/127").count() < 10);
 }

@@ -2,17 +2,21 @@
 
 #![expect(clippy::unwrap_used, reason = "what a test's helper cannot do fails the test")]
 
-mod by_hand;
 mod cluster;
+mod contract;
 mod files;
 mod formats;
 mod kafka;
+mod manual;
 mod ordeal;
 mod postgres;
 mod requests;
+mod slow;
 mod stored;
+mod types;
 
-use tidemill::Environment;
+use tidemill::{Data, Environment, Error, MarkedSink, Source};
+use tidemill_contract::first_splits;
 
 /// The program with the tests' jobs.
 const JOB: &str = env!("CARGO_BIN_EXE_tidemill-connector-job");
@@ -20,6 +24,25 @@ const JOB: &str = env!("CARGO_BIN_EXE_tidemill-connector-job");
 /// Creates an embedded environment in which the first failure ends the job.
 fn embedded(parallelism: u32) -> Environment {
     Environment::with_arguments(["-p", &parallelism.to_string(), "-D", "restart-strategy.type=none"]).unwrap()
+}
+
+/// Runs a job that reads a bounded source.
+fn read<S: Source>(source: S) -> Result<Vec<S::Out>, Error> {
+    let env = embedded(2);
+    let records = env.from_source(source).collect();
+    env.execute("read")?.collected(&records)
+}
+
+/// Runs a job that writes records in order.
+fn write<T: Data>(sink: impl MarkedSink<T>, records: Vec<T>) -> Result<(), Error> {
+    let env = embedded(1);
+    env.from_collection(records).sink_with_marks(sink);
+    env.execute("write").map(drop)
+}
+
+/// Opens a source's first split without a job.
+fn open<S: Source>(source: &S) -> S::Reader {
+    source.reader(first_splits(source).remove(0)).unwrap()
 }
 
 #[track_caller]
@@ -40,6 +63,7 @@ fn connectors_use_only_the_public_api() {
         std::fs::read_dir("..").unwrap().flat_map(|entry| std::fs::read_to_string(entry?.path().join("Cargo.toml")))
     {
         let mut own = manifest.lines().take_while(|line| !["[dev-dependencies]", "publish = false"].contains(line));
-        assert_eq!(own.find(|line| line.starts_with("tidemill-")), None);
+        let is_library = |line: &str| ["tidemill-types", "tidemill-storage"].iter().any(|name| line.starts_with(name));
+        assert_eq!(own.find(|line| line.starts_with("tidemill-") && !is_library(line)), None);
     }
 }

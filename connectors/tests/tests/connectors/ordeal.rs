@@ -1,4 +1,4 @@
-//! What every sink must survive, and the rules that every sink with marks must follow.
+//! What every sink must survive.
 
 use std::collections::BTreeSet;
 
@@ -59,19 +59,4 @@ pub(crate) fn staged<T>(sink: &impl MarkedSink<T>, record: T) -> Vec<u8> {
     let mut staged = Vec::new();
     sink.clone().stage(record, i64::MIN, &mut staged).unwrap();
     staged
-}
-
-/// Lets a writer go on after its successor took over. The destination must end up with the numbers 1, 2 and 4.
-pub(crate) fn shut_out<T>(sink: &impl MarkedSink<T>, record: impl Fn(u64) -> T) {
-    let (mut old, mut new) = (sink.clone(), sink.clone());
-    old.take_over("twice").unwrap();
-    assert_eq!(new.mark("twice").unwrap(), None);
-    old.write(&staged(sink, record(1)), 1).unwrap();
-    assert_eq!(new.mark("twice").unwrap(), Some(1));
-    old.write(&staged(sink, record(2)), 2).expect("reading the mark disturbs no writer");
-    new.take_over("twice").unwrap();
-    old.write(&staged(sink, record(3)), 3).unwrap_err();
-    assert_eq!(new.mark("twice").unwrap(), Some(2));
-    new.write(&staged(sink, record(4)), 3).unwrap();
-    assert_eq!(sink.clone().mark("twice").unwrap(), Some(3));
 }

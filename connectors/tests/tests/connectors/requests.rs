@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_nats::jetstream::consumer::pull::OrderedConfig;
 use async_nats::jetstream::stream::Config;
@@ -10,7 +10,7 @@ use futures::StreamExt;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tidemill::{BatchOptions, BatchSink, Text};
-use tidemill_http::HttpSink;
+use tidemill_http::{HttpSink, Reaction};
 use tidemill_nats::{ConnectOptions, NatsSink};
 use tidemill_redis::RedisSink;
 use tidemill_test_servers::{Process, Service, until};
@@ -111,6 +111,7 @@ fn redis_keys_and_fields_are_set_deleted_and_expire() {
     let expiring = sink.expire_after(Duration::from_secs(1000));
     send(expiring.clone(), once(), &["c1"]).unwrap();
     assert_eq!(send(expiring.field(|text| text[1..2].to_owned()), once(), &["hx1", "ax1", "hy1", "hx-"]).unwrap(), 1);
+    assert_eq!(redis.redis_cli("TTL a"), "-1", "a refused record has no effect");
     assert_eq!(redis.redis_cli("HGETALL h"), "y\nhy1");
     assert!(["TTL c", "TTL h"].iter().all(|ask| (500..=1000).contains(&redis.redis_cli(ask).parse().unwrap())));
     assert_fails(send(anonymous.clone(), once(), &["a"]), &["NOAUTH", "check the user and the password"]);
@@ -122,14 +123,18 @@ fn redis_keys_and_fields_are_set_deleted_and_expire() {
     until("numbers arrive over TLS", || redis.redis_cli("EXISTS numbers") == "1");
 }
 
-fn login(certificate: &str, token: &str) -> ConnectOptions {
+pub(crate) fn login(certificate: &str, token: &str) -> ConnectOptions {
     ConnectOptions::with_token(token.to_owned()).add_root_certificates(certificate.into())
 }
 
 /// Reads the stream of `numbers.*`, and creates it if it is missing.
 pub(crate) fn stream<T: DeserializeOwned>(nats: &Service) -> Vec<T> {
+    stream_at(login(&nats.certificate, "mill"), &nats.address)
+}
+
+pub(crate) fn stream_at<T: DeserializeOwned>(login: ConnectOptions, address: &str) -> Vec<T> {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let client = login(&nats.certificate, "mill").connect(&nats.address).await.unwrap();
+        let client = login.connect(address).await.unwrap();
         let (name, subjects, duplicate_window) =
             ("numbers".into(), vec!["numbers.*".into()], Duration::from_secs(3600));
         let config = Config { name, subjects, duplicate_window, max_message_size: 200, ..Config::default() };
@@ -165,6 +170,38 @@ fn nats_refuses_large_records_and_mistakes_are_named() {
     );
     send(sink("numbers.a", "mill").message_id(String::clone), once(), &["4", "4"]).unwrap();
     assert_eq!(stream::<u64>(&nats), [1, 1, 4]);
-    assert_fails(send(sink("numbers.a b", "mill"), once(), &["1"]), &["is no NATS subject"]);
+    assert_eq!(send(sink("numbers.a b", "mill"), once(), &["1"]).unwrap(), 1);
+    assert_eq!(send(sink("numbers.a", "mill").message_id(String::clone), once(), &["7", " 7"]).unwrap(), 1);
     assert_fails(send(sink("numbers.a", "wrong"), once(), &["1"]), &["NatsSink::connect_with"]);
+}
+
+#[test]
+fn nats_takes_a_login_from_its_url_and_names_a_missing_right() {
+    let nats = Service::nats_with_users();
+    let sink = NatsSink::new(format!("nats://tide:m%40ll@{}", nats.address), |_: &String| "numbers.x".to_owned(), Text);
+    assert_fails(send(sink, once(), &["1"]), &["Permissions Violation", "let the user publish"]);
+}
+
+#[test]
+fn http_halving_ends_under_a_rate_limit() {
+    let nginx = Service::nginx();
+    let sink = HttpSink::new(format!("http://{}/picky", nginx.address), Text).header("Authorization", "mill");
+    let large = "0".repeat(30);
+    assert_eq!(send(sink, BatchOptions::default(), &[&large, "1", "2", "3\n4", "5", "6", "7", "8"]).unwrap(), 2);
+    until("the rest is logged", || bodies(&nginx).contains("7\n8\n"));
+    assert!(bodies(&nginx).starts_with("1\n"), "{}", bodies(&nginx));
+}
+
+#[test]
+fn http_follows_retry_after_and_the_users_classes_and_certificate() {
+    let nginx = Service::nginx();
+    let sink = |path| {
+        let sink = HttpSink::new(format!("https://{}/{path}", nginx.secure_address), Text);
+        sink.header("Authorization", "mill").root_certificate(&nginx.certificate)
+    };
+    assert_eq!(send(sink("moved").on_status(302, Reaction::Refuse), once(), &["a", "b"]).unwrap(), 2);
+    assert_eq!(send(sink("moved").on_status(302, Reaction::Done), once(), &["a"]).unwrap(), 0);
+    let started = Instant::now();
+    assert_fails(send(sink("busy"), BatchOptions::default().retry_for(Duration::from_secs(5)), &["a"]), &["503"]);
+    assert!(requests(&nginx, 503).len() as u64 <= 2 + started.elapsed().as_secs() / 3);
 }

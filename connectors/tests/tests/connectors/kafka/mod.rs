@@ -1,8 +1,11 @@
 //! Kafka's source and sinks against a real broker.
 
+mod endings;
 mod kills;
+mod logs;
+mod refusals;
 mod sink;
-mod source;
+pub(crate) mod source;
 mod traps;
 
 use std::sync::LazyLock;
@@ -18,7 +21,7 @@ use tidemill_test_servers::{Broker, until};
 /// The broker of all tests that do not kill it. Each test has its own topics.
 pub(crate) static BROKER: LazyLock<Broker> = LazyLock::new(Broker::start);
 
-const TIME: Duration = Duration::from_secs(120);
+pub(crate) const TIME: Duration = Duration::from_secs(120);
 
 /// Reads a topic's committed messages with a plain consumer.
 pub(crate) struct Tail {

@@ -6,9 +6,7 @@ use tidemill_kafka::{Brokers, Header, KafkaSink, KafkaSource, Message};
 use tidemill_test_servers::Folder;
 
 use super::{BROKER, Tail, open_transaction};
-use crate::ordeal::{
-    assert_each_at_least_once, assert_each_once, assert_each_once_in_order_by_digit, shut_out, staged, survive,
-};
+use crate::ordeal::{assert_each_at_least_once, assert_each_once, assert_each_once_in_order_by_digit, staged, survive};
 use crate::{assert_fails, embedded};
 
 #[test]
@@ -21,13 +19,6 @@ fn each_record_is_written_once_and_in_order_by_key() {
 fn the_immediate_sink_writes_each_record_at_least_once() {
     let mut tail = Tail::of_new_topic(&BROKER, "at-least", 3);
     assert_each_at_least_once(&survive(&["kafka-at-least-once", &BROKER.address, "at-least"], || (), || tail.values()));
-}
-
-#[test]
-fn a_writer_that_resumes_after_a_take_over_is_shut_out() {
-    let mut tail = Tail::of_new_topic(&BROKER, "fenced", 1);
-    shut_out(&KafkaSink::new(&BROKER.address, "fenced", Text), |number| number);
-    assert_eq!(tail.values::<u64>(), [1, 2, 4]);
 }
 
 #[test]
@@ -122,7 +113,7 @@ fn mistakes_are_named_with_their_remedy() {
         env.execute("write")
     };
     assert_fails(write(("acks", "all"), "absent", 1), &["topic \"absent\" does not exist", "create it"]);
-    assert_fails(write(("acks", "all"), "mistakes", 2_000_000), &["exceeds the limit of 1000000"]);
+    assert_fails(write(("acks", "all"), "mistakes", 2_000_000), &["exceeds the limit of 1048588"]);
     assert_fails(
         write(("message.max.bytes", "3000000"), "mistakes", 2_000_000),
         &["raise the topic's max.message.bytes"],

@@ -15,28 +15,28 @@ use super::{BROKER, TIME, Tail, open_transaction};
 use crate::cluster::Cluster;
 use crate::{JOB, assert_fails, embedded, sorted};
 
-pub(super) fn read(source: KafkaSource) -> Result<Vec<u64>, Error> {
+pub(crate) fn read(source: KafkaSource) -> Result<Vec<u64>, Error> {
     let env = embedded(2);
     let numbers = env.from_source(source.bounded().values(Json::<u64>::new())).collect();
     env.execute("read")?.collected(&numbers).map(sorted)
 }
 
-fn new_topic(topic: &str, partitions: i32) -> KafkaSource {
+pub(crate) fn new_topic(topic: &str, partitions: i32) -> KafkaSource {
     BROKER.create_topic(topic, partitions);
     KafkaSource::new(&BROKER.address, [topic])
 }
 
-fn first_partition(topic: &str, offset: i64) -> TopicPartitionList {
+pub(crate) fn first_partition(topic: &str, offset: i64) -> TopicPartitionList {
     let mut list = TopicPartitionList::new();
     list.add_partition_offset(topic, 0, Offset::Offset(offset)).unwrap();
     list
 }
 
-fn given(topic: &str, partition: i32, offset: i64) -> StartingOffsets {
+pub(crate) fn given(topic: &str, partition: i32, offset: i64) -> StartingOffsets {
     StartingOffsets::Offsets([((topic.to_owned(), partition), offset)].into())
 }
 
-fn group(name: &str) -> BaseConsumer {
+pub(crate) fn group(name: &str) -> BaseConsumer {
     BROKER.config().set("group.id", name).create().unwrap()
 }
 

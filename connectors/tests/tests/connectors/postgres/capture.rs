@@ -4,30 +4,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tidemill::{Data, Source, SplitReader};
-use tidemill_postgres::{Change, PostgresSink, PostgresSource};
+use tidemill::{Source, SplitReader};
+use tidemill_contract::take;
+use tidemill_postgres::{Change, PostgresSink};
 use tidemill_test_servers::{Postgres, until};
 
-use super::{SERVER, database, write};
-use crate::assert_fails;
-use crate::by_hand::{first_splits, take};
+use super::{SERVER, await_stream, database, new_table};
 use crate::cluster::Cluster;
-
-fn new_table<T: Data>(server: &Postgres, name: &str, columns: &str) -> PostgresSource<T> {
-    server.sql(&format!("CREATE TABLE {name} ({columns}); ALTER TABLE {name} REPLICA IDENTITY FULL"));
-    PostgresSource::new(database(server), name, name)
-}
-
-fn open<S: Source>(source: &S) -> S::Reader {
-    source.reader(first_splits(source).remove(0)).unwrap()
-}
-
-fn await_stream(server: &Postgres, slot: &str) {
-    let streams = format!(
-        "SELECT 1 FROM pg_replication_slots, pg_stat_replication WHERE slot_name = '{slot}' AND pid = active_pid"
-    );
-    until("the stream begins", || server.sql(&streams) == "1");
-}
+use crate::{assert_fails, open, write};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Account {
@@ -141,7 +125,7 @@ fn values_of_many_types_survive_the_sink_the_copy_and_the_stream() {
     );
     assert_fails(
         take(&mut reader, 1),
-        &["table wide, row [\"18446744073709551615\"], column ratio: NULL needs an Option"],
+        &["table public.wide, row [\"18446744073709551615\"], column ratio: NULL needs an Option"],
     );
 }
 
@@ -155,16 +139,17 @@ fn a_position_that_the_slot_cannot_serve_is_refused() {
     server.sql("ALTER TABLE lost REPLICA IDENTITY FULL");
     let mut reader = open(&source);
     await_stream(&server, "lost");
-    let slot = |column| server.sql(&format!("SELECT {column} FROM pg_replication_slots"));
+    let slot = |column: &str| server.sql(&format!("SELECT {column} FROM pg_replication_slots"));
     let start = slot("confirmed_flush_lsn");
-    let [old, new] = [1, 2].map(|id| {
+    let [(old, log_end), _, (new, _)] = [1, 2, 3].map(|id| {
         server.sql(&format!("INSERT INTO lost VALUES ({id})"));
         take(&mut reader, 1).unwrap();
-        reader.split()
+        (reader.split(), server.sql("SELECT pg_current_wal_insert_lsn()"))
     });
     assert_eq!(slot("confirmed_flush_lsn"), start, "only checkpoints move the slot");
     reader.completed(new.clone()).unwrap();
-    until("the slot moves", || slot("confirmed_flush_lsn") != start);
+    let is_past = format!("confirmed_flush_lsn > '{log_end}'");
+    until("the slot moves", || slot(&is_past) == "t");
     assert_fails(take(&mut source.reader(old).unwrap(), 1), &["has moved on to", "use a new slot"]);
     drop(reader);
     until("the slot is free", || slot("active") == "f");

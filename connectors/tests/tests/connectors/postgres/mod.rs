@@ -1,25 +1,32 @@
 //! PostgreSQL's sink and change capture against a real server.
 
+mod alterations;
 mod capture;
+mod mirror;
+mod servers;
 mod sink;
 
 use std::sync::LazyLock;
 
 use tidemill::Data;
-use tidemill_postgres::{Database, PostgresSink};
-use tidemill_test_servers::Postgres;
-
-use crate::embedded;
+use tidemill_postgres::{Database, PostgresSource};
+use tidemill_test_servers::{Postgres, until};
 
 /// The server of all tests that do not disturb it. Each test has its own tables.
-static SERVER: LazyLock<Postgres> = LazyLock::new(Postgres::start);
+pub(crate) static SERVER: LazyLock<Postgres> = LazyLock::new(Postgres::start);
 
-fn database(server: &Postgres) -> Database {
+pub(crate) fn database(server: &Postgres) -> Database {
     Database::new(&server.address).root_certificate(&server.certificate)
 }
 
-fn write<T: Data>(sink: PostgresSink<T>, records: Vec<T>) -> Result<(), tidemill::Error> {
-    let env = embedded(1);
-    env.from_collection(records).sink_with_marks(sink);
-    env.execute("write").map(drop)
+pub(crate) fn new_table<T: Data>(server: &Postgres, name: &str, columns: &str) -> PostgresSource<T> {
+    server.sql(&format!("CREATE TABLE {name} ({columns}); ALTER TABLE {name} REPLICA IDENTITY FULL"));
+    PostgresSource::new(database(server), name, name)
+}
+
+fn await_stream(server: &Postgres, slot: &str) {
+    let streams = format!(
+        "SELECT 1 FROM pg_replication_slots, pg_stat_replication WHERE slot_name = '{slot}' AND pid = active_pid"
+    );
+    until("the stream begins", || server.sql(&streams) == "1");
 }

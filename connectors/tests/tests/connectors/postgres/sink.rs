@@ -3,12 +3,12 @@
 use std::cell::RefCell;
 
 use serde_json::{Value, json};
-use tidemill_postgres::{Database, PostgresSink};
+use tidemill_postgres::PostgresSink;
 use tidemill_test_servers::{Folder, Postgres};
 
-use super::{SERVER, database, write};
-use crate::assert_fails;
-use crate::ordeal::{assert_each_once_in_order_by_digit, shut_out, survive};
+use super::{SERVER, database};
+use crate::ordeal::{assert_each_once_in_order_by_digit, survive};
+use crate::{assert_fails, write};
 
 fn new_table(name: &str, columns: &str) -> PostgresSink<Value> {
     SERVER.sql(&format!("CREATE TABLE {name} ({columns})"));
@@ -29,12 +29,6 @@ fn each_record_is_inserted_once_although_the_server_crashes() {
             .collect()
     };
     assert_each_once_in_order_by_digit(&survive(&job, || server.borrow_mut().kill_and_restart(), read));
-}
-
-#[test]
-fn a_writer_that_resumes_after_a_take_over_is_shut_out() {
-    shut_out(&new_table("fenced", "number int"), |number| json!({ "number": number }));
-    assert_eq!(SERVER.sql("SELECT * FROM fenced ORDER BY 1"), "1\n2\n4");
 }
 
 #[test]
@@ -70,8 +64,21 @@ fn mistakes_are_named_with_their_remedy() {
     assert_fails(write(sink.clone(), vec![json!([1])]), &["use a struct"]);
     assert_fails(write(sink.upsert(), vec![json!({ "number": 1 })]), &["give the table a primary key"]);
     assert_fails(write_to(database(&SERVER), "absent"), &["table absent does not exist"]);
-    assert_fails(write_to(Database::new(&SERVER.address), "mistakes"), &["Database::root_certificate"]);
     let with_password = |text| database(&SERVER).password_from_file(folder.write("password", text));
     assert_fails(write_to(with_password("wrong\n"), "mistakes"), &["password authentication failed"]);
     write_to(with_password("mill\n"), "mistakes").unwrap();
+}
+
+#[test]
+fn whatever_one_row_causes_is_diverted() {
+    let sink = new_table("guarded", "line text UNIQUE");
+    SERVER.sql(
+        "CREATE FUNCTION guard() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''no''; END';
+         CREATE TRIGGER guard BEFORE INSERT ON guarded FOR EACH ROW WHEN (new.line = 'b') EXECUTE FUNCTION guard();
+         CREATE TABLE aside (record text, reason text)",
+    );
+    let mut random = fastrand::Rng::with_seed(1);
+    let long: String = (0..4000).map(|_| random.alphanumeric()).collect();
+    write(sink.divert_refused("aside"), ["a", "b", &long, "c"].map(|line| json!({ "line": line })).into()).unwrap();
+    assert_eq!(SERVER.sql("TABLE guarded; SELECT count(*) FROM aside"), "a\nc\n2");
 }

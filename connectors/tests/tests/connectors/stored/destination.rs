@@ -12,8 +12,8 @@ use tidemill_test_servers::{Folder, Postgres, Service};
 
 use super::input::SCHEMA;
 use super::{Number, copy, unique};
-use crate::files::read;
 use crate::kafka::{BROKER, Tail};
+use crate::read;
 use crate::requests::{bodies, stream};
 
 pub(super) struct Topic {

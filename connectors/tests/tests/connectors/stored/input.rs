@@ -10,8 +10,9 @@ use tidemill_files::{AvroFiles, FolderSink, Lines, Parquet};
 use tidemill_test_servers::Postgres;
 
 use super::{ALL, EMITTED, Number, files, unique};
-use crate::files::{S3, write};
+use crate::files::S3;
 use crate::kafka::BROKER;
+use crate::write;
 
 pub(super) const SCHEMA: &str =
     r#"{"type": "record", "name": "Number", "fields": [{"name": "number", "type": "long"}]}"#;

@@ -1,19 +1,21 @@
 //! Parquet, Avro and text files, on disk and in an S3 server.
 
+mod folders;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::process::Command;
 use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
-use tidemill::{Data, Error, Json, MarkedSink, Source, SplitReader, Text, WatermarkStrategy};
+use tidemill::{Json, MarkedSink, Source, SplitReader, Text, WatermarkStrategy};
+use tidemill_contract::{first_splits, take};
 use tidemill_files::{AvroFiles, FolderSink, FolderSource, Lines, Location, Parquet};
 use tidemill_test_servers::{Folder, Service, output, s3_options, until};
 
-use crate::by_hand::{first_splits, take};
 use crate::cluster::Cluster;
-use crate::ordeal::{assert_each_once, shut_out, staged, survive};
-use crate::{assert_fails, embedded, sorted};
+use crate::ordeal::{assert_each_once, staged, survive};
+use crate::{assert_fails, embedded, read, sorted, write};
 
 pub(crate) static S3: LazyLock<Service> = LazyLock::new(Service::s3);
 
@@ -56,24 +58,12 @@ fn sales() -> Vec<Sale> {
     vec![first.clone(), second, Sale { time: DAY_MS, ..first }]
 }
 
-fn in_s3(prefix: &str) -> Location {
+pub(crate) fn in_s3(prefix: &str) -> Location {
     let options = s3_options(&S3.address).into_iter();
     options.fold(Location::new(format!("s3://lake/{prefix}")), |location, (name, value)| location.option(name, value))
 }
 
-pub(crate) fn read<S: Source>(source: S) -> Result<Vec<S::Out>, Error> {
-    let env = embedded(2);
-    let records = env.from_source(source).collect();
-    env.execute("read")?.collected(&records)
-}
-
-pub(crate) fn write<T: Data>(sink: impl MarkedSink<T>, records: Vec<T>) -> Result<(), Error> {
-    let env = embedded(1);
-    env.from_collection(records).sink_with_marks(sink);
-    env.execute("write").map(drop)
-}
-
-fn numbers(location: impl Into<Location>) -> Vec<u64> {
+pub(crate) fn numbers(location: impl Into<Location>) -> Vec<u64> {
     sorted(read(FolderSource::new(location, Lines::new(Json::new()))).unwrap())
 }
 
@@ -100,15 +90,6 @@ fn a_folder_is_copied_once_despite_a_failure_and_rescaling() {
     cluster.run(2, Some(&savepoint), &["files-copy", &from, &to, "fast"]);
     until("the job finishes", || cluster.status()["result"].is_object());
     assert!(numbers(&to).into_iter().eq(0..120_000));
-}
-
-#[test]
-fn a_writer_that_resumes_after_a_take_over_is_shut_out() {
-    let folder = Folder::default();
-    for location in [folder.path("a b%").into(), in_s3("a b%")] {
-        shut_out(&FolderSink::new(Location::clone(&location), Lines::new(Text)), |number| number);
-        assert_eq!(numbers(location), [1, 2, 4]);
-    }
 }
 
 #[test]
@@ -147,14 +128,6 @@ fn every_format_returns_its_records_from_folders_by_date() {
     assert_eq!(output(Command::new("gzip").args(["-cdr", &folder.path("gzip/date=1970-01-01")])).lines().count(), 2);
 }
 
-/// pyarrow wrote the file: the numbers below 10 beside other columns, with zstd and four rows per group.
-#[test]
-fn another_writers_parquet_file_is_read_by_row_groups() {
-    let source = FolderSource::new(concat!(env!("CARGO_MANIFEST_DIR"), "/pyarrow.parquet"), Parquet::<Number>::new());
-    assert_eq!(first_splits(&source).len(), 3);
-    assert!(sorted(read(source).unwrap().iter().map(|row| row.number)).into_iter().eq(0..10));
-}
-
 #[test]
 fn mistakes_are_named_with_their_remedy() {
     let folder = Folder::default();
@@ -163,7 +136,7 @@ fn mistakes_are_named_with_their_remedy() {
     assert_fails(parquet("relative"), &["use an absolute path"]);
     assert_fails(parquet(&folder.path("absent")), &["absent has no files"]);
     assert_fails(parquet(&text), &["/text: Parquet error", "check the file"]);
-    assert_fails(read(FolderSource::new(&text, Lines::new(Json::<u8>::new()))), &["/text: line 3: read JSON"]);
+    assert_fails(read(FolderSource::new(&text, Lines::new(Json::<u8>::new()))), &["/text, line 3", "read JSON"]);
     let sink = FolderSink::new(folder.path("out"), Parquet::new());
     assert_fails(write(sink.clone().folder_by_date(), sales()), &["assign event times"]);
     assert_fails(write(sink.folder(|_, _| "../beside".into()), sales()), &["chose \"../beside\""]);

@@ -1,0 +1,20 @@
+//! Checks a connector against the rules of `docs/connectors/own.md`. Call it from a test, with a real server.
+//!
+//! A fixture tells the checks how to reach the connector's system. Each check panics with the rule that is broken.
+
+#![deny(missing_docs)]
+
+mod batches;
+mod by_hand;
+mod marks;
+mod source;
+
+pub use batches::{BatchFixture, check_batch_sink};
+pub use by_hand::{first_splits, take, wait_for_status};
+pub use marks::{MarkedFixture, check_marked_sink};
+pub use source::{SourceFixture, check_source};
+
+/// Doc tests for the manual.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/connectors/own.md")]
+struct Manual;

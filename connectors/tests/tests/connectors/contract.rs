@@ -1,0 +1,251 @@
+//! Every connector passes the checks of `tidemill-contract`.
+
+use std::fs;
+use std::ops::Range;
+
+use serde_json::{Value, json};
+use tidemill::{BatchSink, Json, Text};
+use tidemill_contract::{
+    BatchFixture, MarkedFixture, SourceFixture, check_batch_sink, check_marked_sink, check_source,
+};
+use tidemill_files::{FolderSink, FolderSource, Lines, Location};
+use tidemill_http::HttpSink;
+use tidemill_kafka::{KafkaRecords, KafkaSink, KafkaSource, Values};
+use tidemill_nats::NatsSink;
+use tidemill_postgres::{Change, PostgresSink, PostgresSource};
+use tidemill_redis::RedisSink;
+use tidemill_test_servers::{Folder, Service, until};
+
+use crate::files::{in_s3, numbers};
+use crate::kafka::{BROKER, Tail};
+use crate::postgres::{SERVER, database, new_table};
+use crate::requests::{bodies, login, stream};
+
+struct Topic;
+
+impl SourceFixture for Topic {
+    type Source = KafkaRecords<Values<u64, Json<u64>>>;
+
+    fn create(&mut self, numbers: Range<u64>) -> Self::Source {
+        if numbers.start > 0 {
+            BROKER.delete_topic("contract");
+        }
+        BROKER.create_topic("contract", 1);
+        BROKER.fill("contract", numbers.map(|number| (0, 1, number)));
+        KafkaSource::new(&BROKER.address, ["contract"]).values(Json::new())
+    }
+
+    fn number(&self, record: u64) -> u64 {
+        record
+    }
+
+    fn misfit(&mut self) -> Self::Source {
+        BROKER.create_topic("misfit", 1);
+        BROKER.fill("misfit", [(0, 1, "1.5")]);
+        KafkaSource::new(&BROKER.address, ["misfit"]).values(Json::new())
+    }
+}
+
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+struct Row {
+    id: u64,
+}
+
+struct Table;
+
+impl SourceFixture for Table {
+    type Source = PostgresSource<Row>;
+
+    fn create(&mut self, numbers: Range<u64>) -> Self::Source {
+        SERVER.sql("DROP TABLE IF EXISTS contract");
+        let source = new_table(&SERVER, "contract", "id int PRIMARY KEY");
+        SERVER.sql(&format!("INSERT INTO contract SELECT generate_series({}, {})", numbers.start, numbers.end - 1));
+        source
+    }
+
+    fn number(&self, record: Change<Row>) -> u64 {
+        let Change::Insert(row) = record else { panic!("the table only has inserts") };
+        row.id
+    }
+
+    fn misfit(&mut self) -> Self::Source {
+        let source = new_table(&SERVER, "misfit", "id numeric PRIMARY KEY");
+        SERVER.sql("INSERT INTO misfit VALUES (1.5)");
+        source
+    }
+}
+
+impl SourceFixture for Files {
+    type Source = FolderSource<u64, Lines<Json<u64>>>;
+
+    fn create(&mut self, numbers: Range<u64>) -> Self::Source {
+        let lines: Vec<_> = numbers.map(|number| number.to_string()).collect();
+        FolderSource::new(self.0.write("numbers", lines.join("\n")), Lines::new(Json::new()))
+    }
+
+    fn number(&self, record: u64) -> u64 {
+        record
+    }
+
+    fn misfit(&mut self) -> Self::Source {
+        FolderSource::new(self.0.write("misfit", "1.5"), Lines::new(Json::new()))
+    }
+}
+
+#[test]
+fn kafka_source() {
+    check_source(Topic);
+}
+
+#[test]
+fn postgres_source() {
+    check_source(Table);
+}
+
+#[test]
+fn folder_source() {
+    check_source(Files(Folder::default()));
+}
+
+struct Topics(Vec<Tail>);
+
+impl MarkedFixture for Topics {
+    type Record = String;
+    type Sink = KafkaSink<String, Text>;
+
+    fn create(&mut self, name: &str) -> Self::Sink {
+        self.0.push(Tail::of_new_topic(&BROKER, name, 1));
+        KafkaSink::new(&BROKER.address, name, Text)
+    }
+
+    fn record(&self, number: u64) -> String {
+        number.to_string()
+    }
+
+    fn refused(&self) -> String {
+        "9".repeat(2_000_000)
+    }
+
+    fn numbers(&mut self, _name: &str) -> Vec<u64> {
+        self.0[0].values()
+    }
+}
+
+impl MarkedFixture for Table {
+    type Record = Value;
+    type Sink = PostgresSink<Value>;
+
+    fn create(&mut self, name: &str) -> Self::Sink {
+        SERVER.sql(&format!("CREATE TABLE {name} (number int)"));
+        PostgresSink::new(database(&SERVER), name)
+    }
+
+    fn record(&self, number: u64) -> Value {
+        json!({ "number": number })
+    }
+
+    fn refused(&self) -> Value {
+        json!({ "number": "nine" })
+    }
+
+    fn numbers(&mut self, name: &str) -> Vec<u64> {
+        SERVER.sql(&format!("TABLE {name}")).lines().map(|line| line.parse().unwrap()).collect()
+    }
+}
+
+struct Files(Folder);
+
+/// Folders below a location whose name needs escaping.
+struct Folders<F>(F);
+
+impl<F: Fn(&str) -> Location> MarkedFixture for Folders<F> {
+    type Record = String;
+    type Sink = FolderSink<String, Lines<Text>>;
+
+    fn create(&mut self, name: &str) -> Self::Sink {
+        FolderSink::new(self.0(&format!("a b%{name}")), Lines::new(Text))
+    }
+
+    fn record(&self, number: u64) -> String {
+        number.to_string()
+    }
+
+    fn refused(&self) -> String {
+        "8\n9".to_owned()
+    }
+
+    fn numbers(&mut self, name: &str) -> Vec<u64> {
+        numbers(self.0(&format!("a b%{name}")))
+    }
+}
+
+#[test]
+fn kafka_sink() {
+    check_marked_sink(Topics(Vec::new()));
+}
+
+#[test]
+fn postgres_sink() {
+    check_marked_sink(Table);
+}
+
+#[test]
+fn folder_sink() {
+    let folder = Folder::default();
+    check_marked_sink(Folders(|name: &str| folder.path(name).into()));
+    assert!(fs::exists(folder.path("a b%first")).unwrap());
+    check_marked_sink(Folders(in_s3));
+}
+
+/// A sink of numbers as text, with a text that it refuses, and a function that reads the destination.
+struct Texts<S, F>(S, String, F);
+
+impl<S: BatchSink<String> + Clone, F: Fn() -> Vec<u64>> BatchFixture for Texts<S, F> {
+    type Record = String;
+
+    fn sink(&self) -> impl BatchSink<String> {
+        self.0.clone()
+    }
+
+    fn record(&self, number: u64) -> String {
+        number.to_string()
+    }
+
+    fn refused(&self) -> String {
+        self.1.clone()
+    }
+
+    fn numbers(&self) -> Vec<u64> {
+        self.2()
+    }
+}
+
+#[test]
+fn http_sink() {
+    let nginx = Service::nginx();
+    let sink = HttpSink::new(format!("http://{}/small", nginx.address), Text).header("Authorization", "mill");
+    check_batch_sink(&Texts(sink, "9".repeat(30), || {
+        until("the last request is logged", || bodies(&nginx).contains("9\n"));
+        bodies(&nginx).lines().map(|line| line.parse().unwrap()).collect()
+    }));
+}
+
+#[test]
+fn redis_sink() {
+    let redis = Service::redis();
+    redis.redis_cli("SET text foreign");
+    let key = |text: &String| if text.is_empty() { "text" } else { "numbers" }.to_owned();
+    let sink = RedisSink::new(format!("redis://:mill@{}", redis.address), key, Text).field(String::clone);
+    let read = || redis.redis_cli("HVALS numbers").lines().map(|line| line.parse().unwrap()).collect();
+    check_batch_sink(&Texts(sink, String::new(), read));
+}
+
+#[test]
+fn nats_sink() {
+    let nats = Service::nats();
+    stream::<u64>(&nats);
+    let (sink, certificate) =
+        (NatsSink::new(&nats.address, |text: &String| format!("numbers.{text}"), Text), nats.certificate.clone());
+    let sink = sink.connect_with(move || Ok(login(&certificate, "mill")));
+    check_batch_sink(&Texts(sink, "9".repeat(5000), || stream(&nats)));
+}

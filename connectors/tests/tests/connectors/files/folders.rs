@@ -1,0 +1,163 @@
+//! Listing, watching, partition folders, text encodings and bad records.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::process::Command;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tidemill::{
+    CsvOptions, CsvWriteOptions, Discovery, Json, JsonOptions, OutputTag, Source, SplitEnumerator, Text, is_permanent,
+};
+use tidemill_contract::{first_splits, take};
+use tidemill_files::{CsvFiles, FolderSink, FolderSource, Lines, Location, Parquet};
+use tidemill_test_servers::{Folder, output, python, s3_options, until};
+
+use super::{S3, in_s3, numbers};
+use crate::{assert_fails, embedded, read, sorted, write};
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Visit {
+    id: i64,
+    country: Option<String>,
+}
+
+fn visit(id: i64, country: &str) -> Visit {
+    Visit { id, country: Some(country.to_owned()) }
+}
+
+fn with_header() -> CsvFiles<Visit> {
+    CsvFiles::new().reading(CsvOptions::default().header(true)).writing(CsvWriteOptions::default().header(true))
+}
+
+fn put(folder: &Folder, name: &str, content: impl AsRef<[u8]>) -> String {
+    fs::create_dir_all(std::path::Path::new(&folder.path(name)).parent().unwrap()).unwrap();
+    folder.write(name, content)
+}
+
+#[test]
+fn each_file_is_listed_once() {
+    let folder = Folder::default();
+    for (name, number) in [("day/a", "1"), ("batch#2", "2"), ("_day=1/a", "3"), ("_temporary/a", "9"), ("empty", "")] {
+        put(&folder, name, number);
+    }
+    symlink("day", folder.path("latest")).unwrap();
+    symlink(".", folder.path("itself")).unwrap();
+    assert_eq!(numbers(folder.path("")), [1, 2, 3]);
+    let lines = |name| read(FolderSource::new(folder.path(name), Lines::new(Json::<u8>::new())));
+    put(&folder, "hidden/_a", "1");
+    assert_fails(lines("hidden"), &["only hidden names"]);
+    put(&folder, "_delta_log/0.json", "{}");
+    assert_fails(lines(""), &["Delta"]);
+}
+
+#[test]
+fn a_replaced_file_and_a_missing_bucket_fail_for_good() {
+    S3.request("PUT /lake/replaced/a", b"1");
+    let source = FolderSource::new(in_s3("replaced"), Lines::new(Json::<u8>::new()));
+    let split = first_splits(&source).remove(0);
+    S3.request("PUT /lake/replaced/a", b"2");
+    assert!(is_permanent(&source.reader(split).and_then(|mut reader| take(&mut reader, 1)).unwrap_err()));
+    let options = s3_options(&S3.address).into_iter();
+    let absent = options.fold(Location::new("s3://absent/a"), |location, (name, value)| location.option(name, value));
+    let source = FolderSource::new(absent, Lines::new(Json::<u8>::new()));
+    assert!(is_permanent(&source.enumerator(1, None).and_then(|mut found| found.discover()).err().unwrap()));
+}
+
+#[test]
+fn a_watched_folder_yields_each_file_once_across_restores() {
+    let folder = Folder::default();
+    for location in [folder.path("").into(), in_s3("watched")] {
+        let source = FolderSource::new(Location::clone(&location), Lines::new(Json::<u8>::new()))
+            .watch(Duration::from_millis(10));
+        let mut state = None;
+        for number in 1..=3 {
+            write(FolderSink::new(location.clone(), Lines::new(Text)), vec![number]).unwrap();
+            let (mut enumerator, mut found) = (source.enumerator(1, state).unwrap(), Vec::new());
+            until("a file is found", || {
+                if let Discovery::Splits(splits) = enumerator.discover().unwrap() {
+                    found.extend(
+                        splits.into_iter().flat_map(|split| take(&mut source.reader(split).unwrap(), 9).unwrap()),
+                    );
+                }
+                !found.is_empty()
+            });
+            assert_eq!(found, [number]);
+            state = Some(enumerator.state());
+        }
+    }
+}
+
+#[test]
+fn partition_folders_are_fields_for_us_and_for_others() {
+    let (folder, visits) = (Folder::default(), vec![visit(1, "de"), visit(2, "http://x/ü=%")]);
+    let sink = FolderSink::new(folder.path("ours"), Parquet::new());
+    write(sink.partition_by("place", |visit: &Visit| visit.country.clone().unwrap()), visits.clone()).unwrap();
+    let program = r#"
+import duckdb, pyarrow as pa, pyarrow.parquet as pq
+print(duckdb.sql("SELECT place FROM 'ours/**/*.parquet' ORDER BY id").fetchall())
+pq.write_to_dataset(pa.table({"id": [1, 2, 3], "country": ["de", "http://x/ü=%", None]}), "theirs", ["country"])"#;
+    assert_eq!(python(&folder.path(""), program), "[('de',), ('http://x/ü=%',)]");
+    let read_back = sorted(read(FolderSource::new(folder.path("theirs"), Parquet::<Visit>::new())).unwrap());
+    assert_eq!(read_back, [visits, vec![Visit { id: 3, country: None }]].concat());
+    put(&folder, "csv/country=de/a", "id\n1\n");
+    put(&folder, "json/country=de/a", "{\"id\": 1}");
+    assert_eq!(read(FolderSource::new(folder.path("csv"), with_header())).unwrap(), [visit(1, "de")]);
+    assert_eq!(
+        read(FolderSource::<Visit, _>::new(folder.path("json"), JsonOptions::default())).unwrap(),
+        [visit(1, "de")]
+    );
+}
+
+#[test]
+fn marks_encodings_and_compression_are_recognised_by_content() {
+    let folder = Folder::default();
+    put(&folder, "in/mark", "\u{feff}ü\r\n");
+    put(&folder, "in/wide", b"\xff\xfe\xfc\0\n\0");
+    output(Command::new("gzip").arg(put(&folder, "packed", "ü\n")));
+    fs::rename(folder.path("packed.gz"), folder.path("in/packed")).unwrap();
+    let texts = |name| FolderSource::<String, _>::new(folder.path(name), Lines::new(Text));
+    assert_eq!(read(texts("in")).unwrap(), ["ü"; 3]);
+    put(&folder, "latin", b"\xfc");
+    assert_fails(read(texts("latin")), &["UTF-8"]);
+    assert_eq!(read(texts("latin").encoding("windows-1252")).unwrap(), ["ü"]);
+    assert_fails(
+        write(FolderSink::new(folder.path("out"), Lines::new(Text).extension("txt.bz2")), vec![1]),
+        &["gz or zst"],
+    );
+}
+
+#[test]
+fn bad_records_in_s3_are_skipped_or_diverted() {
+    let visits = vec![visit(1, "a,\"b\"\nc"), visit(3, "de")];
+    write(FolderSink::new(in_s3("csv"), with_header().extension("csv.gz")), visits.clone()).unwrap();
+    S3.request("PUT /lake/csv/bad", b"ID,Country\ntwo,fr\n");
+    let (source, env, tag) = (FolderSource::new(in_s3("csv"), with_header()), embedded(1), OutputTag::new("bad"));
+    assert_fails(read(source.clone()), &["s3://lake/csv/bad", "skip_bad_records"]);
+    let good = env.from_source(source.clone().skip_bad_records(env.counter("bad"))).collect();
+    let diverting = env.from_source(source.divert_bad_records(&tag));
+    let bad = diverting.side_output(&tag).map(|bad| (bad.line, bad.text)).collect();
+    diverting.discard();
+    let result = env.execute("read").unwrap();
+    assert_eq!((result.collected(&good).unwrap(), result.counter("bad")), (visits, Some(1)));
+    assert_eq!(result.collected(&bad).unwrap(), [(Some(2), "two,fr".to_owned())]);
+}
+
+#[test]
+fn records_are_encoded_before_a_checkpoint_holds_them() {
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "kind")]
+    enum Event {
+        Login { from: std::net::IpAddr },
+    }
+    let (folder, events) = (Folder::default(), vec![Event::Login { from: [127, 0, 0, 1].into() }]);
+    write(FolderSink::new(folder.path("tagged"), Lines::new(Json::new())), events.clone()).unwrap();
+    assert_eq!(read(FolderSource::new(folder.path("tagged"), Lines::new(Json::<Event>::new()))).unwrap(), events);
+    let (env, texts) = (embedded(1), ["1", "2\n3", "4"].map(str::to_owned).to_vec());
+    let sink = FolderSink::new(folder.path("texts"), Lines::new(Text)).skip_refused(env.counter("refused"));
+    env.from_collection(texts).sink_with_marks(sink);
+    assert_eq!(
+        (env.execute("write").unwrap().counter("refused"), numbers(folder.path("texts"))),
+        (Some(1), vec![1, 4])
+    );
+}

@@ -1,0 +1,88 @@
+//! The limits of topics, refused records, and the topic of marks.
+
+use rdkafka::Message;
+use rdkafka::admin::{NewTopic, TopicReplication};
+use tidemill::{MarkedSink, Text};
+use tidemill_kafka::{Brokers, KafkaSink, KafkaSource};
+use tidemill_test_servers::until;
+
+use super::{BROKER, Tail, open_transaction};
+use crate::cluster::Cluster;
+use crate::ordeal::staged;
+use crate::{assert_fails, embedded, read, write};
+
+fn new_sink(topic: &str, (key, value): (&str, &str)) -> KafkaSink<String, Text> {
+    BROKER.create(&NewTopic::new(topic, 1, TopicReplication::Fixed(1)).set(key, value));
+    KafkaSink::new(&BROKER.address, topic, Text)
+}
+
+fn await_texts(brokers: impl Into<Brokers>, topic: &str, texts: &[String]) {
+    let source = KafkaSource::new(brokers, [topic]).bounded().values::<String, _>(Text);
+    until("the records are visible", || read(source.clone()).unwrap() == texts);
+}
+
+#[test]
+fn batches_fit_the_topic_and_large_messages_pass() {
+    let texts = vec!["x".repeat(500); 2000];
+    write(new_sink("narrow", ("max.message.bytes", "65536")), texts.clone()).unwrap();
+    await_texts(&BROKER.address, "narrow", &texts);
+    let texts = vec!["x".repeat(1_020_000)];
+    write(new_sink("large", ("cleanup.policy", "delete")), texts.clone()).unwrap();
+    await_texts(Brokers::new(&BROKER.address).option("message.max.bytes", "100000000"), "large", &texts);
+    let small_queue = Brokers::new(&BROKER.address).option("queue.buffering.max.kbytes", "100");
+    assert_fails(write(KafkaSink::new(small_queue, "large", Text), texts), &["queue.buffering.max.kbytes"]);
+}
+
+#[test]
+fn a_refused_record_fails_the_job_or_is_skipped_or_diverted() {
+    let mut aside = Tail::of_new_topic(&BROKER, "aside", 1);
+    let sink = new_sink("compacted", ("cleanup.policy", "compact"));
+    let sink = sink.key_bytes(|text| text.split_once(':').map(|(key, _)| key.as_bytes()));
+    let texts = |texts: &[&str]| Vec::from_iter(texts.iter().map(|text| (*text).to_owned()));
+    assert_fails(write(sink.clone(), texts(&["a:1", "2"])), &["needs a key", "skip_refused"]);
+    let env = embedded(1);
+    env.from_collection(texts(&["b:1", "2", "c:3"])).sink_with_marks(sink.clone().skip_refused(env.counter("refused")));
+    assert_eq!(env.execute("write").unwrap().counter("refused"), Some(1));
+    // The record was staged for a topic that had no objection.
+    let lenient = new_sink("lenient", ("cleanup.policy", "delete"));
+    let piece = [staged(&lenient, "4".to_owned()), staged(&sink, "d:5".to_owned())].concat();
+    let mut diverting = sink.divert_refused("aside");
+    diverting.take_over("diverting").unwrap();
+    diverting.write(&piece, 1).unwrap();
+    await_texts(&BROKER.address, "compacted", &texts(&["b:1", "c:3", "d:5"]));
+    assert_eq!(aside.values::<u8>(), [4]);
+    assert!(aside.messages()[0].headers().is_some());
+}
+
+#[test]
+fn each_record_chooses_its_topic() {
+    let mut tails = ["route-0", "route-1"].map(|topic| Tail::of_new_topic(&BROKER, topic, 1));
+    let sink = KafkaSink::new(&BROKER.address, "route-0", Text).topic_by(|number: &u8| format!("route-{}", number % 3));
+    write(sink.clone(), vec![0, 1, 3, 4]).unwrap();
+    assert_eq!(tails.each_mut().map(Tail::values::<u8>), [[0, 3], [1, 4]]);
+    assert_fails(write(sink, vec![2]), &["route-2", "does not exist"]);
+}
+
+#[test]
+fn marks_that_expire_or_are_gone_are_refused() {
+    let (sink, mut cluster) = (new_sink("marked", ("cleanup.policy", "delete")), Cluster::start(1));
+    let _ = new_sink("expiring-marks", ("retention.ms", "604800000"));
+    assert_fails(write(sink.marks_topic("expiring-marks"), vec![String::new()]), &["its marks expire"]);
+    let job = ["kafka-marks", &BROKER.address, "marked", "lost-marks"];
+    cluster.run(1, None, &job);
+    cluster.await_checkpoint();
+    let savepoint = cluster.stop();
+    BROKER.delete_topic("lost-marks");
+    BROKER.create(&NewTopic::new("lost-marks", 1, TopicReplication::Fixed(1)).set("cleanup.policy", "compact"));
+    cluster.submit(1, Some(&savepoint), &job);
+    assert!(cluster.await_failure().contains("the marks were deleted"));
+}
+
+#[test]
+fn a_later_foreign_transaction_delays_no_restore() {
+    let mut sink = new_sink("prompt", ("cleanup.policy", "delete")).marks_topic("prompt-marks");
+    sink.take_over("writer").unwrap();
+    sink.write(&staged(&sink, "1".to_owned()), 3).unwrap();
+    let _foreign = open_transaction("foreign-and-long", "prompt-marks", "99", "900000");
+    assert_eq!(sink.clone().mark_from("writer", sink.bookmark().unwrap(), 3).unwrap(), Some(3));
+}

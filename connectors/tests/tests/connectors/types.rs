@@ -1,0 +1,211 @@
+//! Logical types mean the same to us, pyarrow, DuckDB and fastavro.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use chrono::{DateTime, NaiveDate, NaiveDateTime, Utc};
+use rust_decimal::Decimal;
+use serde::{Deserialize, Serialize};
+use tidemill::{Data, Decode, Encode, Error};
+use tidemill_contract::first_splits;
+use tidemill_files::{AvroFiles, FolderSink, FolderSource, Parquet, TimeUnit};
+use tidemill_formats::Avro;
+use tidemill_test_servers::{Folder, python};
+use uuid::Uuid;
+
+use crate::{assert_fails, read, sorted, write};
+
+const TIME_MS: i64 = 1_772_359_200_500;
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+struct Row<T> {
+    v: T,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+struct Amount {
+    cents: i64,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+enum Event {
+    Deposit(Amount),
+    Withdrawal(Amount),
+}
+
+/// The folder of the files that `peers.py` writes.
+static THEIRS: LazyLock<String> = LazyLock::new(|| {
+    let folder = format!("{}/peers", env!("CARGO_TARGET_TMPDIR"));
+    std::fs::create_dir_all(&folder).unwrap();
+    python(&folder, include_str!("../../peers.py"));
+    folder
+});
+
+fn theirs<T: Data>(name: &str) -> Result<Vec<T>, Error> {
+    let path = format!("{}/{name}", *THEIRS);
+    let rows = if name.contains(".avro") {
+        read(FolderSource::new(path, AvroFiles::<Row<T>>::new()))
+    } else {
+        read(FolderSource::new(path, Parquet::new()))
+    };
+    Ok(rows?.into_iter().map(|row| row.v).collect())
+}
+
+fn time() -> DateTime<Utc> {
+    DateTime::from_timestamp_millis(TIME_MS).unwrap()
+}
+
+#[test]
+fn times_keep_their_unit() {
+    for name in ["ms.parquet", "us.parquet", "ns.parquet", "us.avro"] {
+        assert_eq!((theirs::<i64>(name).unwrap(), theirs(name).unwrap()), (vec![TIME_MS], vec![time()]), "{name}");
+    }
+    assert_fails(theirs::<i64>("fine.parquet"), &["no whole number of", "integer_times"]);
+    let rounding = Parquet::<Row<i64>>::new().integer_times(TimeUnit::Milliseconds);
+    assert_eq!(read(FolderSource::new(format!("{}/fine.parquet", *THEIRS), rounding)).unwrap(), [Row { v: 1 }]);
+    assert_eq!(theirs::<NaiveDateTime>("int96.parquet").unwrap()[0].to_string(), "9999-12-31 00:00:00");
+    assert_eq!(theirs::<DateTime<Utc>>("int96.parquet").unwrap()[0].to_string(), "9999-12-31 00:00:00 UTC");
+    assert_fails(theirs::<NaiveDate>("infinity.parquet"), &["infinite"]);
+}
+
+#[test]
+fn decimals_dates_and_uuids_are_read() {
+    for ending in ["parquet", "avro"] {
+        let name = |name| format!("{name}.{ending}");
+        assert_eq!(theirs::<Decimal>(&name("decimal")).unwrap(), [Decimal::new(1250, 2)]);
+        assert_eq!(theirs::<String>(&name("decimal")).unwrap(), ["12.50"]);
+        assert_eq!(theirs::<f64>(&name("decimal")).unwrap(), [12.5]);
+        assert_fails(theirs::<i64>(&name("decimal")), &["12.50", "i64"]);
+        assert_eq!(theirs::<Uuid>(&name("uuid")).unwrap(), [Uuid::from_u128(7)]);
+        assert_eq!(theirs::<NaiveDate>(&name("date")).unwrap(), [time().date_naive()]);
+        assert_fails(theirs::<Vec<i64>>(&name("null-list")), &["use an Option"]);
+    }
+    assert_eq!(theirs::<i64>("whole.parquet").unwrap(), [7]);
+    assert_eq!(theirs::<String>("binary.parquet").unwrap(), ["text"]);
+}
+
+#[test]
+fn columns_and_branches_match_by_name() {
+    assert_eq!(theirs::<Option<f64>>("wide.parquet").unwrap(), [Some(7.0)]);
+    assert_fails(theirs::<Option<i64>>("other.parquet"), &["none of"]);
+    assert_eq!(theirs::<Option<Event>>("union.avro").unwrap(), [Some(Event::Deposit(Amount { cents: 500 }))]);
+    assert_eq!(theirs::<Option<String>>("plain.avro").unwrap(), [Some("a".to_owned())]);
+    assert_eq!(theirs::<BTreeMap<String, u8>>("nullable.avro").unwrap(), [[("a".to_owned(), 1)].into()]);
+    let schema = r#"{"type": "record", "name": "Row", "fields": [{"name": "added", "type": "int", "default": 4},
+        {"name": "renamed", "aliases": ["v"], "type": "string"}]}"#;
+    let format = AvroFiles::<serde_json::Value>::new().reader_schema(schema);
+    let rows = read(FolderSource::new(format!("{}/plain.avro", *THEIRS), format)).unwrap();
+    assert_eq!(rows, [serde_json::json!({ "added": 4, "renamed": "a" })]);
+}
+
+#[test]
+fn all_rows_are_read_or_the_file_is_refused() {
+    assert_eq!(theirs::<i64>("empty-block.avro").unwrap(), [1, 2]);
+    assert_fails(theirs::<i64>("cut.avro"), &["cut off"]);
+    assert_fails(theirs::<i64>("checksum.parquet"), &["checksum"]);
+    assert_eq!(
+        first_splits(&FolderSource::new(format!("{}/groups.parquet", *THEIRS), Parquet::<Row<u8>>::new())).len(),
+        3
+    );
+    assert!(sorted(theirs::<u8>("groups.parquet").unwrap()).into_iter().eq(0..10));
+}
+
+const SALE: &str = r#"{"type": "record", "name": "Sale", "fields": [
+    {"name": "at", "type": {"type": "long", "logicalType": "timestamp-micros"}},
+    {"name": "millis", "type": {"type": "long", "logicalType": "timestamp-micros"}},
+    {"name": "day", "type": {"type": "int", "logicalType": "date"}},
+    {"name": "price", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}},
+    {"name": "id", "type": {"type": "string", "logicalType": "uuid"}},
+    {"name": "bytes", "type": "bytes"}, {"name": "letter", "type": "string"}, {"name": "count", "type": "long"},
+    {"name": "status", "type": ["null", {"type": "enum", "name": "Status", "symbols": ["New", "Paid"]}]}]}"#;
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+enum Status {
+    New,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+struct Sale {
+    at: DateTime<Utc>,
+    millis: i64,
+    day: NaiveDate,
+    price: Decimal,
+    id: Uuid,
+    bytes: Vec<u8>,
+    letter: char,
+    count: u64,
+    status: Status,
+}
+
+fn sale() -> Sale {
+    let (at, price, id) = (time(), Decimal::new(-1250, 2), Uuid::from_u128(7));
+    Sale {
+        at,
+        millis: TIME_MS,
+        day: at.date_naive(),
+        price,
+        id,
+        bytes: vec![0],
+        letter: 'x',
+        count: 3,
+        status: Status::New,
+    }
+}
+
+#[test]
+fn others_read_what_we_write() {
+    let (folder, parquet) = (Folder::default(), Parquet::new().timestamp("millis").decimal("price", 9, 2));
+    write(FolderSink::new(folder.path("parquet"), parquet.clone()), vec![sale()]).unwrap();
+    write(FolderSink::new(folder.path("avro"), AvroFiles::with_schema(SALE)), vec![sale()]).unwrap();
+    let program = r#"
+import duckdb, fastavro, glob, pyarrow.parquet as pq
+for row in [pq.read_table("parquet").to_pylist()[0], next(fastavro.reader(open(glob.glob("avro/*.avro")[0], "rb")))]:
+    print(*row.values())
+print(*duckdb.sql("FROM 'parquet/*.parquet'").types, sep=", ")"#;
+    let row = "2026-03-01 10:00:00.500000+00:00 2026-03-01 10:00:00.500000+00:00 2026-03-01 -12.50 \
+        00000000-0000-0000-0000-000000000007 b'\\x00' x 3 New";
+    let types =
+        "TIMESTAMP WITH TIME ZONE, TIMESTAMP WITH TIME ZONE, DATE, DECIMAL(9,2), UUID, BLOB, VARCHAR, UBIGINT, VARCHAR";
+    assert_eq!(python(&folder.path(""), program), [row, row, types].join("\n"));
+    assert_eq!(read(FolderSource::new(folder.path("parquet"), parquet.clone())).unwrap(), [sale()]);
+    assert_eq!(read(FolderSource::new(folder.path("avro"), AvroFiles::<Sale>::new())).unwrap(), [sale()]);
+    let finer = Sale { price: Decimal::new(1, 3), ..sale() };
+    assert_fails(write(FolderSink::new(folder.path("finer"), parquet), vec![finer]), &["price", "0.001"]);
+}
+
+#[test]
+fn a_variant_is_written_to_the_branch_of_its_name() {
+    let branch =
+        |name| format!(r#"{{"type": "record", "name": "{name}", "fields": [{{"name": "cents", "type": "long"}}]}}"#);
+    let (schema, mut bytes) = (format!("[{}, {}]", branch("Withdrawal"), branch("Deposit")), Vec::new());
+    Avro::new(&schema).unwrap().encode(&Event::Deposit(Amount { cents: 1 }), &mut bytes).unwrap();
+    assert_eq!(bytes, [2, 2]);
+}
+
+#[test]
+fn damaged_schemas_and_messages_never_panic() {
+    let (mut random, mut message) = (fastrand::Rng::with_seed(26), Vec::new());
+    let mut avro = Avro::<Sale>::new(SALE).unwrap();
+    avro.encode(&sale(), &mut message).unwrap();
+    let mut damage = |bytes: &[u8]| {
+        let mut bytes = bytes.to_vec();
+        for _ in 0..random.usize(1..4) {
+            let (at, byte) = (random.usize(..bytes.len()), if random.bool() { random.u8(..) } else { b'9' });
+            bytes.splice(at..at + random.usize(..2), std::iter::repeat_n(byte, random.usize(..12)));
+        }
+        bytes
+    };
+    let mut accepted = 0;
+    for _ in 0..20_000 {
+        if let Ok(Some(record)) = avro.decode(&damage(&message)) {
+            let mut bytes = Vec::new();
+            // A decimal may have more digits than its schema allows.
+            accepted += usize::from(avro.encode(&record, &mut bytes).is_ok());
+            assert!(bytes.is_empty() || avro.decode(&bytes).unwrap() == Some(record));
+        }
+        if let Ok(mut other) = Avro::<Sale>::new(&String::from_utf8_lossy(&damage(SALE.as_bytes()))) {
+            drop((other.decode(&message), other.encode(&sale(), &mut Vec::new())));
+        }
+    }
+    assert!(accepted > 100);
+}
