@@ -30,13 +30,13 @@ fn stored_type_names_are_unchanged() {
     }
     expect![[r#"
         "open transactions": ["tidemill_dataflow::runtime::sink::transactional::OpenTransactions"]
-        "position": ["(alloc::collections::btree::map::BTreeMap<alloc::string::String, i32>, alloc::vec::Vec<tidemill_kafka::source::PartitionSplit>, bool)"]
-        "position": ["(alloc::vec::Vec<(alloc::string::String, u64)>, alloc::vec::Vec<tidemill_files::source::FilePart>, bool)"]
-        "position": ["(bool, alloc::vec::Vec<tidemill_postgres::capture::position::Position>, bool)"]
-        "splits": ["alloc::vec::Vec<tidemill_files::source::FilePart>"]
-        "splits": ["alloc::vec::Vec<tidemill_kafka::source::PartitionSplit>"]
-        "splits": ["alloc::vec::Vec<tidemill_postgres::capture::position::Position>"]
-        "unwritten pieces": ["tidemill_dataflow::runtime::sink::marked::recovery::Unwritten"]
+        "position": ["((bool, alloc::collections::btree::map::BTreeMap<alloc::string::String, tidemill_kafka::KnownTopic>), alloc::vec::Vec<tidemill_kafka::PartitionPosition>, bool)"]
+        "position": ["(bool, alloc::vec::Vec<tidemill_postgres::CapturePosition>, bool)"]
+        "position": ["(tidemill_files::FolderListing, alloc::vec::Vec<tidemill_files::PartPosition>, bool)"]
+        "splits": ["alloc::vec::Vec<tidemill_files::PartPosition>"]
+        "splits": ["alloc::vec::Vec<tidemill_kafka::PartitionPosition>"]
+        "splits": ["alloc::vec::Vec<tidemill_postgres::CapturePosition>"]
+        "unwritten pieces": ["tidemill_dataflow::WriterState"]
     "#]].assert_eq(&names.into_iter().collect::<String>());
 }
 
