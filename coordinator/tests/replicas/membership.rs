@@ -99,7 +99,11 @@ async fn a_cluster_grows_from_one_to_five_and_shrinks_to_another_one_under_load(
 
     // The removed members include the leader.
     for index in 0..4 {
-        cluster.change(Change::Remove(format!("c{}", index + 1))).await.expect("the others have a quorum");
+        // On a busy machine, the leader's hand-over can time out. Its error asks for a repetition.
+        for repetitions in 0.. {
+            let Err(error) = cluster.change(Change::Remove(format!("c{}", index + 1))).await else { break };
+            assert!(repetitions < 5 && error.message().ends_with("then repeat"), "the others have a quorum: {error}");
+        }
         cluster.stop(index).await;
     }
     stop.store(true, Ordering::Relaxed);
