@@ -88,7 +88,10 @@ fn a_damaged_record_is_not_read() {
 fn a_backlog_is_committed_under_a_quota() {
     let broker = Broker::start();
     let mut tail = Tail::of_new_topic(&broker, "throttled", 1);
-    broker.tool("kafka.admin.ConfigCommand", "--alter --add-config producer_byte_rate=200000 --client-defaults");
+    broker.tool(
+        "org.apache.kafka.tools.ConfigCommand",
+        "--alter --add-config producer_byte_rate=200000 --client-defaults",
+    );
     let brokers = Brokers::new(&broker.address).option("transaction.timeout.ms", "15000");
     write(KafkaSink::new(brokers, "throttled", Text), vec!["x".repeat(10_000); 800]).unwrap();
     assert_eq!(tail.messages().len(), 800);
@@ -102,7 +105,7 @@ fn a_changed_password_and_missing_rights_fail_the_task() {
     let (broker, folder) = (Broker::cluster(1, settings).remove(0), Folder::default());
     let set_password = |password| {
         broker.tool(
-            "kafka.admin.ConfigCommand",
+            "org.apache.kafka.tools.ConfigCommand",
             &format!("--alter --add-config SCRAM-SHA-256=[password={password}] --user ann"),
         );
         folder.write("password", password);
