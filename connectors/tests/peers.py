@@ -39,6 +39,11 @@ parquet("groups", pa.array(range(10)), row_group_size=4, compression="zstd")
 parquet("checksum", pa.array([0x1122334455]), compression="none", use_dictionary=False, write_statistics=False, write_page_checksum=True)
 damaged = pathlib.Path("checksum.parquet")
 damaged.write_bytes(damaged.read_bytes().replace(b"\x55\x44\x33", b"\x54\x44\x33"))
+# In the footer, the file's count of rows precedes the list of row groups.
+parquet("footer", pa.array(range(6)))
+footer = pathlib.Path("footer.parquet")
+assert footer.read_bytes().count(b"\x16\x0c\x19\x1c\x19") == 1
+footer.write_bytes(footer.read_bytes().replace(b"\x16\x0c\x19\x1c\x19", b"\x16\x00\x19\x1c\x19"))
 for name, columns in {
     "decimal": "12.50::DECIMAL(9, 2) AS v",
     "whole": "7::DECIMAL(38, 0) AS v",

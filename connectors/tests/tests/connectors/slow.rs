@@ -1,16 +1,13 @@
-//! Kafka with several brokers, damaged logs, access rules and quotas. `make connectors-slow` runs these tests.
-
-use std::fs;
+//! Kafka with several brokers, access rules and quotas. `make connectors-slow` runs these tests.
 
 use rdkafka::admin::{NewTopic, TopicReplication};
-use tidemill::{Json, Source, SplitReader, SplitStatus, Text};
+use tidemill::{Json, MarkedSink, Source, SplitReader, SplitStatus, Text};
 use tidemill_contract::{first_splits, take, wait_for_status};
 use tidemill_kafka::{Brokers, KafkaSink, KafkaSource};
 use tidemill_test_servers::{Broker, Folder, until};
 
 use crate::cluster::Cluster;
 use crate::kafka::Tail;
-use crate::kafka::source::read;
 use crate::{assert_fails, open, write};
 
 fn placed(broker: &Broker, topic: &str, replicas: &[&[i32]]) {
@@ -73,18 +70,6 @@ fn marks_need_as_many_replicas_as_the_output() {
 }
 
 #[test]
-fn a_damaged_record_is_not_read() {
-    let broker = Broker::start();
-    broker.create_topic("damaged", 1);
-    broker.fill("damaged", [(0, 1, 1000)]);
-    let mut bytes = fs::read(broker.segment("damaged", 0)).unwrap();
-    let at = bytes.windows(4).position(|window| window == b"1000").unwrap();
-    bytes[at] = b'9';
-    fs::write(broker.segment("damaged", 0), bytes).unwrap();
-    assert_fails(read(KafkaSource::new(&broker.address, ["damaged"])), &["a checksum is wrong"]);
-}
-
-#[test]
 fn a_backlog_is_committed_under_a_quota() {
     let broker = Broker::start();
     let mut tail = Tail::of_new_topic(&broker, "throttled", 1);
@@ -132,7 +117,9 @@ fn a_changed_password_and_missing_rights_fail_the_task() {
     let sink = KafkaSink::new(brokers.clone(), "guarded", Text);
     rights("--add --operation Write --operation Create --topic tidemill-marks --resource-pattern-type literal");
     rights("--add --operation Write --transactional-id tidemill- --resource-pattern-type prefixed");
-    assert_fails(write(sink.clone(), vec![2]), &["grant the rights"]);
+    let mut opening = sink.clone();
+    opening.take_over("opening").unwrap();
+    assert_fails(opening.write(&[], 0), &["read marks", "grant the rights"]);
     rights("--add --operation Read --topic tidemill-marks");
     write(sink, vec![2]).unwrap();
     let mut reader = source().reader(reader.split()).unwrap();

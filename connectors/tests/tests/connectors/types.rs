@@ -101,6 +101,7 @@ fn columns_and_branches_match_by_name() {
 #[test]
 fn all_rows_are_read_or_the_file_is_refused() {
     assert_eq!(theirs::<i64>("empty-block.avro").unwrap(), [1, 2]);
+    assert_fails(theirs::<i64>("footer.parquet"), &["announces 6 rows, but yields 0"]);
     assert_fails(theirs::<i64>("cut.avro"), &["cut off"]);
     assert_fails(theirs::<i64>("checksum.parquet"), &["checksum"]);
     assert_eq!(

@@ -1,7 +1,10 @@
 //! Listing, watching, partition folders, text encodings and bad records.
 
+use std::ffi::OsStr;
 use std::fs;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::symlink;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -31,7 +34,7 @@ fn with_header() -> CsvFiles<Visit> {
 }
 
 fn put(folder: &Folder, name: &str, content: impl AsRef<[u8]>) -> String {
-    fs::create_dir_all(std::path::Path::new(&folder.path(name)).parent().unwrap()).unwrap();
+    fs::create_dir_all(Path::new(&folder.path(name)).parent().unwrap()).unwrap();
     folder.write(name, content)
 }
 
@@ -160,4 +163,15 @@ fn records_are_encoded_before_a_checkpoint_holds_them() {
         (env.execute("write").unwrap().counter("refused"), numbers(folder.path("texts"))),
         (Some(1), vec![1, 4])
     );
+}
+
+#[test]
+fn names_that_cannot_be_read_fail_for_good() {
+    let folder = Folder::default();
+    fs::write(Path::new(&folder.path("")).join(OsStr::from_bytes(b"\xff")), "1").unwrap();
+    S3.request("PUT /lake/slashes/a//b", b"1");
+    for location in [folder.path("").into(), in_s3("slashes")] {
+        let source = FolderSource::new(Location::clone(&location), Lines::new(Json::<u8>::new()));
+        assert!(is_permanent(&source.enumerator(1, None).and_then(|mut found| found.discover()).err().unwrap()));
+    }
 }

@@ -1,12 +1,14 @@
 //! Which topics and offsets a source reads, and what it knows about them.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::FileExt;
 use std::time::{Duration, SystemTime};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use rdkafka::consumer::Consumer;
+use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseRecord, Producer};
-use tidemill::{Json, Source, SplitReader, SplitStatus, Text};
+use tidemill::{Discovery, Json, Source, SplitEnumerator, SplitReader, SplitStatus, Text};
 use tidemill_contract::{first_splits, take, wait_for_status};
 use tidemill_kafka::{Brokers, KafkaSource, OAuthToken, StartingOffsets, StoppingOffsets};
 use tidemill_test_servers::until;
@@ -147,4 +149,33 @@ fn a_paused_partition_with_a_backlog_blocks_no_other_and_resumes() {
         assert_eq!(take(&mut other, 1).unwrap(), ["prompt"]);
     }
     assert!(take(&mut paused, 3999).unwrap().into_iter().eq((1..4000).map(text)));
+}
+
+#[test]
+fn a_damaged_message_fails_its_checksum_or_is_a_bad_record() {
+    let source = new_topic("headers", 1).bounded();
+    let (producer, header) = (BROKER.producer(), Header { key: "odd-name", value: Some("") });
+    producer.send(BaseRecord::<(), _>::to("headers").payload("1").headers(OwnedHeaders::new().insert(header))).unwrap();
+    producer.flush(TIME).unwrap();
+    // The name is then no UTF-8, as other clients may write it.
+    let segment = std::fs::OpenOptions::new().write(true).open(BROKER.segment("headers", 0)).unwrap();
+    let at = std::fs::read(BROKER.segment("headers", 0)).unwrap().windows(3).position(|bytes| bytes == b"odd").unwrap();
+    segment.write_all_at(b"\xff", at as u64).unwrap();
+    assert_fails(read(source), &["a checksum is wrong"]);
+    let source = KafkaSource::new(Brokers::new(&BROKER.address).option("check.crcs", "false"), ["headers"]).bounded();
+    assert_fails(crate::read(source.messages(Json::<u8>::new())), &["offset 0", "no UTF-8", "skip_bad_records"]);
+}
+
+#[test]
+fn a_bounded_source_resumes_discovery_for_an_added_topic() {
+    ["early", "added"].iter().for_each(|topic| BROKER.create_topic(topic, 1));
+    let source =
+        |topics: &[&str]| KafkaSource::new(&BROKER.address, topics.iter().copied()).bounded().values(Json::<u8>::new());
+    let mut first = source(&["early"]).enumerator(1, None).unwrap();
+    until("discovery is done", || matches!(first.discover().unwrap(), Discovery::Done));
+    assert!(!source(&["early"]).enumerator(1, Some(first.state())).unwrap().has_new_input());
+    let mut second = source(&["early", "added"]).enumerator(1, Some(first.state())).unwrap();
+    assert!(second.has_new_input());
+    let Discovery::Splits(splits) = second.discover().unwrap() else { panic!("no split of the added topic") };
+    assert_eq!(format!("{splits:?}"), "[added-0 at offset 0]");
 }

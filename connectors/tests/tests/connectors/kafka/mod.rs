@@ -5,7 +5,7 @@ mod kills;
 mod logs;
 mod refusals;
 mod sink;
-pub(crate) mod source;
+mod source;
 mod traps;
 
 use std::sync::LazyLock;

@@ -15,7 +15,7 @@ use super::{BROKER, TIME, Tail, open_transaction};
 use crate::cluster::Cluster;
 use crate::{JOB, assert_fails, embedded, sorted};
 
-pub(crate) fn read(source: KafkaSource) -> Result<Vec<u64>, Error> {
+pub(super) fn read(source: KafkaSource) -> Result<Vec<u64>, Error> {
     let env = embedded(2);
     let numbers = env.from_source(source.bounded().values(Json::<u64>::new())).collect();
     env.execute("read")?.collected(&numbers).map(sorted)
