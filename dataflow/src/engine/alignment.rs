@@ -95,6 +95,8 @@ pub struct Alignment {
     ending: bool,
     /// Whether all inputs are going to end, also those without event time.
     all_end: bool,
+    /// The channel that last prevented all progress. It probably still does.
+    blocker: usize,
 }
 
 impl Alignment {
@@ -126,6 +128,7 @@ impl Alignment {
             rounds: Vec::new(),
             ending: false,
             all_end: false,
+            blocker: 0,
         }
     }
 
@@ -165,7 +168,7 @@ impl Alignment {
     /// Whether every channel has ended.
     #[must_use]
     pub fn ended(&self) -> bool {
-        self.channels.iter().all(|channel| channel.ended)
+        self.channels.get(self.blocker).into_iter().chain(&self.channels).all(|channel| channel.ended)
     }
 
     fn open(&self) -> impl Iterator<Item = &Channel> {
@@ -241,11 +244,33 @@ impl Alignment {
             | Control::Completed(_)
             | Control::FinishedBefore => return vec![control],
         }
+        if new_round.is_none() && self.find_blocker() {
+            return Vec::new();
+        }
         let mut forward = self.merge_with(new_round);
         if control == Control::EndOfInput && self.ended() {
             forward.push(Control::EndOfInput);
         }
         forward
+    }
+
+    /// Returns whether one channel alone prevents all progress. A wide gate then saves a merge of all its channels.
+    fn find_blocker(&mut self) -> bool {
+        let blocks = |channel: &Channel| {
+            !channel.ended
+                && !channel.reached
+                && channel.activity == Control::Active
+                && channel.watermark <= self.watermark
+                && (self.ending || !self.is_ending(channel))
+        };
+        let mut candidates = (self.blocker..self.channels.len()).chain(0..self.blocker);
+        let blocker = candidates.find(|index| blocks(&self.channels[*index]));
+        self.blocker = blocker.unwrap_or(self.blocker);
+        blocker.is_some() && self.activity == Control::Active
+    }
+
+    fn is_ending(&self, channel: &Channel) -> bool {
+        channel.ending || self.all_end && channel.watermark == Some(END_OF_TIME)
     }
 
     /// Notes a watermark, which takes effect at the next [`merge`](Self::merge) or later step.
@@ -280,8 +305,7 @@ impl Alignment {
         let change = Some(activity).filter(|activity| std::mem::replace(&mut self.activity, *activity) != *activity);
         forward.extend(change.filter(|change| *change == Control::Active));
         forward.extend(new_round);
-        let is_ending = |channel: &Channel| channel.ending || self.all_end && channel.watermark == Some(END_OF_TIME);
-        if !self.ending && self.open().next().is_some() && self.open().all(is_ending) {
+        if !self.ending && self.open().next().is_some() && self.open().all(|channel| self.is_ending(channel)) {
             self.ending = true;
             forward.push(Control::Ending);
         }

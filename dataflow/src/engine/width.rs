@@ -75,8 +75,8 @@ impl Width {
         self.output_pause().map(|pause| pause / 4)
     }
 
-    /// Returns the number of watermarks that a gate merges at once, since each merge visits all channels.
-    pub(crate) fn watermarks_per_merge(self) -> usize {
+    /// Returns the number of control signals that a gate merges at once, since each merge visits all channels.
+    pub(crate) fn controls_per_merge(self) -> usize {
         self.0.div_ceil(NARROW)
     }
 }

@@ -377,3 +377,34 @@ fn an_idle_channel_is_awaited_while_its_sibling_ends() {
     let steps = [(0, Watermark(1)), (1, Watermark(1)), (0, Idle), (1, Idle), (1, Control::Ending), (1, Watermark(9))];
     assert_eq!(steps.map(|(channel, control)| gate.step(channel, control)).concat(), [Watermark(1), Idle, Active]);
 }
+
+#[test]
+fn a_skipped_merge_would_have_forwarded_nothing() {
+    for seed in 0..3000 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let mut alignment = Alignment::new(4, CheckpointingMode::AtLeastOnce);
+        alignment.set_edges([0, 0, rng.u32(0..2), 1]);
+        if rng.bool() {
+            alignment.expect_end();
+        }
+        for step in 1.. {
+            let Some(channel) = rng.choice((0..4).filter(|index| alignment.readable(*index)).collect::<Vec<_>>())
+            else {
+                break;
+            };
+            let time = alignment.channels[channel].watermark.unwrap_or(0).saturating_add(rng.i64(0..3));
+            let control = match rng.u8(0..12) {
+                0 => Idle,
+                1 => Control::Vacant,
+                2 | 3 => Active,
+                4 => Control::Ending,
+                5 => Watermark(END_OF_TIME),
+                6 => EndOfInput,
+                7 => Barrier(alignment.settled + 1),
+                _ => Watermark(time),
+            };
+            alignment.step(channel, control);
+            assert_eq!(alignment.merge(), [], "seed {seed}, step {step}: {control:?} on channel {channel}");
+        }
+    }
+}

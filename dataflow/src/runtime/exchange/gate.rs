@@ -58,7 +58,7 @@ pub struct InputGate {
     bell: Doorbell,
     /// Whether an element has arrived since the last pause.
     is_fed: bool,
-    /// The number of elements since the first watermark that is noted, but not yet merged.
+    /// The number of elements since the first control signal that is not yet merged and reported.
     unmerged: usize,
     /// `None` if the inputs have no event time.
     report: Option<WatermarkReport>,
@@ -88,9 +88,10 @@ impl InputGate {
         alignment.reach_time(setup.restored_latest(&context.first_uid().state(LATEST_TIME))?);
         for (index, channel) in channels.iter().enumerate() {
             if context.plan().ignores_time(channel.id.edge) {
-                alignment.step(index, Control::Watermark(END_OF_TIME));
+                alignment.note_watermark(index, END_OF_TIME);
             }
         }
+        alignment.merge();
         let pieces = context.takes_unaligned_checkpoints().then(Pieces::default);
         let report = context.watermark_report(channels.iter().map(|channel| channel.id));
         report.iter().for_each(|report| report.set(alignment.watermarks()));
@@ -367,9 +368,10 @@ impl InputTask {
             self.gate.alignment.expect_end();
         }
         let gate = &mut self.gate;
+        let may_wait = gate.unmerged + 1 < Width(gate.channels.len()).controls_per_merge();
         if let Control::Watermark(time) = control
             && time != END_OF_TIME
-            && gate.unmerged + 1 < Width(gate.channels.len()).watermarks_per_merge()
+            && may_wait
         {
             gate.alignment.note_watermark(channel, time);
             gate.unmerged += 1;
@@ -377,6 +379,11 @@ impl InputTask {
         }
         let forward = gate.alignment.step(channel, control);
         if matches!(control, Control::Barrier(_)) && forward.is_empty() {
+            return Ok(());
+        }
+        // The report of the watermarks visits all channels, too.
+        if forward.is_empty() && may_wait {
+            gate.unmerged += 1;
             return Ok(());
         }
         self.forward(forward)

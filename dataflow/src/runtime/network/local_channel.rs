@@ -148,9 +148,9 @@ impl LocalReceiver {
         Ok(element)
     }
 
-    /// Counts an element from a snapshot against the capacity.
-    pub(crate) fn hold(&self) {
-        lock(&self.0.queue).held += 1;
+    /// Counts elements from a snapshot against the capacity.
+    pub(crate) fn hold(&self, elements: usize) {
+        lock(&self.0.queue).held += elements;
     }
 
     /// Frees a held element's capacity. Extra capacity is taken back before the sender gains any.

@@ -29,7 +29,10 @@ impl InputChannel {
     pub(crate) fn new(id: ChannelId, half: ReceivingHalf, restored: Vec<WireElement>) -> Self {
         // A remote producer's credits cover only the elements that it sends, so restored elements hold none.
         let held = match &half {
-            ReceivingHalf::Local(receiver) => restored.iter().map(|_| receiver.hold()).count(),
+            ReceivingHalf::Local(receiver) => {
+                receiver.hold(restored.len());
+                restored.len()
+            }
             ReceivingHalf::Remote(_) => 0,
         };
         Self {
