@@ -50,11 +50,6 @@ impl<T> Consumers<T> {
         self.routed
     }
 
-    /// Returns the number of records in a consumer's full batch.
-    pub(crate) fn capacity(&self, consumer: usize) -> usize {
-        self.channels[consumer].capacity
-    }
-
     /// Estimates the number of elements queued for a consumer.
     pub(crate) fn waiting(&self, consumer: usize) -> usize {
         self.channels[consumer].half.waiting()

@@ -34,20 +34,9 @@ pub enum UnkeyedPartitioning {
     Broadcast,
 }
 
-/// The most records that are staged.
-const BLOCK_MAX: usize = 128;
-
-/// The largest record that is worth the copy of staging.
-const STAGED_BYTES_MAX: usize = 32;
-
 /// Partitions records by key group.
 pub(crate) struct HashPartitioner<T, S> {
     consumers: Consumers<T>,
-    /// Small records with their times and consumers. A processor overlaps the hashing of several records only if no
-    /// write's address depends on a hash.
-    staged: Vec<(T, Timestamp, u32)>,
-    /// The number of records that are staged together.
-    block: usize,
     routes: KeyRoutes,
     stride: KeyStride,
     selector: S,
@@ -84,29 +73,13 @@ impl<T: Data, S: KeySelector<T>> HashPartitioner<T, S> {
     pub(crate) fn new(selector: S, operator: OperatorName, setup: &TaskSetup) -> Result<Self, Failure> {
         let (consumers, max_parallelism) = Consumers::of_only_edge(setup)?;
         let routes = KeyRoutes::new(consumers.count(), max_parallelism);
-        Ok(Self { staged: Vec::new(), block: 1, routes, stride: KeyStride::default(), consumers, selector, operator })
+        Ok(Self { routes, stride: KeyStride::default(), consumers, selector, operator })
     }
 
     /// Sends a record with a precomputed key hash.
     #[inline(always)]
     pub(crate) fn push_hashed(&mut self, hash: KeyHash, record: T, time: Timestamp) -> Result<(), Stopped> {
-        let consumer = self.routes.consumer(hash);
-        if std::mem::needs_drop::<T>() || size_of::<T>() > STAGED_BYTES_MAX || self.consumers.count() == 1 {
-            return self.push_to(consumer as usize, record, time);
-        }
-        self.staged.push((record, time, consumer));
-        if self.staged.len() >= self.block { self.distribute() } else { Ok(()) }
-    }
-
-    /// Moves the staged records into their consumers' batches.
-    #[inline(never)]
-    fn distribute(&mut self) -> Result<(), Stopped> {
-        let mut staged = std::mem::take(&mut self.staged);
-        for (record, time, consumer) in staged.drain(..) {
-            self.push_to(consumer as usize, record, time)?;
-        }
-        self.staged = staged;
-        Ok(())
+        self.push_to(self.routes.consumer(hash) as usize, record, time)
     }
 
     #[inline(always)]
@@ -125,10 +98,7 @@ impl<T: Data, S: KeySelector<T>> HashPartitioner<T, S> {
             let key = blame_key(operator, record, || record_text(Borrow::<S::Key>::borrow(&selector.select(record))));
             meter.keys.add(key, u32::try_from(consumer).unwrap_or(u32::MAX));
         });
-        consumers.send(consumer)?;
-        // A slow consumer has small batches, and a barrier must not wait for many more of its records.
-        self.block = (2 * self.block).min(consumers.capacity(consumer) / 2).clamp(1, BLOCK_MAX);
-        Ok(())
+        consumers.send(consumer)
     }
 }
 
@@ -148,7 +118,6 @@ impl<T: Data, S: KeySelector<T>> Push<T> for HashPartitioner<T, S> {
         if !travels(control) {
             return Ok(());
         }
-        self.distribute()?;
         (0..self.consumers.count()).try_for_each(|consumer| {
             self.send(consumer)?;
             self.consumers.control_one(consumer, control)
@@ -156,7 +125,6 @@ impl<T: Data, S: KeySelector<T>> Push<T> for HashPartitioner<T, S> {
     }
 
     fn flush(&mut self) -> Result<(), Stopped> {
-        self.distribute()?;
         if !self.consumers.begin_flush() {
             return Ok(());
         }
