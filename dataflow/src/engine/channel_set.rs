@@ -1,4 +1,4 @@
-//! A set of a gate's channels, as bits.
+//! A set of a gate's or an output's channels, as bits.
 
 pub(crate) const WORD: usize = u64::BITS as usize;
 
@@ -6,8 +6,12 @@ pub(crate) const WORD: usize = u64::BITS as usize;
 pub(crate) struct ChannelSet(Vec<u64>);
 
 impl ChannelSet {
+    pub(crate) fn none(count: usize) -> Self {
+        Self(vec![0; count.div_ceil(WORD)])
+    }
+
     pub(crate) fn all(count: usize) -> Self {
-        let mut set = Self(vec![0; count.div_ceil(WORD)]);
+        let mut set = Self::none(count);
         (0..count).for_each(|channel| set.insert(channel));
         set
     }

@@ -351,7 +351,7 @@ impl Writer {
         let done = |attempt: &ExecutionAttemptId| {
             states.contains_key(attempt) || acknowledged.contains(attempt) || self.ended.contains(attempt)
         };
-        if !expected.iter().all(done) {
+        if states.len() + acknowledged.len() + self.ended.len() < expected.len() || !expected.iter().all(done) {
             return;
         }
         let Some(Pending { file, states, .. }) = self.pending.remove(&checkpoint) else { return };

@@ -378,7 +378,12 @@ impl InputTask {
             return Ok(());
         }
         let forward = gate.alignment.step(channel, control);
-        if matches!(control, Control::Barrier(_)) && forward.is_empty() {
+        // A blocked channel would stay ready, and be asked at each wake-up.
+        let is_barrier = matches!(control, Control::Barrier(_));
+        if control == Control::EndOfInput || is_barrier && gate.channels[channel].is_drained() {
+            gate.order.ready.remove(channel);
+        }
+        if is_barrier && forward.is_empty() {
             return Ok(());
         }
         // The report of the watermarks visits all channels, too.

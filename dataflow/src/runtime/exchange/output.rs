@@ -6,6 +6,7 @@ use bytes::Bytes;
 use tidemill_model::execution::{Failure, FailureKind};
 
 use crate::codec::{Carrier, Purpose, carrier};
+use crate::engine::channel_set::ChannelSet;
 use crate::engine::flight::Flight;
 use crate::engine::width::BatchBytes;
 use crate::id::OutputPort;
@@ -22,6 +23,8 @@ use crate::runtime::task::{OutputEdge, TaskContext, TaskSetup};
 /// The output channels of one edge.
 pub(crate) struct Consumers<T> {
     channels: Vec<OutputChannel<T>>,
+    /// Invariant: contains each channel whose open batch has records.
+    begun: ChannelSet,
     /// How many of the first channels take records.
     routed: usize,
     /// The least time between two flushes; `None` for a narrow exchange.
@@ -34,8 +37,9 @@ pub(crate) struct Consumers<T> {
 impl<T> Consumers<T> {
     pub(crate) fn new(edge: OutputEdge, context: &TaskContext) -> Self {
         let OutputEdge { halves, width, batch_bytes, routed, timed, .. } = edge;
+        let begun = ChannelSet::none(halves.len());
         let channels = halves.into_iter().map(|(id, half)| OutputChannel::new(id, half, batch_bytes, timed)).collect();
-        Self { channels, routed, pause: width.output_pause(), flushed: None, context: context.clone() }
+        Self { channels, begun, routed, pause: width.output_pause(), flushed: None, context: context.clone() }
     }
 
     /// Opens the main port's only edge. Also returns the consuming vertex's max parallelism.
@@ -59,17 +63,27 @@ impl<T> Consumers<T> {
 impl<T: Data> Consumers<T> {
     #[inline(always)]
     pub(crate) fn push(&mut self, consumer: usize, record: T, time: Timestamp) -> Result<(), Stopped> {
-        self.channels[consumer].push(record, time, &self.context)
+        if self.add(consumer, record, time) { self.send(consumer) } else { Ok(()) }
     }
 
     /// Adds a record, and returns whether the caller must now [`send`](Self::send) the batch.
     #[inline(always)]
     pub(crate) fn add(&mut self, consumer: usize, record: T, time: Timestamp) -> bool {
-        self.channels[consumer].add(record, time)
+        let channel = &mut self.channels[consumer];
+        if channel.batch.records.is_empty() {
+            self.begun.insert(consumer);
+        }
+        channel.add(record, time)
     }
 
     pub(crate) fn send(&mut self, consumer: usize) -> Result<(), Stopped> {
+        self.begun.remove(consumer);
         self.channels[consumer].flush(&self.context)
+    }
+
+    /// Returns a consumer whose open batch may have records.
+    pub(crate) fn first_begun(&self) -> Option<usize> {
+        self.begun.first_from(0)
     }
 
     /// Returns the records that a consumer's next batch holds so far, and the sub-task's meter.
@@ -78,23 +92,26 @@ impl<T: Data> Consumers<T> {
     }
 
     pub(crate) fn push_to_all(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
-        let Some((last, others)) = self.channels.split_last_mut() else { return Ok(()) };
-        for channel in others {
-            channel.push(record.clone(), time, &self.context)?;
+        let Some(last) = self.channels.len().checked_sub(1) else { return Ok(()) };
+        for consumer in 0..last {
+            self.push(consumer, record.clone(), time)?;
         }
-        last.push(record, time, &self.context)
+        self.push(last, record, time)
     }
 
     /// Sends a control signal to each consumer, after its buffered records.
     pub(crate) fn control(&mut self, control: Control) -> Result<(), Stopped> {
-        for channel in &mut self.channels {
-            channel.control(control, &self.context)?;
-        }
-        Ok(())
+        (0..self.channels.len()).try_for_each(|consumer| self.control_one(consumer, control))
     }
 
     pub(crate) fn control_one(&mut self, consumer: usize, control: Control) -> Result<(), Stopped> {
-        self.channels[consumer].control(control, &self.context)
+        if travels(control) {
+            self.send(consumer)?;
+            let channel = &mut self.channels[consumer];
+            let waited = channel.half.control(control, &self.context)?;
+            channel.sent(0, waited);
+        }
+        Ok(())
     }
 
     /// Drops the lent records that have returned, since no new records may come to replace them.
@@ -113,7 +130,7 @@ impl<T: Data> Consumers<T> {
             self.drop_spent();
         }
         let Some(pause) = self.pause else { return true };
-        if self.channels.iter().all(|channel| channel.batch.records.is_empty()) {
+        if self.first_begun().is_none() {
             return false;
         }
         let left = self.flushed.as_ref().and_then(|flushed| pause.checked_sub(flushed.elapsed()));
@@ -131,8 +148,8 @@ impl<T: Data> Consumers<T> {
         if !self.begin_flush() {
             return Ok(());
         }
-        for channel in &mut self.channels {
-            channel.flush(&self.context)?;
+        while let Some(consumer) = self.first_begun() {
+            self.send(consumer)?;
         }
         Ok(())
     }
@@ -188,11 +205,6 @@ impl<T> OutputChannel<T> {
 }
 
 impl<T: Data> OutputChannel<T> {
-    #[inline(always)]
-    fn push(&mut self, record: T, time: Timestamp, context: &TaskContext) -> Result<(), Stopped> {
-        if self.add(record, time) { self.flush(context) } else { Ok(()) }
-    }
-
     /// Returns whether the batch is full.
     #[inline(always)]
     fn add(&mut self, record: T, time: Timestamp) -> bool {
@@ -270,15 +282,6 @@ impl<T: Data> OutputChannel<T> {
         let found = found.map_err(|error| unsendable(&error, self.id, context))?;
         self.carrier = Some(found);
         Ok(found)
-    }
-
-    fn control(&mut self, control: Control, context: &TaskContext) -> Result<(), Stopped> {
-        if travels(control) {
-            self.flush(context)?;
-            let waited = self.half.control(control, context)?;
-            self.sent(0, waited);
-        }
-        Ok(())
     }
 }
 

@@ -128,7 +128,10 @@ impl<T: Data, S: KeySelector<T>> Push<T> for HashPartitioner<T, S> {
         if !self.consumers.begin_flush() {
             return Ok(());
         }
-        (0..self.consumers.count()).try_for_each(|consumer| self.send(consumer))
+        while let Some(consumer) = self.consumers.first_begun() {
+            self.send(consumer)?;
+        }
+        Ok(())
     }
 }
 

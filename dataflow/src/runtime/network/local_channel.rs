@@ -148,6 +148,12 @@ impl LocalReceiver {
         Ok(element)
     }
 
+    /// Returns whether the next element, or the channel's closing, is still to come. Either will ring.
+    pub(crate) fn is_drained(&self) -> bool {
+        let queue = lock(&self.0.queue);
+        queue.elements.is_empty() && !queue.is_closed
+    }
+
     /// Counts elements from a snapshot against the capacity.
     pub(crate) fn hold(&self, elements: usize) {
         lock(&self.0.queue).held += elements;

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam_channel::{Receiver, RecvError, RecvTimeoutError, Select, TryRecvError};
+use crossbeam_channel::{Receiver, RecvError, Select, TryRecvError, never};
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, ExecutionVertexId, SubtaskIndex};
 use tidemill_model::job::RuntimeMode;
@@ -177,11 +177,8 @@ impl TaskContext {
     /// includes a wake-up that arrived while the task was sending.
     pub(crate) fn wait(&self, duration: Duration) -> Result<(), Stopped> {
         let duration = self.until_due().map_or(duration, |until_due| until_due.min(duration));
-        match self.meter().during(Activity::Idle, || self.mailbox().recv_timeout(duration)) {
-            Ok(mail) => self.on_mail(Ok(mail)),
-            Err(RecvTimeoutError::Timeout) => Ok(()),
-            Err(RecvTimeoutError::Disconnected) => self.on_mail(Err(RecvError)),
-        }
+        // `recv_timeout` would yield several times first, which switches threads when there are many.
+        self.meter().during(Activity::Idle, || self.wait_for_signal(&never(), Some(duration))).map(drop)
     }
 
     /// Waits for a signal or one mail, and handles the mail. Returns false after the time-out.

@@ -64,6 +64,11 @@ impl InputChannel {
         taken
     }
 
+    /// Returns whether the channel certainly has nothing to read until it rings again.
+    pub(super) fn is_drained(&self) -> bool {
+        self.waiting.is_empty() && matches!(&self.half, ReceivingHalf::Local(receiver) if receiver.is_drained())
+    }
+
     /// Puts the rest of a split batch at the front of the queue.
     pub(super) fn push_rest(&mut self, rest: Box<dyn AnyBatch>) {
         self.waiting.push_front(Element::Local(StreamElement::Batch(rest)));
