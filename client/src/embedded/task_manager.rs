@@ -29,7 +29,7 @@ use uuid::Uuid;
 
 use crate::submission::Error;
 
-/// Queue capacity for commands and events. Each attempt of the single job produces only a few.
+/// Capacity of the agent's queues. Their senders wait when they are full.
 const INBOX_CAPACITY: usize = 1024;
 /// Interval between progress reports.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
@@ -82,7 +82,7 @@ impl EmbeddedTaskManager {
             // If the job master panics, the leader then closes the session, which ends the program.
             reports_jobs: false,
         };
-        let (outbound, mut commands) = mpsc::channel(INBOX_CAPACITY);
+        let (outbound, mut commands) = mpsc::channel(hello.slots.session_capacity());
         let inbox = leader
             .open_session(hello, outbound)
             .await

@@ -70,6 +70,26 @@ fn a_failure_loses_and_repeats_nothing() {
     }
 }
 
+/// All sub-tasks leave their snapshots, and end, at the same time.
+#[test]
+fn thousands_of_subtasks_checkpoint_and_restart() {
+    let fails_once = |rate: u64| {
+        let folder = tempfile::tempdir().unwrap();
+        let fail_once = FailOnce { checkpoints: folder.path().to_owned(), has_failed: Arc::default() };
+        let builder = Environment::builder().checkpoints(ms(200), folder.path().to_str().unwrap()).parallelism(2_000);
+        let builder =
+            builder.option("execution.runtime-mode", "streaming").option("restart-strategy.type", "fixed-delay");
+        let env = builder.option("restart-strategy.fixed-delay.attempts", "1").with_arguments([""; 0]).unwrap();
+        let numbers = env.generate_sequence(0..4_000, Some(rate)).uid("numbers").global();
+        let passed = numbers.process(fail_once.clone()).set_parallelism(1).uid("fails").collect();
+        let mut numbers = env.execute("many").unwrap().collected(&passed).unwrap();
+        numbers.sort_unstable();
+        assert!(numbers.into_iter().eq(0..4_000));
+        fail_once.has_failed.load(Ordering::Relaxed)
+    };
+    assert!([500, 100, 30].into_iter().any(fails_once));
+}
+
 static DROPPED_ELSEWHERE: AtomicU64 = AtomicU64::new(0);
 
 /// A record that notices when another thread drops it than the one that made or cloned it.

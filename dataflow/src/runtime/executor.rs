@@ -237,7 +237,8 @@ impl Executor {
             return reporter.report(failed(FailureKind::GraphMismatch, attempt, message), Vec::new());
         };
         let restore = self.restore_source(attempt, vertex, deployment);
-        let prepared = restore.and_then(|restore| Ok((self.checkpoints(attempt.attempt)?, restore)));
+        let prepared =
+            restore.and_then(|restore| Ok((self.checkpoints(attempt.attempt, &deployment.schedule)?, restore)));
         let (checkpoints, restore) = match prepared {
             Ok(prepared) => prepared,
             Err(failure) => {

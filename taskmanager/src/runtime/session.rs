@@ -33,9 +33,6 @@ use super::metrics::Metrics;
 use super::{clock, log_service};
 use crate::engine::Event;
 
-/// Capacity of the queue to the leader. An overflow ends the session; the next report carries the full state.
-const OUTBOUND_CAPACITY: usize = 1024;
-
 /// Initial and maximum wait for a welcome or refusal. The wait doubles after each round over all coordinators. The
 /// initial value is far below the leader's heartbeat time-out. Otherwise, trying unresponsive coordinators first would
 /// get running tasks failed over (`undisturbed`).
@@ -209,7 +206,7 @@ impl Sessions {
         };
         let broken = |reason: &str| connect(reason.to_owned());
         let mut client = self.coordinators.session(&address, is_forwarded).map_err(refused)?;
-        let (outbound, queue) = mpsc::channel(OUTBOUND_CAPACITY);
+        let (outbound, queue) = mpsc::channel(self.hello.slots.session_capacity());
         let status = self.status.borrow().clone();
         let hello =
             convert::hello_to_pb(TaskManagerHello { fence: status.fence, ..self.hello.clone() }, status.cluster);
@@ -305,7 +302,7 @@ impl Session {
                 _ = &mut self.drop_signal => return End::Left,
                 _ = beats.tick() => {
                     if self.outbound.try_send(heartbeats.next(&sessions.status.borrow())).is_err() {
-                        return End::Lost(format!("it did not take {OUTBOUND_CAPACITY} messages"));
+                        return End::Lost(format!("it did not take {} messages", self.outbound.max_capacity()));
                     }
                     sessions.metrics.heartbeats.increase();
                 }

@@ -17,9 +17,6 @@ use super::{logs, refusal};
 use crate::runtime::leader::{LeaderHandle, SessionInbox};
 use crate::runtime::spawn::spawn;
 
-/// Queued commands per task manager; enough for a burst of deployments. An overflow closes the session.
-const OUTBOUND_QUEUE: usize = 1024;
-
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
@@ -105,7 +102,7 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
             );
             return Err(refusal::user(message));
         }
-        let (outbound, commands) = mpsc::channel(OUTBOUND_QUEUE);
+        let (outbound, commands) = mpsc::channel(hello.slots.session_capacity());
         let opened = handle.open_session(hello, outbound).await;
         let inbox = opened.map_err(|error| self.node.refused_by_leader(&error))?;
         let (end, ended) = oneshot::channel();

@@ -23,9 +23,11 @@ use super::{Checkpointing, Error, KeptText, StatePart, waiting_runtime};
 use crate::engine::awaited::Awaited;
 use crate::runtime::spawn::{TaskKind, spawn_awaited};
 
-/// Capacity of the channel, and of the look-ahead queue. Allows several messages per sub-task of a large process.
-/// Queued messages hold frozen state.
+/// Capacity of the channel, and of the look-ahead queue, for commands. Queued messages hold frozen state.
 const MESSAGES: usize = 1024;
+
+/// Further capacity for each sub-task. All of them may leave snapshots before the writer gets a turn.
+const MESSAGES_PER_SUBTASK: usize = 4;
 
 /// The writer's nice value, relative to task threads.
 const NICER: i32 = 5;
@@ -66,10 +68,11 @@ impl SnapshotWriter {
     pub(crate) fn start(
         checkpointing: Checkpointing,
         process: String,
+        subtasks: usize,
         events: Sender<ExecutorEvent>,
         threads: WaitGroup,
     ) -> Result<Self, Error> {
-        let (sender, messages) = bounded(MESSAGES);
+        let (sender, messages) = bounded(MESSAGES + MESSAGES_PER_SUBTASK * subtasks);
         let runtime = waiting_runtime()?;
         let storage = checkpointing.storage.clone();
         let writer = Writer::new(checkpointing, process.clone(), events);
@@ -174,7 +177,7 @@ impl Writer {
         let mut heard = VecDeque::new();
         loop {
             let first = if heard.is_empty() { messages.recv().ok() } else { None };
-            let room = MESSAGES.saturating_sub(heard.len());
+            let room = messages.capacity().unwrap_or(MESSAGES).saturating_sub(heard.len());
             for message in first.into_iter().chain(messages.try_iter().take(room)) {
                 self.hear(&message);
                 heard.push_back(message);

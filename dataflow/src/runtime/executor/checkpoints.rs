@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tidemill_failpoint::FailPoint;
 use tidemill_model::checkpoint::{CheckpointAction, CheckpointCommand, CheckpointOutcome, CheckpointReport};
-use tidemill_model::execution::{Failure, JobDeployment};
+use tidemill_model::execution::{Failure, JobDeployment, Schedule};
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId};
 use tidemill_model::job_graph::JobVertex;
 use tidemill_model::protocol::ExecutorEvent;
@@ -45,14 +45,25 @@ impl Executor {
     }
 
     /// Returns a new sub-task's checkpoint handles, starting the writer if needed. `None` if checkpointing is disabled.
-    pub(super) fn checkpoints(&mut self, attempt: AttemptNumber) -> Result<Option<TaskCheckpoints>, Failure> {
+    pub(super) fn checkpoints(
+        &mut self,
+        attempt: AttemptNumber,
+        schedule: &Schedule,
+    ) -> Result<Option<TaskCheckpoints>, Failure> {
         let Some(checkpointing) = self.checkpointing.as_ref().map_err(Failure::clone)? else { return Ok(None) };
         let writer = match self.writers.get(&attempt) {
             Some(writer) => writer.clone(),
             None => {
                 let process = format!("{}-{attempt}", self.task_manager);
-                let started =
-                    SnapshotWriter::start(checkpointing.clone(), process, self.events.clone(), self.threads.clone());
+                let subtasks =
+                    schedule.attempts.values().filter(|at| at.slot.task_manager == self.task_manager).count();
+                let started = SnapshotWriter::start(
+                    checkpointing.clone(),
+                    process,
+                    subtasks,
+                    self.events.clone(),
+                    self.threads.clone(),
+                );
                 let writer = started.map_err(|error| checkpoint_failure(&error))?;
                 self.writers.insert(attempt, writer.clone());
                 writer
