@@ -31,10 +31,12 @@ impl Run {
     }
 
     /// Removes up to `most` numbers from the front.
+    #[inline]
     fn take(&mut self, most: u64) -> Self {
-        let end = self.next.saturating_add(self.step.saturating_mul(most)).min(self.end);
-        let taken = Self { end, ..*self };
-        self.next = self.next.saturating_add(self.step.saturating_mul(taken.count()));
+        let after = |count: u64| self.next.saturating_add(self.step.saturating_mul(count));
+        let taken = Self { end: after(most).min(self.end), ..*self };
+        // Only the last piece needs a division.
+        self.next = if taken.end < self.end { taken.end } else { after(taken.count()) };
         taken
     }
 }
@@ -96,7 +98,7 @@ impl Share {
     #[inline]
     pub fn take(&mut self, most: u64) -> Option<Run> {
         if self.left.is_empty() {
-            return (self.own.count() > 0).then(|| self.own.take(most));
+            return (self.own.next < self.own.end).then(|| self.own.take(most));
         }
         Some(self.take_left(most))
     }
