@@ -69,7 +69,7 @@ pub(crate) fn split_addresses(text: &str) -> Vec<String> {
 
 fn parallelism(text: &str) -> Result<u32, Error> {
     let parsed = text.parse().ok().filter(|parallelism| *parallelism > 0);
-    parsed.ok_or_else(|| Error::Arguments(format!("--parallelism {text:?} is no number from 1")))
+    parsed.ok_or_else(|| Error::Arguments(format!("--parallelism {text:?} is not a whole number of at least 1")))
 }
 
 #[cfg(test)]
@@ -98,7 +98,10 @@ mod tests {
 
     #[test]
     fn a_wrong_argument_is_named() {
-        assert_eq!(parse("-p 0").unwrap_err().to_string(), "read arguments: --parallelism \"0\" is no number from 1");
-        assert_eq!(parse("-D").unwrap_err().to_string(), "read arguments: -D needs a value");
+        assert_eq!(
+            parse("-p 0").unwrap_err().to_string(),
+            "invalid arguments: --parallelism \"0\" is not a whole number of at least 1"
+        );
+        assert_eq!(parse("-D").unwrap_err().to_string(), "invalid arguments: -D needs a value");
     }
 }

@@ -25,15 +25,15 @@ use crate::submission;
 #[derive(thiserror::Error)]
 pub enum Error {
     /// The command line is invalid.
-    #[error("read arguments: {0}")]
+    #[error("invalid arguments: {0}")]
     Arguments(String),
     /// An option is unknown, or its value is not allowed.
     #[error(transparent)]
     Configuration(#[from] config::Error),
     /// The job requires RocksDB, but the program was built without the `rocksdb` feature.
     #[error(
-        "use state.backend.type = rocksdb: this program was built without it; build it with the feature `rocksdb` of the \
-         crate `tidemill`, or set state.backend.type to heap"
+        "cannot use state.backend.type = rocksdb: this program was built without RocksDB; enable the feature \
+         `rocksdb` of the crate `tidemill`, or set state.backend.type to heap"
     )]
     NoRocksDb,
     /// The data flow is invalid.
@@ -43,13 +43,10 @@ pub enum Error {
     #[error(transparent)]
     Executor(#[from] process::Error),
     /// A second environment was created in the client role. Executors cannot distinguish the jobs of two environments.
-    #[error(
-        "create environment: this process has made one before, and only the first can submit jobs; create one \
-         Environment and keep it for the whole program"
-    )]
+    #[error("cannot create a second Environment: only the first can submit jobs; keep that one for the whole program")]
     SecondEnvironment,
     /// The job failed.
-    #[error("run job {job}: it failed: {failure}")]
+    #[error("job {job} failed: {failure}")]
     JobFailed {
         /// Job id.
         job: JobId,
@@ -57,7 +54,7 @@ pub enum Error {
         failure: Failure,
     },
     /// The job was cancelled.
-    #[error("run job {job}: it was cancelled")]
+    #[error("job {job} was cancelled")]
     JobCanceled {
         /// Job id.
         job: JobId,
@@ -69,7 +66,7 @@ pub enum Error {
     #[error(transparent)]
     Stop(Box<crate::job_client::SavepointError>),
     /// The handle belongs to another `execute` call, or this process did not receive the records.
-    #[error("read collected records: {0}")]
+    #[error("cannot read collected records: {0}")]
     NotCollected(&'static str),
     /// A test harness operation failed.
     #[error(transparent)]
@@ -110,8 +107,8 @@ mod tests {
     #[test]
     fn what_main_prints_of_an_error_is_its_message() {
         let error = Error::Arguments("--parallelism wants a number".to_owned());
-        assert_eq!(format!("{error:?}"), "read arguments: --parallelism wants a number");
+        assert_eq!(format!("{error:?}"), "invalid arguments: --parallelism wants a number");
         let error = Error::Arguments("\u{1b}[31m".to_owned());
-        assert_eq!(format!("{error:?}"), "read arguments: \\u001b[31m");
+        assert_eq!(format!("{error:?}"), "invalid arguments: \\u001b[31m");
     }
 }

@@ -50,8 +50,8 @@ pub(crate) fn dropped_checkpoints(name: &str, wanted: &JobSettings, runs: &JobSe
     let dropped = wanted.checkpointing.is_some() && runs.checkpointing.is_none();
     dropped.then(|| {
         format!(
-            "warning: job {name:?} takes no checkpoints, although execution.checkpointing.interval is set: it runs as a \
-             batch job, since its input ends; to have them, set execution.runtime-mode=streaming"
+            "warning: job {name:?} takes no checkpoints, although execution.checkpointing.interval is set: bounded \
+             input runs in batch mode; set execution.runtime-mode=streaming"
         )
     })
 }
@@ -109,8 +109,8 @@ fn unfired_timers(name: &str, counted: &Accumulators) -> Option<String> {
 fn late_versions(name: &str, counted: &Accumulators) -> Option<String> {
     let late = counted.get(LATE_VERSIONS).filter(|count| **count > 0)?;
     Some(format!(
-        "warning: job {name:?} has got {late} versions late, so join_as_of may have used earlier ones; allow for more \
-         disorder in their WatermarkStrategy"
+        "warning: job {name:?} received {late} versions late, so join_as_of may have used earlier ones; allow for \
+         more disorder in their WatermarkStrategy"
     ))
 }
 
@@ -127,8 +127,8 @@ fn unread_records(name: &str, counted: &Accumulators) -> Option<String> {
 fn dropped_records(name: &str, counted: &Accumulators) -> Option<String> {
     let dropped = counted.get(LATE_RECORDS_DROPPED).filter(|count| **count > 0)?;
     Some(format!(
-        "warning: job {name:?} has left out {dropped} records that were late: watermarks had passed the ends of their \
-         windows; allow for more disorder in the WatermarkStrategy, or take them from a side output for late records"
+        "warning: job {name:?} dropped {dropped} late records: watermarks had passed the ends of their windows; allow \
+         for more disorder in the WatermarkStrategy, or take them from a side output for late records"
     ))
 }
 
@@ -136,8 +136,8 @@ fn dropped_records(name: &str, counted: &Accumulators) -> Option<String> {
 fn replaced_bytes(name: &str, counted: &Accumulators) -> Option<String> {
     let lines = counted.get(LINES_NOT_UTF_8).filter(|count| **count > 0)?;
     Some(format!(
-        "warning: job {name:?} has read {lines} lines that are no UTF-8, with U+FFFD for what is none; if the files are in \
-         another encoding, name it: Files::new(path).encoding(\"windows-1252\")"
+        "warning: job {name:?} has read {lines} lines with invalid UTF-8, and replaced those bytes with U+FFFD; if \
+         the files are in another encoding, name it: Files::new(path).encoding(\"windows-1252\")"
     ))
 }
 
@@ -147,8 +147,8 @@ pub(crate) fn unseen_output(name: &str, flow: &Flow) -> Option<String> {
         flow.unseen_outputs().map(|(sink, path)| format!("{sink:?} ({})", path.display())).collect();
     (!sinks.is_empty()).then(|| {
         format!(
-            "warning: job {name:?} never ends by itself, and what these sinks write appears only at its end: {}; to see \
-             it while the job runs, add .rolling(bytes, interval) to each",
+            "warning: job {name:?} is unbounded, but these sinks publish only at its end: {}; to see output while the \
+             job runs, add .rolling(bytes, interval) to each",
             sinks.join(", ")
         )
     })
@@ -182,7 +182,7 @@ mod tests {
     fn a_job_that_left_out_late_records_says_how_many() {
         let counted = |count| Accumulators::from([(LATE_RECORDS_DROPPED.to_owned(), count), ("seen".to_owned(), 9)]);
         let warning = dropped_records("totals", &counted(7)).unwrap();
-        assert!(warning.contains("\"totals\" has left out 7 records"), "{warning}");
+        assert!(warning.contains("\"totals\" dropped 7 late records"), "{warning}");
         assert_eq!(dropped_records("totals", &counted(0)), None);
         assert_eq!(dropped_records("totals", &Accumulators::new()), None);
     }
@@ -191,7 +191,7 @@ mod tests {
     fn a_job_that_read_lines_in_another_encoding_says_how_many() {
         let counted = |count| Accumulators::from([(LINES_NOT_UTF_8.to_owned(), count)]);
         let warning = replaced_bytes("words", &counted(3)).unwrap();
-        assert!(warning.contains("\"words\" has read 3 lines that are no UTF-8"), "{warning}");
+        assert!(warning.contains("\"words\" has read 3 lines with invalid UTF-8"), "{warning}");
         assert_eq!(replaced_bytes("words", &counted(0)), None);
     }
 

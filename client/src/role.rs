@@ -47,9 +47,9 @@ impl Role {
     /// Reports to the task manager that an executor's program ended before reaching the submitted `execute` call.
     pub(crate) fn end(&mut self, calls: usize) {
         let advice = if is_second_environment() {
-            "it asked for more than one Environment: create one and keep it for the whole program"
+            "the program created more than one Environment; keep one for the whole program"
         } else {
-            "what it does must depend on nothing but its arguments and its recorded environment"
+            "the program must depend only on its arguments and its recorded environment"
         };
         self.refuse_with(format!(
             "the program ended after {calls} execute() calls, before the one that was submitted; {advice}"
@@ -59,10 +59,7 @@ impl Role {
     /// Returns the warning for a flow that never ran. `None` during a panic and in the executor and plan roles.
     pub(crate) fn never_executed(&self) -> Option<&'static str> {
         let told = matches!(self, Self::Embedded | Self::Client { .. }) && !thread::panicking();
-        told.then_some(
-            "warning: the program ended without running the data flow that it had described; end the description with \
-             env.execute(\"name\")?",
-        )
+        told.then_some("warning: the program ended without running its job; call env.execute(\"name\")?")
     }
 }
 
@@ -94,6 +91,6 @@ pub(crate) fn run_as_executor(
             Ok(Outcome { result, collected: None })
         }
         (None, Some(role)) => role.run(flow),
-        (None, None) => Err(Error::Arguments("the role of this process was already taken".to_owned())),
+        (None, None) => Err(Error::Arguments("the process's role was already detected".to_owned())),
     }
 }

@@ -19,13 +19,13 @@ use crate::submission;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The tokio runtime for reading the savepoint failed to start.
-    #[error("start from savepoint: {0}")]
+    #[error("{0}")]
     Runtime(std::io::Error),
     /// The savepoint cannot be read.
-    #[error("start from savepoint: {0}")]
+    #[error("{0}")]
     Storage(#[from] tidemill_storage::Error),
     /// A snapshot index in the savepoint cannot be decoded.
-    #[error("start from savepoint {path}: {source}")]
+    #[error("cannot start from savepoint {path}: {source}")]
     Index {
         /// Savepoint path.
         path: String,
@@ -34,8 +34,8 @@ pub enum Error {
     },
     /// The savepoint contains state of operators that are missing from the program.
     #[error(
-        "start from savepoint {path}: it has state of {}, which the program does not have; give operators the uids of \
-         before, or leave that state behind with --allow-non-restored-state", operators.join(", ")
+        "cannot start from savepoint {path}: no operator takes the state of {}; restore the previous uids, or discard \
+         that state with --allow-non-restored-state", operators.join(", ")
     )]
     Unclaimed {
         /// Savepoint path.
@@ -44,7 +44,7 @@ pub enum Error {
         operators: Vec<String>,
     },
     /// An operator cannot restore its state.
-    #[error("start from savepoint {path}: {failure}")]
+    #[error("cannot start from savepoint {path}: {failure}")]
     State {
         /// Savepoint path.
         path: String,
@@ -53,8 +53,8 @@ pub enum Error {
     },
     /// An operator's number of key groups has changed.
     #[error(
-        "start from savepoint {path}: operator {operator:?} had {old} key groups and has {new} now; their number cannot \
-         change: leave pipeline.max-parallelism out, and give the operator at most {old} sub-tasks"
+        "cannot start from savepoint {path}: operator {operator:?} had {old} key groups and has {new} now; that \
+         number is fixed, so unset pipeline.max-parallelism, and give the operator at most {old} sub-tasks"
     )]
     KeyGroups {
         /// Savepoint path.

@@ -22,7 +22,7 @@ enum Source {
 
 /// A secret is missing or unusable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("read secret {name}: {reason}")]
+#[error("cannot read secret {name}: {reason}")]
 pub struct SecretError {
     name: String,
     reason: String,
@@ -40,11 +40,12 @@ impl Secret {
                 let suffix = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_").to_ascii_uppercase();
                 return Self(Source::Variable(format!("TIDEMILL_SECRET_{suffix}")));
             }
-            Role::Executor(Some(executor)) => {
-                executor.secret(name).cloned().ok_or("the job's owner has none of this name; run `tidemill secret set`")
-            }
+            Role::Executor(Some(executor)) => executor
+                .secret(name)
+                .cloned()
+                .ok_or("the job's owner has no secret with this name; run `tidemill secret set`"),
             Role::Executor(None) | Role::Client { .. } | Role::Plan => {
-                Err("only executors can read it; call reveal() inside a function of the job, not in main")
+                Err("only executors can read secrets; call reveal() inside a function of the job, not in main")
             }
         };
         Self(Source::Stored { name: name.to_owned(), value })
@@ -61,7 +62,7 @@ impl Secret {
                 (name.clone(), value.clone().map_err(str::to_owned).and_then(|value| text(value.0)))
             }
             Source::Variable(name) => {
-                let unset = |_| "without a cluster, this environment variable must hold it; set it".to_owned();
+                let unset = |_| "without a cluster, secrets come from the environment; set this variable".to_owned();
                 (name.clone(), std::env::var(name).map_err(unset))
             }
             Source::File(path) => {
@@ -79,19 +80,19 @@ pub(crate) fn read_value(input: impl Read) -> Result<String, String> {
     let mut bytes: Vec<u8> = Vec::new();
     input.take(SECRET_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
     if bytes.len() > SECRET_BYTES_MAX {
-        return Err(format!("it exceeds {SECRET_BYTES_MAX} bytes; check that this is the right file"));
+        return Err(format!("the secret exceeds {SECRET_BYTES_MAX} bytes; check that this is the right file"));
     }
     let whole = text(bytes)?;
     let value = whole.strip_prefix('\u{feff}').unwrap_or(&whole);
     match value.strip_suffix("\r\n").or(value.strip_suffix('\n')).unwrap_or(value) {
-        "" => Err("it is empty; check where the value comes from".to_owned()),
+        "" => Err("the secret is empty; check its source".to_owned()),
         value => Ok(value.to_owned()),
     }
 }
 
 fn text(bytes: Vec<u8>) -> Result<String, String> {
     let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-    text.ok_or_else(|| "it is not UTF-8 text; save it as UTF-8, or encode binary data as Base64".to_owned())
+    text.ok_or_else(|| "the secret is not UTF-8 text; save it as UTF-8, or encode binary data as Base64".to_owned())
 }
 
 #[cfg(test)]

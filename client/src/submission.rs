@@ -42,7 +42,9 @@ pub enum Error {
     #[error(transparent)]
     Client(#[from] job_client::Error),
     /// No coordinator confirmed the submission, but a coordinator may have received it.
-    #[error("submit job {job}: no coordinator confirmed it, but it may run; check `tidemill status {job}`: {source}")]
+    #[error(
+        "cannot confirm the submission of job {job}, which may be running: {source}; check `tidemill status {job}`"
+    )]
     Unconfirmed {
         /// Job id.
         job: JobId,
@@ -50,7 +52,7 @@ pub enum Error {
         source: job_client::Error,
     },
     /// The job failed.
-    #[error("run job {job}: it failed: {failure}")]
+    #[error("job {job} failed: {failure}")]
     JobFailed {
         /// Job id.
         job: JobId,
@@ -58,7 +60,7 @@ pub enum Error {
         failure: Failure,
     },
     /// The job was cancelled.
-    #[error("run job {job}: it was cancelled")]
+    #[error("job {job} was cancelled")]
     JobCanceled {
         /// Job id.
         job: JobId,
@@ -70,10 +72,10 @@ pub enum Error {
     #[error(transparent)]
     Savepoint(#[from] crate::savepoint::Error),
     /// The program cannot be recorded as an artifact.
-    #[error("record program: {0}")]
+    #[error("cannot record program: {0}")]
     Program(String),
     /// The client's runtime failed to start.
-    #[error("start client: {0}")]
+    #[error("cannot start client: {0}")]
     Runtime(#[source] std::io::Error),
 }
 
@@ -154,8 +156,8 @@ fn check(runtime: &Runtime, submission: &Submission) -> Result<(), Error> {
 async fn submit(client: &JobClient, submission: Submission) -> Result<JobId, Error> {
     let defaults = find_leader(client).await?.job_defaults;
     if submission.defaults.is_empty() && !defaults.is_empty() {
-        let missed =
-            "submit job: the cluster has defaults for jobs, but had no leader when this program started; run it again";
+        let missed = "cannot submit job: the cluster has defaults for jobs, but had no leader when this program started; run \
+             it again";
         return Err(job_client::Error::Refused(missed.to_owned()).into());
     }
     let artifact = client.put_blob_file(Path::new(OWN_EXECUTABLE)).await?;
@@ -194,7 +196,7 @@ async fn until_interrupted<T>(client: &JobClient, job: JobId, work: impl Future<
         value = work => value,
         () = interrupted() => {
             let coordinators = std::env::var(PROXIED_VARIABLE).unwrap_or_else(|_| client.coordinators().join(","));
-            eprintln!("detached from job {job}, which goes on; to follow or cancel it:");
+            eprintln!("detached from job {job}, which keeps running; to follow or cancel it:");
             eprintln!("  tidemill status --coordinators {coordinators} {job}");
             eprintln!("  tidemill cancel --coordinators {coordinators} {job}");
             std::process::exit(EXIT_INTERRUPTED)
@@ -271,7 +273,8 @@ fn job_spec(submission: Submission, artifact: BlobId) -> Result<JobSpec, Error> 
 }
 
 fn program_name() -> Result<String, Error> {
-    let path = std::env::current_exe().map_err(|error| Error::Program(format!("find own executable: {error}")))?;
+    let path =
+        std::env::current_exe().map_err(|error| Error::Program(format!("cannot find own executable: {error}")))?;
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     // The kernel marks an executable that was replaced while it runs.
     Ok(name.strip_suffix(" (deleted)").unwrap_or(&name).to_owned())
@@ -299,7 +302,8 @@ fn recorded_environment(
 }
 
 fn working_directory() -> Result<String, Error> {
-    let path = std::env::current_dir().map_err(|error| Error::Program(format!("find working directory: {error}")))?;
+    let path =
+        std::env::current_dir().map_err(|error| Error::Program(format!("cannot find working directory: {error}")))?;
     path.into_os_string()
         .into_string()
         .map_err(|path| Error::Program(format!("working directory {} is not UTF-8", path.to_string_lossy())))

@@ -21,7 +21,7 @@ pub(crate) fn on_cluster(details: &JobDetails) -> Option<String> {
     let job = details.id;
     (failure.kind != FailureKind::Restore).then(|| {
         format!(
-            "its checkpoint {newest} is kept: to go on from it with a mended program, run `tidemill savepoint fall-back \
+            "its checkpoint {newest} is kept: to resume with a corrected program, run `tidemill savepoint fall-back \
              {job} {newest} DIR` and `tidemill run -s DIR PROGRAM`"
         )
     })
@@ -31,7 +31,7 @@ pub(crate) fn on_cluster(details: &JobDetails) -> Option<String> {
 pub(crate) fn in_process(newest: CheckpointId, folder: &str, backend: StateBackend) -> String {
     let with = if backend == StateBackend::Heap { "" } else { "the same state back-end and " };
     format!(
-        "its checkpoint {newest} is kept: to go on from it with a mended program, start that with {with}`-D \
+        "its checkpoint {newest} is kept: to resume, start the corrected program with {with}`-D \
          execution.state-recovery.path={folder}`"
     )
 }

@@ -294,7 +294,7 @@ impl fmt::Display for AbortReason {
         match self {
             Self::Declined { vertex, reason } => write!(f, "{vertex} declined: {reason}"),
             Self::Expired { missing } => {
-                write!(f, "it took too long; not acknowledged by")?;
+                write!(f, "the checkpoint timed out; not acknowledged by")?;
                 missing.iter().try_for_each(|vertex| write!(f, " {vertex}"))
             }
             Self::Superseded => f.write_str("attempts were replaced"),

@@ -13,7 +13,7 @@ mod text;
 
 /// A line that is not a valid record.
 #[derive(Debug, thiserror::Error)]
-#[error("parse event {line:?}: {source}")]
+#[error("cannot parse event {line:?}: {source}")]
 pub struct ParseEventError {
     line: String,
     source: serde_json::Error,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("parse {kind} {text:?}: expected {expected}")]
+#[error("cannot parse {kind} {text:?}: expected {expected}")]
 pub struct ParseIdError {
     kind: &'static str,
     text: String,

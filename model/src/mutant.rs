@@ -138,7 +138,7 @@ impl fmt::Display for Mutant {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("find mutant {0:?}: there is none of that name")]
+#[error("cannot find mutant {0:?}")]
 pub struct UnknownMutant(String);
 
 impl FromStr for Mutant {

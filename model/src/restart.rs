@@ -95,7 +95,7 @@ impl RestartStrategy {
     #[must_use]
     pub fn decide(&self, history: &FailureHistory, now: Timestamp, seed: u64) -> RestartDecision {
         match *self {
-            Self::None => RestartDecision::GiveUp("the job does not want restarts (restart-strategy.type)".to_owned()),
+            Self::None => RestartDecision::GiveUp("restarts are disabled (restart-strategy.type)".to_owned()),
             Self::FixedDelay { attempts, .. } if history.streak >= attempts => {
                 RestartDecision::GiveUp(format!("after {attempts} restarts (restart-strategy.fixed-delay.attempts)"))
             }

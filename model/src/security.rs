@@ -39,7 +39,7 @@ impl FromStr for Role {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut roles = [Self::Viewer, Self::Submitter, Self::Admin].into_iter();
         let role = roles.find(|role| role.to_string().eq_ignore_ascii_case(text.trim()));
-        role.ok_or_else(|| format!("{text:?} is no role; choose viewer, submitter or admin"))
+        role.ok_or_else(|| format!("unknown role {text:?}; choose viewer, submitter or admin"))
     }
 }
 

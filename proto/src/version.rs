@@ -24,14 +24,12 @@ pub const CAN_ENROLL_METADATA: &str = "tidemill-can-enroll";
 pub enum Error {
     /// The peer uses a newer protocol version.
     #[error(
-        "talk to {peer}: it speaks version {theirs} of the protocol and this process versions up to \
-         {PROTOCOL_VERSION}; upgrade this process, coordinators before task managers before clients"
+        "cannot talk to {peer}: its protocol version is {theirs}, but this process supports up to {PROTOCOL_VERSION}; \
+         upgrade coordinators first, then task managers, then clients"
     )]
     Newer { peer: String, theirs: u32 },
     /// The peer sent no version.
-    #[error(
-        "talk to {peer}: it names no version of the protocol; it is not of a release that can be part of this cluster"
-    )]
+    #[error("cannot talk to {peer}: no protocol version was sent; upgrade that process")]
     Missing { peer: String },
 }
 

@@ -161,5 +161,5 @@ fn run_coordinator(mut arguments: Vec<OsString>, decisions: Decisions) -> Result
     let failed = |reason: String| Error::Program { program: program.display().to_string(), reason };
     let status = Command::new(&program).args(arguments).status().map_err(|error| failed(error.to_string()))?;
     let code = status.code().and_then(|code| u8::try_from(code).ok());
-    code.map(ExitCode::from).ok_or_else(|| failed(format!("it ended by {status}")))
+    code.map(ExitCode::from).ok_or_else(|| failed(format!("the coordinator's program ended with {status}")))
 }

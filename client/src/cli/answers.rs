@@ -28,8 +28,7 @@ pub(super) fn several_clusters(answers: &Answers) -> Option<String> {
     let described: Vec<String> = described.collect();
     (described.len() > 1).then(|| {
         format!(
-            "these coordinators are of several clusters, each with jobs of its own: {}; give those of one cluster only, and \
-             see coordinator.join",
+            "cannot use coordinators of several clusters: {}; name those of one cluster, and check coordinator.join",
             described.join("; ")
         )
     })

@@ -53,11 +53,11 @@ pub(super) async fn run(given: Option<Vec<String>>, command: CheckpointsCommand)
 pub(super) fn recovery(job: &JobDetails, now: Timestamp) -> Option<String> {
     let details = job.checkpoints.as_ref()?;
     let Some(newest) = details.retained.last() else {
-        return Some("a failed region begins again: no checkpoint is completed".to_owned());
+        return Some("a failed region restarts from its beginning: no checkpoint has completed".to_owned());
     };
     let age = newest_age(details, now).unwrap_or_default();
     let overdue = if is_overdue(details, now) {
-        format!("; OVERDUE, one is wanted every {}", duration(details.interval))
+        format!("; OVERDUE, the interval is {}", duration(details.interval))
     } else {
         String::new()
     };

@@ -158,7 +158,7 @@ async fn init(before_command: Option<Vec<String>>, command: InitCommand) -> Resu
     let members = answers.iter().find_map(|(_, answer)| Some(&answer.as_ref().ok()?.nodes));
     let alone = members.filter(|members| members.len() == 1).map(|members| {
         format!(
-            "{} is its only coordinator: no other one can take over; `tidemill cluster add` adds some\n",
+            "{} is its only coordinator: no standby can take over; add one with `tidemill cluster add`\n",
             members[0].name
         )
     });

@@ -32,19 +32,19 @@ pub(super) enum Error {
     /// A snapshot index in a savepoint cannot be decoded.
     #[error(transparent)]
     Snapshot(#[from] tidemill_dataflow::engine::snapshot::Error),
-    #[error("find job {given:?}: no job has this name or an id that begins so; `tidemill list` shows them")]
+    #[error("cannot find job {given:?}: no name or id prefix matches; see `tidemill list`")]
     NoJob { given: String },
     /// The job name or id prefix is ambiguous.
-    #[error("find job {given:?}: it may be any of {jobs}; give more of the id")]
+    #[error("cannot find job {given:?}: several jobs match ({jobs}); give more of the id")]
     SeveralJobs {
         given: String,
         /// Ids and statuses of the matching jobs.
         jobs: String,
     },
     #[error(
-        "read logs of job {job}: {}; a process that has written nothing has none, and after taskmanager.logs.max-age \
-         after its end they are gone",
-        if *others == 0 { "there are none".to_owned() } else { format!("none of {others} fits --attempt and --taskmanager") }
+        "cannot read logs of job {job}: {}; silent processes have no logs, and logs expire after \
+         taskmanager.logs.max-age",
+        if *others == 0 { "no log exists".to_owned() } else { format!("none of {others} fits --attempt and --taskmanager") }
     )]
     NoLogs {
         job: JobId,
@@ -66,24 +66,27 @@ pub(super) enum Error {
     New(#[from] new::Error),
     #[error(transparent)]
     Security(#[from] tidemill_security::Error),
-    #[error("use $TIDEMILL_TOKEN: {0}")]
+    #[error("cannot use $TIDEMILL_TOKEN: {0}")]
     TokenVariable(#[source] tidemill_security::Error),
-    #[error("start proxy: {0}; check --port, and the limits on processes and open files")]
+    #[error("cannot start proxy: {0}; check --port, and the limits on processes and open files")]
     Proxy(#[source] std::io::Error),
-    #[error("rotate CA: still waiting for {members}; start or remove them, and the rotation ends by itself")]
+    #[error("cannot rotate CA: still waiting for {members}; start or remove them, and the rotation ends by itself")]
     Rotating { members: String },
     /// A program failed to start or was killed by a signal.
-    #[error("run program {program}: {reason}")]
+    #[error("cannot run program {program}: {reason}")]
     Program { program: String, reason: String },
     /// An address is not `host:port`.
-    #[error("read coordinators: {address:?} is not host:port; give a list such as --coordinators a:6123,b:6123,c:6123")]
+    #[error(
+        "cannot read coordinators: {address:?} is not host:port; give a list such as --coordinators \
+         a:6123,b:6123,c:6123"
+    )]
     Address { address: String },
     /// The tokio runtime or its signal handler failed to start.
-    #[error("start client: {0}")]
+    #[error("cannot start client: {0}")]
     Runtime(#[source] std::io::Error),
-    #[error("write to standard output: {0}")]
+    #[error("cannot write to standard output: {0}")]
     Output(#[from] std::io::Error),
-    #[error("read standard input: {0}")]
+    #[error("cannot read standard input: {0}")]
     Input(#[source] std::io::Error),
 }
 

@@ -20,12 +20,12 @@ pub(super) fn load() -> Result<Vec<Token>, Error> {
     let Some(path) = path().filter(|path| path.exists()) else { return Ok(Vec::new()) };
     let text = files::ascii(&files::read(&path)?);
     let tokens: Result<Vec<Token>, _> = text.split_whitespace().map(Token::parse).collect();
-    let reason = "it is damaged; remove it and run `tidemill login` again".to_owned();
+    let reason = "the file is damaged; remove it and run `tidemill login` again".to_owned();
     Ok(tokens.map_err(|_| tidemill_security::Error::Content { path, reason })?)
 }
 
 pub(super) fn save(tokens: &[Token]) -> Result<(), Error> {
-    let path = path().ok_or(Error::Usage("store login: $HOME is not set; set it, or use $TIDEMILL_TOKEN"))?;
+    let path = path().ok_or(Error::Usage("cannot store login: $HOME is not set; set it, or use $TIDEMILL_TOKEN"))?;
     let created = path.parent().map_or(Ok(()), std::fs::create_dir_all);
     created.map_err(|source| tidemill_security::Error::Io { action: "create", path: path.clone(), source })?;
     let text: String = tokens.iter().map(|token| token.reveal() + "\n").collect();

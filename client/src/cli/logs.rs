@@ -96,7 +96,7 @@ pub(super) async fn run(given: Option<Vec<String>>, command: LogsCommand) -> Res
         print(&json::logs(job, &read, &unavailable))?;
     } else {
         for (task_manager, reason) in &unavailable {
-            eprintln!("{}", text::visible(&format!("no logs of task manager {task_manager}: {reason}")));
+            eprintln!("{}", text::visible(&format!("cannot read logs of task manager {task_manager}: {reason}")));
         }
     }
     Ok(if unavailable.is_empty() { ExitCode::SUCCESS } else { FAILED.into() })
@@ -147,7 +147,7 @@ impl Followed {
             // A new leader has not met all task managers yet, so later absences get some rounds.
             let rounds = before.get(&task_manager).map_or(if self.has_begun { 1 } else { ROUNDS_AWAY }, |it| it + 1);
             if rounds == ROUNDS_AWAY {
-                eprintln!("{}", text::visible(&format!("no logs of task manager {task_manager}: {reason}")));
+                eprintln!("{}", text::visible(&format!("cannot read logs of task manager {task_manager}: {reason}")));
             }
             self.unavailable.insert(task_manager, rounds);
         }

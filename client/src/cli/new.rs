@@ -63,7 +63,7 @@ pub(super) struct NewCommand {
 /// Failure to create the crate.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    #[error("{action} {}: {source}", path.display())]
+    #[error("cannot {action} {}: {source}", path.display())]
     Io {
         /// Failed operation, as a verb.
         action: &'static str,
@@ -71,33 +71,33 @@ pub(super) enum Error {
         #[source]
         source: io::Error,
     },
-    #[error("create {}: it exists and is not empty; choose another name, or run `tidemill new .` in it", path.display())]
+    #[error("cannot create {}: the folder is not empty; choose another name, or run `tidemill new .` in it", path.display())]
     NotEmpty { path: PathBuf },
     /// The folder already contains a crate.
-    #[error("create a job in {}: {file} is there, and is left as it is; choose another folder", path.display())]
+    #[error("cannot create a job in {}: {file} already exists; choose another folder", path.display())]
     Exists {
         path: PathBuf,
         /// File that would be overwritten.
         file: &'static str,
     },
     /// The crate's name conflicts with a dependency.
-    #[error("create crate {name:?}: the job uses a crate of this name; choose another one with --name")]
+    #[error("cannot create crate {name:?}: a dependency has this name; choose another with --name")]
     Used { name: String },
     /// The value of `--tidemill` is invalid.
-    #[error("find the crate tidemill in {given:?}: {reason}")]
+    #[error("cannot find the crate tidemill in {given:?}: {reason}")]
     Source { given: String, reason: String },
     /// The source of the `tidemill` crate is unknown.
     #[error(
-        "find the crate tidemill: neither what this command was installed from nor the folder it was built in ({}) is \
-         known any more; name a version, a git repository or a folder with --tidemill",
+        "cannot find the crate tidemill: this command's source is unknown, and its build folder {} is gone; name a \
+         version, a git repository or a folder with --tidemill",
         env!("CARGO_MANIFEST_DIR")
     )]
     Unknown,
     /// Cargo cannot be started.
-    #[error("run cargo: {0}; jobs are built with it: install Rust, see https://rustup.rs")]
+    #[error("cannot run cargo: {0}; install Rust from https://rustup.rs")]
     NoCargo(#[source] io::Error),
     /// Cargo exited with an error.
-    #[error("create {}: {reason}", path.display())]
+    #[error("cannot create {}: {reason}", path.display())]
     Cargo { path: PathBuf, reason: String },
 }
 

@@ -30,7 +30,8 @@ pub(super) struct ProxyCommand {
 pub(super) async fn run(given: Option<Vec<String>>, command: ProxyCommand) -> Result<ExitCode, Error> {
     let coordinators = command.cluster.resolve(given)?;
     let token = logins::token_for(&coordinators)?;
-    let token = token.ok_or(Error::Usage("start proxy: there is no login to this cluster; run `tidemill login`"))?;
+    let token =
+        token.ok_or(Error::Usage("cannot start proxy: there is no login to this cluster; run `tidemill login`"))?;
     if command.attached {
         set_parent_process_death_signal(Some(Signal::KILL)).map_err(|error| Error::Proxy(error.into()))?;
     }
@@ -56,5 +57,5 @@ pub(super) fn start_attached(coordinators: &[String]) -> Result<String, Error> {
         .map_err(Error::Proxy)?;
     let line = proxy.stdout.take().and_then(|output| BufReader::new(output).lines().next()?.ok());
     let address = line.and_then(|line| Some(line.split_once('=')?.1.to_owned()));
-    address.ok_or_else(|| Error::Proxy(io::Error::other("it ended at once")))
+    address.ok_or_else(|| Error::Proxy(io::Error::other("the proxy exited immediately")))
 }

@@ -94,7 +94,7 @@ pub(super) async fn run(given: Option<Vec<String>>, command: SavepointCommand) -
         None => {}
     }
     let (Some(job), Some(directory)) = (command.job, command.directory) else {
-        return Err(Error::Usage("savepoint: give a job and a folder, or `inspect` and a folder"));
+        return Err(Error::Usage("missing arguments; give a job and a folder, or `inspect` and a folder"));
     };
     let client = client(command.cluster.resolve(given)?)?;
     let job = job.find(&client).await?;

@@ -38,7 +38,7 @@ pub(super) async fn run(given: Option<Vec<String>>, command: SecretCommand) -> R
         SecretCommand::Set { target, name } => {
             if std::io::stdin().is_terminal() {
                 return Err(Error::Usage(
-                    "set secret: a terminal would show the value; pass it by a pipe or with < FILE",
+                    "cannot set secret: a terminal would show the value; pass it by a pipe or with < FILE",
                 ));
             }
             let value =
@@ -48,7 +48,9 @@ pub(super) async fn run(given: Option<Vec<String>>, command: SecretCommand) -> R
             let status = client.security_status().await?;
             status.secured()?;
             if status.caller == tidemill_model::security::ANONYMOUS {
-                return Err(Error::Usage("set secret: the connection is not encrypted; run `tidemill login` first"));
+                return Err(Error::Usage(
+                    "cannot set secret: the connection is not encrypted; run `tidemill login` first",
+                ));
             }
             client.put_secret(name.clone(), value).await?;
             format!("stored secret {name} for the jobs of {}\n", status.caller)

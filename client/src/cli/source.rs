@@ -62,7 +62,7 @@ impl Source {
         let folders = [folder.to_owned(), folder.join("client")];
         let found = folders.iter().find(|folder| is_tidemill(folder)).and_then(|folder| folder.canonicalize().ok());
         found.map(Self::Folder).ok_or_else(|| {
-            "it is no folder with the crate `tidemill`; give such a folder, the URL of a git repository or a version".to_owned()
+            "the folder lacks the crate `tidemill`; give Tidemill's checkout, the URL of a git repository or a version".to_owned()
         })
     }
 }

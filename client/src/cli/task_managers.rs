@@ -29,7 +29,7 @@ pub(super) async fn run(before_command: Option<Vec<String>>, command: TaskManage
             report(&set, what, json)
         }
         TaskManagerCommand::Undrain(UndrainCommand { target, task_manager, json }) => {
-            report(&target_client(target, before_command)?.undrain(&task_manager).await?, "may be used again", json)
+            report(&target_client(target, before_command)?.undrain(&task_manager).await?, "accepts tasks again", json)
         }
     }
 }

@@ -384,9 +384,7 @@ fn answers_of_several_clusters_are_an_alarm() {
     let mut answers = answers(Some(1));
     assert!(!text::cluster(&answers, None).contains("ALARM"));
     answers[1].1.as_mut().unwrap().cluster = ClusterId(Uuid::from_u128(9));
-    let alarm = "these coordinators are of several clusters, each with jobs of its own: 127.0.0.1:1001 of cluster \
-                 00000000000000000000000000000007; 127.0.0.1:1002 of cluster 00000000000000000000000000000009; give those of \
-                 one cluster only, and see coordinator.join";
+    let alarm = "cannot use coordinators of several clusters: 127.0.0.1:1001 of cluster 00000000000000000000000000000007; 127.0.0.1:1002 of cluster 00000000000000000000000000000009; name those of one cluster, and check coordinator.join";
     let text = text::cluster(&answers, None);
     assert!(text.contains(&format!("\nALARM {alarm}\n")), "{text}");
     let value: serde_json::Value = serde_json::from_str(&json::cluster(&answers)).unwrap();

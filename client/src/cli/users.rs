@@ -143,7 +143,7 @@ fn read_token(file: Option<PathBuf>) -> Result<Token, Error> {
     if let Some(file) = file {
         if Token::parse(&file.to_string_lossy()).is_ok() {
             return Err(Error::Usage(
-                "log in: other users can see arguments; give the token in a file or on standard input",
+                "cannot log in: other users can see arguments; give the token in a file or on standard input",
             ));
         }
         return Ok(Token::read(&file)?);

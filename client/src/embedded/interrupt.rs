@@ -28,7 +28,7 @@ impl Watch {
         if !kinds.is_empty() {
             let named = thread::Builder::new().name("tidemill-signals".to_owned());
             if let Err(error) = named.spawn(move || watching.listen(&kinds)) {
-                tracing::warn!(%error, "what is staged stays when the program is interrupted");
+                tracing::warn!(%error, "cannot install a signal handler, so an interrupt leaves staged output behind");
             }
         }
         watch

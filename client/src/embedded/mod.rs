@@ -68,7 +68,7 @@ async fn obey(remote: Option<Remote>, log: Arc<MemoryLog>, leader: &LeaderHandle
                 None => leader.cancel(job).await,
             };
             // The job is already ending.
-            asked.inspect_err(|error| tracing::debug!(job_id = %job, %error, "a job is not stopped")).ok();
+            asked.inspect_err(|error| tracing::debug!(job_id = %job, %error, "cannot stop the job")).ok();
         }
     }
     std::future::pending::<()>().await;
@@ -112,9 +112,10 @@ async fn run_cluster(spec: JobSpec, flow: Arc<Flow>, remote: Option<Remote>) -> 
     }
     // No later leader exists to delete the checkpoint files.
     if end.is_some() && tokio::time::timeout(CLEANING_MAX, wait_until_clean(&*log, job)).await.is_err() {
-        tracing::warn!(job_id = %job, "files of the job's checkpoints are left");
+        tracing::warn!(job_id = %job, "cannot delete all checkpoint files of the job");
     }
-    let cut_off = || Error::Runtime(std::io::Error::other("the embedded coordinator has ended; its log says why"));
+    let cut_off =
+        || Error::Runtime(std::io::Error::other("the embedded coordinator stopped unexpectedly; see the log above"));
     let end = end.ok_or_else(cut_off)?;
     match end {
         JobStatus::Finished(result) => {
@@ -173,7 +174,7 @@ async fn end_when_interrupted(running: &mut RunningJob, leader: &LeaderHandle, j
     running.interrupted().await;
     if let Err(error) = leader.cancel(job).await {
         // The job is already terminating.
-        tracing::debug!(job_id = %job, %error, "an interrupted job is not cancelled");
+        tracing::debug!(job_id = %job, %error, "cannot cancel the interrupted job");
     }
     tokio::time::sleep(INTERRUPTED_MAX).await;
     running.exit();
@@ -208,7 +209,7 @@ async fn leave_savepoint(log: &dyn ReplicatedLog, job: JobId, failure: &Failure)
     match newest_checkpoint(&state).stay().await {
         Ok(taken) => Some(way_on::in_process(newest.id, &taken.path, state.spec.settings.state_backend)),
         Err(error) => {
-            tracing::warn!(job_id = %job, %error, "the newest checkpoint cannot be gone on from");
+            tracing::warn!(job_id = %job, %error, "cannot keep the newest checkpoint as a savepoint");
             None
         }
     }

@@ -38,7 +38,7 @@ impl JobClient {
     /// [`Error::File`] when the file exists, cannot be written or was damaged in transit.
     pub async fn backup(&self, path: &Path) -> Result<BackupSummary, Error> {
         if path.exists() {
-            let exists = "it exists, and may be the only good backup; name another file, or delete it first";
+            let exists = "the file exists, and may be the only good backup; name another file, or delete it first";
             return Err(Error::File { path: path.display().to_string(), reason: exists.to_owned() });
         }
         let call = |mut stub: Stub| async move { stub.backup(pb::BackupRequest {}).await };
@@ -94,7 +94,7 @@ impl Partial {
     fn finish(mut self) -> io::Result<u64> {
         let digest = std::mem::take(&mut self.digest).finalize();
         if digest[..] != self.tail[..] {
-            return Err(io::Error::other("it ended early or was damaged on the way; try again"));
+            return Err(io::Error::other("the download is incomplete or damaged; try again"));
         }
         self.file.flush()?;
         self.file.get_ref().sync_all()?;
@@ -121,7 +121,10 @@ fn unwritable(path: &Path, error: &io::Error) -> Error {
 }
 
 fn broken(path: &Path, reason: &str) -> Error {
-    Error::File { path: path.display().to_string(), reason: format!("the coordinator broke off: {reason}; try again") }
+    Error::File {
+        path: path.display().to_string(),
+        reason: format!("the coordinator ended the transfer: {reason}; try again"),
+    }
 }
 
 #[cfg(test)]
@@ -132,7 +135,7 @@ mod tests {
     async fn a_backup_does_not_take_the_place_of_another() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let error = JobClient::new(Vec::new()).backup(file.path()).await.unwrap_err();
-        assert!(error.to_string().contains("it exists"), "{error}");
+        assert!(error.to_string().contains("the file exists"), "{error}");
     }
 
     #[test]

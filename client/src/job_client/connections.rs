@@ -185,12 +185,12 @@ fn judge_transport(coordinator: &str, status: &tonic::Status) -> Verdict {
         tonic::Code::Unimplemented => Verdict::Final(Error::Internal {
             coordinator: coordinator.to_owned(),
             message:
-                "it does not know this call; it is of an earlier release than this client and wants to be upgraded, or \
-                      it is no client port of a Tidemill coordinator"
+                "the server does not know this call; upgrade the coordinator, or check that the address is its client \
+                 port"
                     .to_owned(),
         }),
         tonic::Code::Unauthenticated => {
-            Verdict::Next(Refusal::Denied(format!("ask coordinator {coordinator}: {message}")))
+            Verdict::Next(Refusal::Denied(format!("request to coordinator {coordinator} failed: {message}")))
         }
         tonic::Code::Ok
         | tonic::Code::Cancelled

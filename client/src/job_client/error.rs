@@ -5,7 +5,7 @@
 pub enum Error {
     /// No coordinator answered.
     #[error(
-        "reach coordinators {}: none answered ({last}); check the addresses given by --coordinators and that the \
+        "cannot reach coordinators {}: no answer ({last}); check the addresses given by --coordinators and that the \
          coordinators run",
         coordinators.join(",")
     )]
@@ -17,8 +17,7 @@ pub enum Error {
     },
     /// Coordinators responded, but none is the leader.
     #[error(
-        "find the leading coordinator among {}: there is none at the moment ({last}); try again, and check that a \
-         majority of the coordinators runs",
+        "cannot find a leader among {} ({last}); try again, and check that a majority of the coordinators is running",
         coordinators.join(",")
     )]
     NoLeader {
@@ -29,7 +28,8 @@ pub enum Error {
     },
     /// The coordinators are waiting for `cluster init`.
     #[error(
-        "use cluster: it is not initialized; run `tidemill cluster init` once, unless the address leads to a new member of a running cluster"
+        "cannot use cluster: the cluster is not initialized; run `tidemill cluster init` once, unless the address \
+         leads to a new member of a running cluster"
     )]
     NotInitialized,
     /// The requested resource does not exist.
@@ -39,7 +39,7 @@ pub enum Error {
     #[error("{0}")]
     Refused(String),
     /// A local file could not be read or written.
-    #[error("use file {path}: {reason}")]
+    #[error("cannot use file {path}: {reason}")]
     File {
         /// File path.
         path: String,
@@ -47,7 +47,7 @@ pub enum Error {
         reason: String,
     },
     /// A bug, or a fault in a coordinator's environment.
-    #[error("ask coordinator {coordinator}: {message}; its log says more")]
+    #[error("request to coordinator {coordinator} failed: {message}; see that coordinator's log")]
     Internal {
         /// Address of the coordinator.
         coordinator: String,

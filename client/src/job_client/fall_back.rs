@@ -28,7 +28,7 @@ pub enum FallBackError {
     #[error(transparent)]
     Client(#[from] Error),
     /// The job has not ended. A second job started from its checkpoint would duplicate its output.
-    #[error("fall back to checkpoint {checkpoint} of job {job}: the job is {status}; cancel it first")]
+    #[error("cannot fall back to checkpoint {checkpoint} of job {job}: the job is {status}; cancel it first")]
     Running {
         /// The job.
         job: JobId,
@@ -38,13 +38,15 @@ pub enum FallBackError {
         status: String,
     },
     /// The confirmation phrase did not match.
-    #[error("fall back: not confirmed; nothing was written. To go on, type or pass --confirm {phrase:?}")]
+    #[error(
+        "cannot fall back without confirmation; nothing was written. To continue, type or pass --confirm {phrase:?}"
+    )]
     NotConfirmed {
         /// Expected phrase.
         phrase: String,
     },
     /// The savepoint was not written.
-    #[error("fall back to checkpoint {checkpoint}: {source}")]
+    #[error("cannot fall back to checkpoint {checkpoint}: {source}")]
     Savepoint {
         /// The checkpoint.
         checkpoint: CheckpointId,

@@ -83,7 +83,7 @@ impl KnownHashes {
             lines.insert(0, format!("{hash} {file}"));
             lines.truncate(KEPT_MAX);
             if let Err(error) = self.write(&lines) {
-                tracing::debug!(%error, "the hash of the program is not remembered");
+                tracing::debug!(%error, "cannot cache the program's hash");
             }
         }
     }

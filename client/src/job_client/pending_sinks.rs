@@ -55,7 +55,7 @@ pub enum PendingSinksError {
     #[error(transparent)]
     Savepoint(#[from] SavepointError),
     /// A file of the checkpoint cannot be read.
-    #[error("look for open transactions of job {job}: {source}")]
+    #[error("cannot list open transactions of job {job}: {source}")]
     Storage {
         /// The job.
         job: JobId,
@@ -63,7 +63,9 @@ pub enum PendingSinksError {
         source: Box<tidemill_storage::Error>,
     },
     /// A sub-task's state cannot be decoded.
-    #[error("look for open transactions of {vertex} of job {job}: {reason}; use a release that fits")]
+    #[error(
+        "cannot list open transactions of {vertex} of job {job}: {reason}; use the release that the job was built with"
+    )]
     State {
         /// The job.
         job: JobId,

@@ -42,7 +42,7 @@ impl FromStr for Consistency {
     fn from_str(text: &str) -> Result<Self, String> {
         let known = [Self::Linearizable, Self::Lease, Self::Stale];
         let named = known.into_iter().find(|consistency| consistency.to_string() == text);
-        named.ok_or_else(|| format!("{text:?} is none of linearizable, lease, stale"))
+        named.ok_or_else(|| format!("invalid consistency {text:?}; choose linearizable, lease or stale"))
     }
 }
 

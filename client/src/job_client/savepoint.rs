@@ -18,8 +18,8 @@ use super::{ANSWER_TIMEOUT, Audience, Consistency, Error, JobClient, JobDetails,
 const LOOK: Duration = Duration::from_millis(50);
 
 /// Explanation for a job without checkpoints. Lists both possible causes, because the actual cause is not recorded.
-pub(crate) const WHY_NO_CHECKPOINTS: &str = "it was submitted without execution.checkpointing.interval, or runs as a batch \
-                                             job, which execution.runtime-mode=streaming prevents";
+pub(crate) const WHY_NO_CHECKPOINTS: &str =
+    "the job has no execution.checkpointing.interval, or runs in batch mode without execution.runtime-mode=streaming";
 
 /// A completed checkpoint from which a savepoint can be created.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub enum SavepointError {
     #[error(transparent)]
     Client(#[from] Error),
     /// Files could not be read or written.
-    #[error("take savepoint of job {job}: {source}")]
+    #[error("cannot take savepoint of job {job}: {source}")]
     Storage {
         /// The job.
         job: JobId,
@@ -65,15 +65,15 @@ pub enum SavepointError {
     },
     /// The job takes no checkpoints.
     #[error(
-        "take savepoint of job {job}: it takes no checkpoints: {WHY_NO_CHECKPOINTS}; `tidemill stop --drain` and \
-         `tidemill cancel` end it without one"
+        "cannot take savepoint of job {job}: {WHY_NO_CHECKPOINTS}; `tidemill stop --drain` and `tidemill cancel` end \
+         it without one"
     )]
     NoCheckpoints {
         /// The job.
         job: JobId,
     },
     /// The job is still waiting for its initial slots.
-    #[error("save or stop job {job}: it has not started: {reason}; to end it, run `tidemill cancel {job}`")]
+    #[error("cannot save or stop job {job} before its start: {reason}; to end it, run `tidemill cancel {job}`")]
     NotStarted {
         /// The job.
         job: JobId,
@@ -81,7 +81,7 @@ pub enum SavepointError {
         reason: String,
     },
     /// The job ended before a savepoint completed.
-    #[error("take savepoint of job {job}: it has ended ({status}) before one was completed")]
+    #[error("cannot take savepoint of job {job}: the job ended first ({status})")]
     Ended {
         /// The job.
         job: JobId,

@@ -32,7 +32,7 @@ pub(crate) struct SecurityStatus {
 
 impl SecurityStatus {
     pub(crate) fn secured(&self) -> Result<&Trust, Error> {
-        let unsecured = "use the cluster's CA: the cluster is not secured; run `tidemill cluster secure`";
+        let unsecured = "cannot use the cluster's CA: the cluster is not secured; run `tidemill cluster secure`";
         self.trust.as_ref().ok_or_else(|| Error::Refused(unsecured.to_owned()))
     }
 }

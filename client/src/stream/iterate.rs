@@ -78,7 +78,8 @@ impl<I: Iterator> SplitReader for IterReader<I> {
             self.passed += last + 1;
             let missing = || {
                 permanent(format!(
-                    "cannot resume the iterator: it has fewer than the {} records that were read; make it return the same records",
+                    "cannot resume the iterator: the first {} records were read, but fewer exist now; return the same \
+                     records",
                     self.emitted
                 ))
             };

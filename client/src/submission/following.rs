@@ -31,7 +31,7 @@ pub(super) async fn taken_up(client: &JobClient, job: JobId) -> Result<(), Error
         | JobStatus::Finished(_) => {
             let told = match waits {
                 Some(reason) => format!("waits: {reason}; whether it can use the savepoint is not known yet"),
-                None => "has taken up the state of the savepoint".to_owned(),
+                None => "was restored from the savepoint".to_owned(),
             };
             eprintln!("job {job} {told}");
             Ok(())

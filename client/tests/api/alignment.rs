@@ -243,7 +243,6 @@ fn only_a_source_can_be_aligned() {
     let error = env.execute("numbers").unwrap_err();
     assert_eq!(
         error.to_string(),
-        "build job graph: operator \"Timestamps/Watermarks\": align watermarks in group \"numbers\": only a source can \
-         wait, give the strategy to from_source_with_watermarks"
+        "cannot align the watermarks of operator \"Timestamps/Watermarks\" in group \"numbers\": only a source can wait; give the strategy to from_source_with_watermarks"
     );
 }

@@ -158,7 +158,7 @@ fn a_call_that_takes_too_long_fails_the_job() {
         .discard();
     let failure = failure(env.execute("never"));
     assert_eq!((failure.kind, failure.operator.as_deref()), (FailureKind::Io, Some("Never")));
-    assert!(failure.message.starts_with("call asynchronous function: no answer within 5ms"), "{}", failure.message);
+    assert!(failure.message.starts_with("the asynchronous function did not answer within 5ms"), "{}", failure.message);
 }
 
 #[test]

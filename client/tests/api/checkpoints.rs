@@ -141,7 +141,7 @@ fn count(folder: &Path, mended: bool, settings: &[&str]) -> Result<(), Error> {
 /// Extracts the recovery setting that the failure message suggests.
 fn way_on(failure: &Error) -> String {
     let failure = failure.to_string();
-    let (_, way_on) = failure.split_once("start that with `-D ").unwrap();
+    let (_, way_on) = failure.split_once("start the corrected program with `-D ").unwrap();
     way_on.trim_end_matches('`').to_owned()
 }
 

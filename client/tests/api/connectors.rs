@@ -138,7 +138,7 @@ fn damaged_csv_lines_fail_the_job_or_are_counted_or_diverted() {
         (b"Bo,4,5", 1, "3 fields where the first line has 2"),
         (b"Bo,four", 1, "field \"age\": invalid digit"),
         (b"Bo,400", 1, "field \"age\": number too large"),
-        (b"\xffo,4", 1, "byte 0 of the line is no UTF-8"),
+        (b"\xffo,4", 1, "byte 0 of the line is not UTF-8"),
         (huge.as_bytes(), 1, "the line is longer than 1000 bytes"),
     ];
     for (line, count, reason) in cases {
@@ -204,7 +204,8 @@ fn empty_files_have_no_records_and_missing_ones_are_named() {
     env.read_json_lines::<Person>(&missing).discard();
     let failure = failure(env.execute("missing"));
     assert_eq!((failure.kind, failure.operator.as_deref()), (FailureKind::InvalidInput, Some("Source: JSON lines")));
-    let expected = format!("discover splits of \"Source: JSON lines\": list {}: No such file", missing.display());
+    let expected =
+        format!("cannot discover splits of \"Source: JSON lines\": list {}: No such file", missing.display());
     assert!(failure.message.starts_with(&expected), "{}", failure.message);
 }
 
@@ -221,7 +222,7 @@ fn a_file_that_vanishes_is_named() {
     });
     let failure = failure(env.execute("vanish"));
     let expected =
-        format!("open split {} from byte 0 to 3 of \"Source: text file\"", folder.path().join("b").display());
+        format!("cannot open split {} from byte 0 to 3 of \"Source: text file\"", folder.path().join("b").display());
     assert!(failure.message.starts_with(&expected), "{}", failure.message);
     assert_eq!(failure.kind, FailureKind::InvalidInput);
 }

@@ -37,7 +37,7 @@ fn complaints(program: &str) -> String {
 #[test]
 fn a_program_that_forgets_to_execute_is_told_so() {
     let complaint = complaints("forgets");
-    assert!(complaint.contains("without running the data flow") && complaint.contains("env.execute("), "{complaint}");
+    assert!(complaint.contains("without running its job") && complaint.contains("env.execute("), "{complaint}");
     for program in ["executes", "panics", "describes nothing"] {
         let complaint = complaints(program);
         assert!(!complaint.contains("env.execute("), "{program}: {complaint}");

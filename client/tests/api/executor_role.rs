@@ -111,7 +111,7 @@ fn a_program_with_arguments_of_its_own_is_an_executor_all_the_same() {
 fn a_second_environment_in_an_executor_is_named_as_the_reason() {
     let (Event::Refused(failure), status) = answer("2") else { panic!("it executed nothing") };
     assert_eq!((failure.kind(), status), (pb::FailureKind::GraphMismatch, Some(70)));
-    assert!(failure.message.contains("keep it for the whole program"), "{}", failure.message);
+    assert!(failure.message.contains("for the whole program"), "{}", failure.message);
 }
 
 #[test]

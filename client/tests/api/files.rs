@@ -78,7 +78,7 @@ fn a_value_that_is_wrong_is_shown_with_its_place_and_the_option_that_helps() {
         (b"item;count\ntea;3\n", "the header has \"item;count\", and the record"),
         (b"Sales 2026\nitem,count\n", "are there rows above the header"),
         (b"item,count\ntea,3,x\n", "3 fields where the first line has 2"),
-        (b"item,count\nM\xfcller,3\n", "byte 1 of the line is no UTF-8; is it in another encoding? Files::encoding()"),
+        (b"item,count\nM\xfcller,3\n", "byte 1 of the line is not UTF-8; is it in another encoding? Files::encoding()"),
         (b"PK\x03\x04 and so on\n", "a zip archive or a spreadsheet: unpack it, or save it as CSV"),
         (b"\x1f\x8b\x08 is no gzip\n", "its gzip data is damaged or cut off"),
     ];

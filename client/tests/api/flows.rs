@@ -280,7 +280,7 @@ fn an_output_that_exists_is_refused_unless_it_may_be_overwritten() {
         env.generate_sequence(0..5, None).write_as_text(&output);
         let failure = failure(env.execute("second").unwrap_err());
         assert_eq!(failure.kind, FailureKind::InvalidInput);
-        assert!(failure.message.contains("it exists already"), "{}", failure.message);
+        assert!(failure.message.contains("the path already exists"), "{}", failure.message);
         assert_eq!(output_lines(&output).len(), 3);
         env.generate_sequence(0..5, None).write_as_text(&output).overwrite();
         env.execute("third").unwrap();

@@ -96,9 +96,9 @@ fn what_could_not_be_published_is_published_by_a_program_that_starts_from_what_i
     let folder = TempDir::new().unwrap();
     let once = ["restart-strategy.type=none"];
     let failure = run(folder.path(), Files::new(folder.path(), u32::MAX), &once).unwrap_err().to_string();
-    assert!(failure.contains("503 service unavailable; it is not tried again"), "{failure}");
+    assert!(failure.contains("503 service unavailable; no further retry"), "{failure}");
     assert!(visible(folder.path()).last() < Some(&(NUMBERS - 1)));
-    let (_, way_on) = failure.split_once("start that with `-D ").unwrap();
+    let (_, way_on) = failure.split_once("start the corrected program with `-D ").unwrap();
     run(folder.path(), Files::new(folder.path(), 0), &[way_on.trim_end_matches('`')]).unwrap();
     assert_eq!(visible(folder.path()), (0..NUMBERS).collect::<Vec<_>>());
 }

@@ -226,14 +226,14 @@ fn errors_and_panics_name_the_source_and_the_split() {
     let (kind, message) = run(script(numbers('e', 2, 1, Then::Error)));
     assert_eq!(kind, FailureKind::Io);
     let split = "Numbers { name: 'e', next: 3, end: 2, step: 1, then: Error }";
-    assert_eq!(message, format!("read split {split} of \"Script\": no more of this"));
+    assert_eq!(message, format!("cannot read split {split} of \"Script\": no more of this"));
     let (_, message) = run(script(numbers('o', 2, 0, Then::End)));
-    assert!(message.starts_with("open split Numbers { name: 'o'"), "{message}");
+    assert!(message.starts_with("cannot open split Numbers { name: 'o'"), "{message}");
     assert!(message.ends_with("of \"Script\": a step of nothing"), "{message}");
     let (kind, message) = run(script(numbers('p', 2, 1, Then::Panic)));
     assert_eq!((kind, message.contains("on purpose")), (FailureKind::Panic, true));
     let (_, message) = run(Script { fail: true, ..script(numbers('x', 2, 1, Then::End)) });
-    assert_eq!(message, "discover splits of \"Script\": nothing more to be found");
+    assert_eq!(message, "cannot discover splits of \"Script\": nothing more to be found");
 }
 
 /// Emits a watermark for every record.

@@ -176,7 +176,7 @@ fn a_stream_may_be_co_located_with_several() -> Result<(), Error> {
 }
 
 #[test]
-#[should_panic(expected = "a stream is used in a program that it is not of")]
+#[should_panic(expected = "a stream belongs to another Environment or an earlier job")]
 fn streams_of_two_environments_do_not_meet() {
     let [one, other] = ["1", "1"].map(|parallelism| environment(parallelism).expect("the arguments are right"));
     let both = one.generate_sequence(0..5, None).union(other.generate_sequence(0..5, None));
@@ -184,7 +184,7 @@ fn streams_of_two_environments_do_not_meet() {
 }
 
 #[test]
-#[should_panic(expected = "a stream is used in a program that it is not of")]
+#[should_panic(expected = "a stream belongs to another Environment or an earlier job")]
 fn a_stream_of_an_earlier_job_is_not_taken_into_the_next() {
     let env = environment("1").expect("the arguments are right");
     let numbers = env.generate_sequence(0..5, None).share();

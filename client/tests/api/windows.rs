@@ -357,6 +357,6 @@ fn a_record_without_a_time_is_refused_before_and_after_others() {
         let mut harness = TestHarness::new(sum).unwrap();
         others.iter().for_each(|time| harness.push(1, *time).unwrap());
         let error = harness.push(1, None).unwrap_err().to_string();
-        assert!(error.contains("it has no event time"), "{error}");
+        assert!(error.contains("the record has no event time"), "{error}");
     }
 }

@@ -140,7 +140,7 @@ fn numbers(folder: &Path, parallelism: u64, is_mended: bool, settings: &[&str]) 
 fn files_that_are_put_together_after_a_savepoint_have_one_header() {
     let folder = TempDir::new().unwrap();
     let failure = numbers(folder.path(), 3, false, &[]).unwrap_err().to_string();
-    let (_, way_on) = failure.split_once("start that with `-D ").unwrap();
+    let (_, way_on) = failure.split_once("start the corrected program with `-D ").unwrap();
     numbers(folder.path(), 1, true, &[way_on.trim_end_matches('`')]).unwrap();
     let text = fs::read_to_string(folder.path().join("out")).unwrap();
     let rows = text.strip_prefix("1,2\n").unwrap();

@@ -118,7 +118,7 @@ impl Listing {
     /// `about` returns a file's size and version.
     fn from<M>(all: folder::Listing<M>, about: impl Fn(&M) -> (u64, Option<String>)) -> io::Result<Self> {
         let found = |(path, own): &(PathBuf, M)| {
-            let refusal = || io::Error::new(io::ErrorKind::InvalidData, format!("the name {path:?} is no UTF-8"));
+            let refusal = || io::Error::new(io::ErrorKind::InvalidData, format!("the name {path:?} is not UTF-8"));
             let (size, version) = about(own);
             Ok(FoundFile { path: path.to_str().ok_or_else(refusal)?.trim_start_matches('/').to_owned(), size, version })
         };

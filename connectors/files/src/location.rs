@@ -43,7 +43,7 @@ impl Location {
     }
 
     pub(crate) fn open(&self) -> Result<Store, UserError> {
-        let invalid = |reason: UserError| permanent(format!("open {}: {reason}", self.url));
+        let invalid = |reason: UserError| permanent(format!("cannot open {}: {reason}", self.url));
         let (objects, base, root): (Arc<dyn ObjectStore>, _, _) =
             match self.url.split_once("://").unwrap_or(("file", &self.url)) {
                 ("file", path) if path.starts_with('/') => {
@@ -63,7 +63,7 @@ impl Location {
                 }
                 _ => return Err(invalid("use an absolute path, or s3://bucket/prefix with the feature `s3`".into())),
             };
-        let runtime = RUNTIME.as_ref().map_err(|error| format!("start a thread for files: {error}"))?;
+        let runtime = RUNTIME.as_ref().map_err(|error| format!("cannot start a thread for files: {error}"))?;
         let parts = root.split('/').filter(|part| !base.is_empty() || !matches!(*part, "" | "."));
         let root = parts.collect::<Vec<_>>().join("/");
         Ok(Store { objects, base, root: Path::parse(root).map_err(|error| invalid(error.into()))?, runtime })
@@ -176,7 +176,7 @@ impl InputFile {
             |size, version| size == self.found.size && (self.found.version.is_none() || version == self.found.version);
         match if self.store.is_local() { self.local_range(range) } else { self.remote_range(range) } {
             Ok(Some((size, version, bytes))) if is_same(size, version.clone()) => Ok(bytes),
-            Ok(_) => Err(io::Error::other("it changed after the job listed it")),
+            Ok(_) => Err(io::Error::other("the file changed after the job listed it")),
             Err(error) if is_lasting(error.as_ref()) => Err(io::Error::other(error)),
             Err(error) => Err(io::Error::other(self.outage.get_or_init(|| error.to_string()).clone())),
         }

@@ -215,7 +215,7 @@ impl<T> SplitReader for PartReader<T> {
                 (Ok(record), _) => out.emit(record),
                 (Err(bad), BadRecords::Fail) => {
                     return Err(permanent(format!(
-                        "cannot {bad}; FolderSource::skip_bad_records or divert_bad_records lets the job go on"
+                        "{bad}; FolderSource::skip_bad_records or divert_bad_records lets the job go on"
                     )));
                 }
                 (Err(_), BadRecords::Skip(counter)) => counter.add(1),

@@ -65,7 +65,7 @@ impl<T> Avro<T> {
 impl<T: Data> Decode<T> for Avro<T> {
     fn decode(&mut self, bytes: &[u8]) -> Result<Option<T>, DecodeError> {
         let mut bytes = bytes;
-        let malformed = |reason: &dyn std::fmt::Display| DecodeError::Malformed(format!("read Avro: {reason}"));
+        let malformed = |reason: &dyn std::fmt::Display| DecodeError::Malformed(format!("cannot read Avro: {reason}"));
         let value = if self.is_raw() {
             Ok(Value::Bytes(std::mem::take(&mut bytes).into()))
         } else {

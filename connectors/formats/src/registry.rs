@@ -197,7 +197,7 @@ impl Registry {
                 .filter(|_| depth < REFERENCE_DEPTH_MAX);
             let answer = answer.ok_or_else(|| {
                 permanent(format!(
-                    "version {version} of subject {subject:?} is referred to, but missing or in a circle"
+                    "version {version} of subject {subject:?} is referred to, but missing or part of a cycle"
                 ))
             })?;
             let text = answer["schema"].as_str().unwrap_or_default().to_owned();

@@ -141,7 +141,7 @@ impl<T: Data, E: Encode<T>> HttpSink<T, E> {
         let failed = |error: reqwest::Error| {
             let error = error.without_url();
             format!(
-                "{action}: {}",
+                "cannot {action}: {}",
                 std::iter::successors(error.source(), |&cause| cause.source()).last().unwrap_or(&error)
             )
         };
@@ -150,7 +150,7 @@ impl<T: Data, E: Encode<T>> HttpSink<T, E> {
             refused_batch(format!("{reason}, for the record {:.200}", String::from_utf8_lossy(records[0])))
         };
         if !self.is_array && records.iter().any(|record| record.contains(&b'\n') || record.contains(&b'\r')) {
-            return Err(refused(&format!("{action}: a line break would make two records of one")));
+            return Err(refused(&format!("cannot {action}: a line break would make two records of one")));
         }
         let body = if self.is_array {
             [b"[", &records.join(&b',')[..], b"]"].concat()
@@ -162,7 +162,7 @@ impl<T: Data, E: Encode<T>> HttpSink<T, E> {
         let response = self.client.insert(client).post(url).headers(headers).body(body).send().await.map_err(failed)?;
         let pause = response.headers().get(RETRY_AFTER).and_then(|value| pause(value.to_str().ok()?));
         let (status, text) = (response.status(), response.text().await.unwrap_or_default());
-        let reason = format!("{action}: {status} {:.200}", text.trim().escape_debug().to_string());
+        let reason = format!("cannot {action}: {status} {:.200}", text.trim().escape_debug().to_string());
         match self.reaction(status.as_u16()) {
             Reaction::Done => Ok(()),
             Reaction::Refuse => Err(refused(&reason)),

@@ -18,7 +18,7 @@ use crate::native;
 const RESERVED: [(&str, &str); 6] = [
     ("auto.offset.reset", "use KafkaSource::starting_offsets and KafkaSource::skip_deleted_records"),
     ("enable.auto.commit", "KafkaSource::group_id commits offsets at checkpoints"),
-    ("enable.idempotence", "leave it out"),
+    ("enable.idempotence", "remove the option"),
     ("enable.partition.eof", "use KafkaSource::bounded"),
     ("group.id", "use KafkaSource::group_id"),
     ("transactional.id", "use KafkaSink::transactional_id_prefix"),
@@ -72,7 +72,9 @@ impl Brokers {
         let path = path.into();
         self.option_with(key, move || match std::fs::read_to_string(&path) {
             Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
-            Err(error) => Err(format!("read {}: {error}; put the file on every task manager", path.display()).into()),
+            Err(error) => {
+                Err(format!("cannot read {}: {error}; put the file on every task manager", path.display()).into())
+            }
         })
     }
 
@@ -101,7 +103,7 @@ impl Brokers {
     /// Returns the user's value of an option, or `None` if it is not set.
     pub(crate) fn get(&self, key: &str) -> Result<Option<String>, UserError> {
         let value = self.options.get(key).map(|value| value()).transpose();
-        value.map_err(|error| format!("set Kafka option {key}: {error}").into())
+        value.map_err(|error| format!("cannot set Kafka option {key}: {error}").into())
     }
 
     /// Creates a client. The user's options override `defaults`, and `fixed` overrides both.
@@ -111,7 +113,9 @@ impl Brokers {
         fixed: &[(&str, &str)],
     ) -> Result<C, UserError> {
         if let Some((key, advice)) = RESERVED.iter().find(|(key, _)| self.options.contains_key(*key)) {
-            return Err(permanent(format!("set Kafka option {key}: the connector sets it; {advice}")));
+            return Err(permanent(format!(
+                "cannot set Kafka option {key}: the connector controls this option; {advice}"
+            )));
         }
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", &self.servers).set("client.id", "tidemill");
@@ -131,7 +135,9 @@ impl Brokers {
                 // This error's own text repeats the value, which may be a password.
                 let reason =
                     if let KafkaError::ClientConfig(_, reason, ..) = error { reason } else { error.to_string() };
-                permanent(format!("configure Kafka client: {reason}; librdkafka's CONFIGURATION.md lists the options"))
+                permanent(format!(
+                    "cannot configure Kafka client: {reason}; librdkafka's CONFIGURATION.md lists the options"
+                ))
             })?;
         if let Some(tokens) = &self.tokens {
             let token = tokens().map_err(|error| format!("cannot get an OAuth token: {error}"))?;

@@ -32,7 +32,7 @@ pub struct Header {
 
 /// A message whose value could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[error("decode topic {:?}, partition {}, offset {}: {reason}", message.topic, message.partition, message.offset)]
+#[error("cannot decode topic {:?}, partition {}, offset {}: {reason}", message.topic, message.partition, message.offset)]
 pub struct BadMessage {
     /// The whole message, with the value's bytes.
     pub message: Message<Vec<u8>>,

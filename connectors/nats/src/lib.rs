@@ -88,7 +88,7 @@ impl<T: Data, E: Encode<T>> NatsSink<T, E> {
         });
         let hosts: Vec<_> = servers.iter().filter_map(|server| server.rsplit('@').next()).collect();
         options.connect(&servers).await.map(jetstream::new).map_err(|error| {
-            let reason = format!("connect to NATS at {}: {error}", hosts.join(","));
+            let reason = format!("cannot connect to NATS at {}: {error}", hosts.join(","));
             if [ConnectErrorKind::ServerParse, ConnectErrorKind::AuthorizationViolation].contains(&error.kind()) {
                 return permanent(format!("{reason}; check the URL and NatsSink::connect_with"));
             }
@@ -99,7 +99,7 @@ impl<T: Data, E: Encode<T>> NatsSink<T, E> {
 
 /// Refuses an item that is too large. Any other error fails the request.
 fn refusal(item: &Item, error: &PublishError, complaint: &Mutex<Option<String>>) -> Result<Answer, UserError> {
-    let reason = format!("publish to NATS subject {:?}: {error}", item.subject);
+    let reason = format!("cannot publish to NATS subject {:?}: {error}", item.subject);
     let code = error.source().and_then(|cause| cause.downcast_ref()).map(jetstream::Error::error_code);
     if error.kind() == PublishErrorKind::MaxPayloadExceeded || code == Some(ErrorCode::STREAM_MESSAGE_EXCEEDS_MAXIMUM) {
         return Ok(Answer::Refused(reason));
@@ -121,7 +121,8 @@ fn checked(subject: &str, id: &str) -> Result<HeaderValue, String> {
     if subject.len() > SUBJECT_BYTES_MAX || !subject.split('.').all(is_word) {
         let start: String = subject.chars().take(100).collect();
         return Err(format!(
-            "{start:?} is no NATS subject; join words with dots, without wildcards, in {SUBJECT_BYTES_MAX} bytes"
+            "{start:?} is not a valid NATS subject; join words with dots, without wildcards, in {SUBJECT_BYTES_MAX} \
+             bytes"
         ));
     }
     let header = id.parse().ok().filter(|_| id.trim() == id && !id.is_empty());

@@ -45,7 +45,8 @@ impl Database {
         self.password_with(move || match std::fs::read_to_string(&path) {
             Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
             Err(error) => {
-                Err(format!("read password in {}: {error}; put the file on every task manager", path.display()).into())
+                Err(format!("cannot read password in {}: {error}; put the file on every task manager", path.display())
+                    .into())
             }
         })
     }

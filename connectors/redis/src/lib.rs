@@ -84,9 +84,9 @@ impl<T: Data, E: Encode<T>> RedisSink<T, E> {
         let action = format!("connect to Redis at {}", info.addr());
         match Client::open(info)?.get_multiplexed_async_connection_with_config(&config).await {
             Err(error) if error.kind() == ErrorKind::AuthenticationFailed => {
-                Err(permanent(format!("{action}: {error}; check the user and the password")))
+                Err(permanent(format!("cannot {action}: {error}; check the user and the password")))
             }
-            connected => Ok(connected.map_err(|error| format!("{action}: {error}"))?),
+            connected => Ok(connected.map_err(|error| format!("cannot {action}: {error}"))?),
         }
     }
 
@@ -133,8 +133,12 @@ impl<T: Data, E: Encode<T>> BatchSink<T> for RedisSink<T, E> {
         let replies = self.connection.insert(connection).req_packed_commands(&pipeline, 0, pipeline.len()).await;
         let answer = |(item, reply): (&Item, Value)| {
             let Value::ServerError(error) = reply else { return Ok(Answer::Done) };
-            let reason =
-                format!("write Redis key {:?}: {} {}", item.key, error.code(), error.details().unwrap_or_default());
+            let reason = format!(
+                "cannot write Redis key {:?}: {} {}",
+                item.key,
+                error.code(),
+                error.details().unwrap_or_default()
+            );
             match error.code() {
                 "WRONGTYPE" => Ok(Answer::Refused(reason)),
                 "NOAUTH" | "NOPERM" => Err(permanent(format!("{reason}; check the user and the password"))),
@@ -143,7 +147,7 @@ impl<T: Data, E: Encode<T>> BatchSink<T> for RedisSink<T, E> {
                 _ => Err(reason.into()),
             }
         };
-        batch.iter().zip(replies.map_err(|error| format!("write to Redis: {error}"))?).map(answer).collect()
+        batch.iter().zip(replies.map_err(|error| format!("cannot write to Redis: {error}"))?).map(answer).collect()
     }
 }
 

@@ -82,10 +82,13 @@ fn main() -> anyhow::Result<()> {
     tidemill_failpoint::set_from_environment()?;
     // The usual limit is meant for programs that call select().
     if let Err(error) = rlimit::increase_nofile_limit(u64::MAX) {
-        tracing::warn!(%error, "the limit of open files stays as it is");
+        tracing::warn!(%error, "cannot raise the limit of open files");
     }
     if let Some(offline) = arguments.offline {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("start runtime")?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .context("cannot start the async runtime")?;
         return runtime.block_on(run_offline(offline));
     }
     let configuration =
@@ -93,7 +96,7 @@ fn main() -> anyhow::Result<()> {
     configuration.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     let settings = CoordinatorSettings::new(&configuration, arguments.insecure)?;
     tracing::info!("configuration: {configuration}");
-    let runtime = tidemill_startup::server_runtime().context("start runtime")?;
+    let runtime = tidemill_startup::server_runtime().context("cannot start the async runtime")?;
     runtime.block_on(run(settings))
 }
 
@@ -118,7 +121,7 @@ async fn run_offline(offline: Offline) -> anyhow::Result<()> {
         None => {
             say(&format!("\nTo go on, type: {}\n> ", plan.phrase))?;
             let mut line = String::new();
-            io::stdin().read_line(&mut line).context("read confirmation")?;
+            io::stdin().read_line(&mut line).context("cannot read the confirmation")?;
             line
         }
     };
@@ -129,14 +132,14 @@ async fn run_offline(offline: Offline) -> anyhow::Result<()> {
 
 fn say(text: &str) -> anyhow::Result<()> {
     let mut stdout = io::stdout();
-    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).context("write to standard output")
+    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).context("cannot write to standard output")
 }
 
 async fn run(settings: CoordinatorSettings) -> anyhow::Result<()> {
-    let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
+    let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     // Ignore SIGHUP: a closed terminal or a logrotate rule must not stop the server.
-    drop(signal(SignalKind::hangup()).context("listen for SIGHUP")?);
+    drop(signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?);
     let coordinator = Coordinator::start(settings).await?;
     let own = coordinator.node().own();
     // The parent process waits for this line.
@@ -151,16 +154,16 @@ async fn run(settings: CoordinatorSettings) -> anyhow::Result<()> {
         std::process::id()
     )
     .and_then(|()| stdout.flush())
-    .context("write ready line")?;
+    .context("cannot write the ready line")?;
     let failure = tokio::select! {
         _ = terminate.recv() => None,
         _ = interrupt.recv() => None,
         reason = coordinator.failed() => Some(reason),
     };
     if let Some(reason) = failure {
-        bail!("run coordinator: {reason}");
+        bail!("cannot run coordinator: {reason}");
     }
-    tracing::info!("told to stop");
+    tracing::info!("received a signal to stop");
     coordinator.shutdown().await;
     Ok(())
 }

@@ -119,7 +119,7 @@ impl AuditTrail {
             Ok(())
         };
         if let Err(error) = appended() {
-            tracing::error!(line, "write {}: {error}; check the disk", path.display());
+            tracing::error!(line, "cannot write {}: {error}; check the disk", path.display());
         }
     }
 }

@@ -26,12 +26,12 @@ pub const NEWEST: u8 = OPERATIONS;
 /// A decoding error. `what` names the value being decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("decode {what}: it is empty; the file is damaged")]
+    #[error("cannot decode {what}: the value is empty, so the file is damaged")]
     Empty { what: &'static str },
     /// Written by a newer release.
-    #[error("decode {what}: format version {version} is newer than {NEWEST}; run the release that wrote it")]
+    #[error("cannot decode {what}: format version {version} is newer than {NEWEST}; run the release that wrote it")]
     Version { what: &'static str, version: u8 },
-    #[error("decode {what}: {source}; the file is damaged")]
+    #[error("cannot decode {what}: {source}; the file is damaged")]
     Malformed { what: &'static str, source: postcard::Error },
 }
 

@@ -17,16 +17,16 @@ use crate::runtime::failed_checkpoints::FailedCheckpoints;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// This replica is not the leader; the command was not applied.
-    #[error("propose command: this coordinator does not lead")]
+    #[error("cannot propose command: this coordinator is not the leader")]
     NotLeader {
         /// The current leader, if known.
         leader: Option<NodeId>,
     },
     /// The answer was lost: the command may or may not be applied.
-    #[error("propose command: the outcome is unknown: {reason}; read the state before trying again")]
+    #[error("the command's outcome is unknown: {reason}; read the state before retrying")]
     Unknown { reason: String },
     /// The log is broken or has been shut down.
-    #[error("propose command: the replicated log has stopped: {reason}; see this coordinator's log")]
+    #[error("cannot propose command: the replicated log has stopped: {reason}; see this coordinator's log")]
     Stopped { reason: String },
 }
 

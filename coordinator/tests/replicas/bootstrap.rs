@@ -49,7 +49,7 @@ async fn an_interrupted_making_is_finished_by_the_next_one() {
     let first = cluster.running[&0].node().clone();
     let id = first.plan_cluster(tidemill_model::id::ClusterId(uuid::Uuid::new_v4())).await.expect("writable");
     let directory = first.identity().await.directory;
-    first.adopt(directory, id, tidemill_model::id::NodeId(1)).await.expect("it is empty");
+    first.adopt(directory, id, tidemill_model::id::NodeId(1)).await.expect("the path is empty");
     cluster.stop_all().await;
     cluster.run_all().await;
     assert_eq!(cluster.init(2).await.expect("they all answer"), id);
@@ -93,7 +93,7 @@ async fn a_member_whose_log_is_gone_does_not_start() {
     std::fs::remove_dir_all(cluster.places[0].dir.path().join("raft")).expect("removable");
     let refused = Coordinator::start(cluster.places[0].settings(cluster.join(), 1000)).await.err();
     let refused = refused.expect("amnesia").to_string();
-    assert!(refused.contains("does not exist although this directory is a member"), "{refused}");
+    assert!(refused.contains("log is missing, although this directory belongs to"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

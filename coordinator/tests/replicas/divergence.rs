@@ -27,7 +27,7 @@ async fn a_coordinator_with_an_older_copy_of_its_folder_stops_and_is_replaced() 
     let address = cluster.places[returning].raft_address();
     let command = format!("tidemill cluster replace {name} {address}");
     let said = cluster.alarms(returning).await;
-    assert!(said.contains("older than what it has acknowledged") && said.contains(&command), "{said}");
+    assert!(said.contains("but had acknowledged") && said.contains(&command), "{said}");
     let ready = cluster.http(returning, "/ready").await;
     assert!(ready.contains("503") && ready.contains(&command), "{ready}");
     cluster.submit().await;

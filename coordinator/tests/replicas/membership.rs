@@ -102,7 +102,7 @@ async fn a_cluster_grows_from_one_to_five_and_shrinks_to_another_one_under_load(
         // On a busy machine, the leader's hand-over can time out. Its error asks for a repetition.
         for repetitions in 0.. {
             let Err(error) = cluster.change(Change::Remove(format!("c{}", index + 1))).await else { break };
-            assert!(repetitions < 5 && error.message().ends_with("then repeat"), "the others have a quorum: {error}");
+            assert!(repetitions < 5 && error.message().ends_with("then retry"), "the others have a quorum: {error}");
         }
         cluster.stop(index).await;
     }
@@ -141,7 +141,7 @@ async fn a_wiped_voter_is_refused_its_old_place_and_gets_a_new_number() {
     let leader = cluster.leader().await;
     eventually("the leader's warning that the old node is gone", async || {
         let reason = cluster.log(leader).refusals().remove(&old)?;
-        reason.contains("is empty and waits to be adopted").then_some(())
+        reason.contains("has not joined a cluster").then_some(())
     })
     .await;
 
@@ -174,7 +174,7 @@ async fn a_removed_member_learns_of_its_removal_and_does_not_disrupt_the_cluster
     let term = cluster.log(leader).status().term;
     eventually("a removed member that knows", async || {
         let alarms = cluster.status(removed).await.ok()?.alarms;
-        alarms.iter().any(|alarm| alarm.contains("is not a member of cluster")).then_some(())
+        alarms.iter().any(|alarm| alarm.contains("is no longer a member of cluster")).then_some(())
     })
     .await;
     cluster.submit().await;
@@ -200,7 +200,7 @@ async fn members_whose_loss_would_stop_the_cluster_are_kept() {
     cluster.stop(lost).await;
     let refused = cluster.change(Change::Remove(cluster.places[other].name.clone())).await;
     let refused = refused.expect_err("the leader would be left with the lost one");
-    assert!(refused.message().contains("fewer than their majority"), "{refused}");
+    assert!(refused.message().contains("which is no majority"), "{refused}");
     let unknown = cluster.change(Change::Remove("c9".to_owned())).await.expect_err("unknown member");
     assert!(unknown.message().contains("no coordinator is called"), "{unknown}");
     let silent = cluster.change(Change::Add("127.0.0.1:1".to_owned())).await.expect_err("the port is closed");

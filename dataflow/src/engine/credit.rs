@@ -20,7 +20,7 @@ pub const CREDITS_PER_FRAME: u32 = CREDITS_PER_CHANNEL / 2;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A frame is missing or came twice.
-    #[error("check channel {channel}: sequence number {found} follows, expected {expected}")]
+    #[error("invalid sequence number on channel {channel}: found {found}, expected {expected}")]
     Sequence {
         /// The channel.
         channel: ChannelId,
@@ -30,13 +30,13 @@ pub enum Error {
         found: u64,
     },
     /// An element without a credit.
-    #[error("check channel {channel}: an element was sent without a credit")]
+    #[error("invalid element on channel {channel}: the sender had no credit")]
     WithoutCredit {
         /// The channel.
         channel: ChannelId,
     },
     /// Credits for elements that were never sent.
-    #[error("check channel {channel}: {count} credits came back, of which some were never spent")]
+    #[error("invalid credits on channel {channel}: {count} were returned, more than were spent")]
     NeverSpent {
         /// The channel.
         channel: ChannelId,
@@ -44,7 +44,7 @@ pub enum Error {
         count: u32,
     },
     /// An element after the end of input.
-    #[error("check channel {channel}: an element follows the end of input")]
+    #[error("invalid element on channel {channel}: the input has already ended")]
     AfterEnd {
         /// The channel.
         channel: ChannelId,

@@ -103,25 +103,25 @@ pub enum Frame {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A length that leaves no room for the header.
-    #[error("decode frame: length {length} is shorter than a header; the peer does not speak this protocol")]
+    #[error("cannot decode frame: length {length} is shorter than a header; the peer does not speak this protocol")]
     TooShort {
         /// The length.
         length: usize,
     },
     /// A length beyond the limit.
-    #[error("decode frame: a payload of {length} bytes, at most {MAX_PAYLOAD_BYTES} are allowed")]
+    #[error("cannot decode frame: a payload of {length} bytes, at most {MAX_PAYLOAD_BYTES} are allowed")]
     TooLarge {
         /// The payload's length.
         length: usize,
     },
     /// Another version of the format.
-    #[error("decode frame: version {found}, this executor speaks {VERSION}; run the same release everywhere")]
+    #[error("cannot decode frame: version {found}, this executor speaks {VERSION}; run the same release everywhere")]
     Version {
         /// The peer's version.
         found: u8,
     },
     /// Damaged in transit, or never a frame.
-    #[error("decode frame: checksum {computed:08x} differs from the frame's {found:08x}")]
+    #[error("cannot decode frame: checksum {computed:08x} differs from the frame's {found:08x}")]
     Checksum {
         /// Checksum of the received bytes.
         computed: u32,
@@ -129,19 +129,19 @@ pub enum Error {
         found: u32,
     },
     /// A kind that this version does not have.
-    #[error("decode frame: unknown kind {found}")]
+    #[error("cannot decode frame: unknown kind {found}")]
     Kind {
         /// The kind.
         found: u8,
     },
     /// Reserved bytes that are in use.
-    #[error("decode frame: reserved bytes are {found:#06x}, not 0")]
+    #[error("cannot decode frame: reserved bytes are {found:#06x}, not 0")]
     Reserved {
         /// The bytes.
         found: u16,
     },
     /// A payload that does not fit the kind.
-    #[error("decode frame: kind {kind} with a payload of {length} bytes")]
+    #[error("cannot decode frame: kind {kind} with a payload of {length} bytes")]
     Payload {
         /// The kind.
         kind: u8,
@@ -149,7 +149,7 @@ pub enum Error {
         length: usize,
     },
     /// The stream ended within a frame.
-    #[error("decode frame: the stream ended within a frame, {missing} bytes before its end")]
+    #[error("cannot decode frame: the stream ended within a frame, {missing} bytes before its end")]
     Truncated {
         /// Minimum number of missing bytes.
         missing: usize,

@@ -16,7 +16,7 @@ pub enum Error {
     #[error(transparent)]
     Frame(#[from] frame::Error),
     /// An element is missing, or came twice.
-    #[error("read what was in flight on channel {channel}: element {found} follows, expected {expected}")]
+    #[error("cannot read in-flight data on channel {channel}: element {found} follows, expected {expected}")]
     Sequence {
         /// The channel.
         channel: ChannelId,
@@ -26,7 +26,7 @@ pub enum Error {
         found: u64,
     },
     /// A frame holds neither records nor a watermark.
-    #[error("read what was in flight: there is a frame that holds neither records nor a watermark")]
+    #[error("cannot read in-flight data: a frame holds neither records nor a watermark")]
     Unexpected,
 }
 

@@ -198,18 +198,18 @@ impl Location {
 pub enum Error {
     /// Unsupported format version.
     #[error(
-        "read snapshot: format {version}, this program reads formats {VERSION} and {VERSION_WITH_PAGES}; \
-         use a program built with a release that fits"
+        "cannot read snapshot: format {version}, this program reads formats {VERSION} and {VERSION_WITH_PAGES}; use a \
+         program built with a newer release"
     )]
     Version {
         /// The format's version.
         version: u8,
     },
     /// The index is malformed.
-    #[error("read snapshot: its table of contents is damaged")]
+    #[error("cannot read snapshot: its table of contents is damaged")]
     Damaged,
     /// Serialization failed.
-    #[error("write snapshot: {0}")]
+    #[error("cannot write snapshot: {0}")]
     Encode(String),
 }
 

@@ -164,8 +164,8 @@ impl FlowBuilder {
     pub(super) fn check(&self, vertex: VertexIndex) {
         assert!(
             vertex.program == self.program,
-            "build job graph: a stream is used in a program that it is not of; take all streams of a job from one \
-             Environment, and new ones after execute()"
+            "cannot build job graph: a stream belongs to another Environment or an earlier job; take all streams of a \
+             job from one Environment, and new ones after execute()"
         );
     }
 

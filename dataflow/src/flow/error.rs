@@ -13,10 +13,13 @@ pub enum Error {
     #[error(transparent)]
     Graph(#[from] job_graph::Error),
     /// A record type cannot be decoded after encoding.
-    #[error("build job graph: {0}")]
+    #[error("{0}")]
     Records(#[from] crate::record::Error),
     /// Two operators have the same uid.
-    #[error("build job graph: operators {first:?} and {second:?} both have the uid {uid:?}; give one of them another")]
+    #[error(
+        "cannot build job graph: operators {first:?} and {second:?} both have the uid {uid:?}; give one of them \
+         another"
+    )]
     DuplicateUid {
         /// The duplicate uid.
         uid: String,
@@ -27,8 +30,8 @@ pub enum Error {
     },
     /// Two sinks write to the same path, and at least one is not rolling.
     #[error(
-        "build job graph: sinks {first:?} and {second:?} both write to {path}; give one of them another path, or make both \
-         rolling(), which can share a folder"
+        "cannot build job graph: sinks {first:?} and {second:?} both write to {path}; give one of them another path, \
+         or make both rolling(), which can share a folder"
     )]
     SharedOutput {
         /// The shared path.
@@ -40,8 +43,9 @@ pub enum Error {
     },
     /// Two sinks write to the same location through different paths, and at least one is not rolling.
     #[error(
-        "build job graph: sinks {first:?} ({first_path}) and {second:?} ({second_path}) both write to one place, by a link or \
-         another spelling; give one of them another path, or make both rolling(), which can share a folder"
+        "cannot build job graph: sinks {first:?} ({first_path}) and {second:?} ({second_path}) both write to one \
+         place, by a link or another spelling; give one of them another path, or make both rolling(), which can share \
+         a folder"
     )]
     SharedPlace {
         /// The name of the first sink.
@@ -55,8 +59,8 @@ pub enum Error {
     },
     /// A source reads a path that is local to the client's process.
     #[error(
-        "submit job: {path} belongs to the process that opens it, and a cluster reads it in another one; write what it has to \
-         a file on a file system that all task managers share, or run the program without a cluster"
+        "cannot submit job: {path} belongs to the process that opens it, and a cluster reads it in another one; write \
+         what it has to a file on a file system that all task managers share, or run the program without a cluster"
     )]
     InputOfClient {
         /// The source's path.
@@ -64,8 +68,8 @@ pub enum Error {
     },
     /// Checkpointing is enabled, but some operators have no uid.
     #[error(
-        "build job graph: with checkpoints each operator with state needs a uid, by which its state is found again when \
-         the program has changed; these have none, add:{operators}"
+        "cannot build job graph: with checkpoints, each stateful operator needs a uid that identifies its state in \
+         later versions of the program; add:{operators}"
     )]
     MissingUids {
         /// One line per operator without a uid.
@@ -73,8 +77,8 @@ pub enum Error {
     },
     /// A side output is used, but its operator's main output reaches no sink.
     #[error(
-        "build job graph: side output {tag:?} of operator {operator:?} is used, but the operator's main output leads \
-         nowhere; end it in a sink, such as discard()"
+        "cannot build job graph: side output {tag:?} of operator {operator:?} is used, but the operator's main output \
+         leads nowhere; end it in a sink, such as discard()"
     )]
     DanglingMainOutput {
         /// The side output's name.
@@ -84,8 +88,8 @@ pub enum Error {
     },
     /// A side output is requested from an operator that has none.
     #[error(
-        "build job graph: operator {operator:?} has no side outputs, but {tag:?} is used; call side_output() on the \
-         stream that process() or a window returned"
+        "cannot build job graph: operator {operator:?} has no side outputs, but {tag:?} is used; call side_output() \
+         on the stream that process() or a window returned"
     )]
     NoSideOutputs {
         /// The side output's name.
@@ -94,7 +98,9 @@ pub enum Error {
         operator: String,
     },
     /// A side output is read with two different record types.
-    #[error("build job graph: side output {tag:?} is read as {first} and as {second}; use one tag for each type")]
+    #[error(
+        "cannot build job graph: side output {tag:?} is read as {first} and as {second}; use one tag for each type"
+    )]
     SideOutputTypes {
         /// The side output's name.
         tag: String,
@@ -105,8 +111,8 @@ pub enum Error {
     },
     /// A name or uid is set on a stream that has no operator yet.
     #[error(
-        "build job graph: {call}({given:?}) is called on a stream that begins with an exchange, such as one of union(), \
-         rebalance(), share() or side_output(); call it on the operator behind"
+        "cannot build job graph: {call}({given:?}) is called on a stream that begins with an exchange, such as one of \
+         union(), rebalance(), share() or side_output(); call it on the next operator"
     )]
     NothingToName {
         /// `name` or `uid`.
@@ -116,8 +122,9 @@ pub enum Error {
     },
     /// In batch mode, an operator requires event times of an aggregate's results.
     #[error(
-        "build job graph: operator {operator:?} needs event times, but in batch mode the results of {aggregate:?} cover the \
-         whole input and have none; assign timestamps behind it, or set execution.runtime-mode=streaming"
+        "cannot build job graph: operator {operator:?} needs event times, but in batch mode the results of \
+         {aggregate:?} cover the whole input and have none; assign timestamps after the aggregate, or set \
+         execution.runtime-mode=streaming"
     )]
     UntimedResults {
         /// The name of the operator that requires times.
@@ -126,10 +133,10 @@ pub enum Error {
         aggregate: String,
     },
     /// A method is called where it cannot work.
-    #[error("build job graph: {0}")]
+    #[error("cannot build job graph: {0}")]
     Misplaced(&'static str),
     /// A source has invalid options.
-    #[error("build job graph: {source_name:?}: {reason}")]
+    #[error("cannot build job graph: {source_name:?}: {reason}")]
     SourceOptions {
         /// The name of the source.
         source_name: String,
@@ -137,13 +144,15 @@ pub enum Error {
         reason: String,
     },
     /// Batch mode is requested with an unbounded source.
-    #[error("build job graph: execution.runtime-mode is batch, but source {source_name:?} has no end; use streaming")]
+    #[error(
+        "cannot build job graph: execution.runtime-mode is batch, but source {source_name:?} has no end; use streaming"
+    )]
     UnboundedBatch {
         /// The name of the source.
         source_name: String,
     },
     /// A window has invalid settings.
-    #[error("build job graph: operator {operator:?}: {reason}")]
+    #[error("cannot build job graph: operator {operator:?}: {reason}")]
     Window {
         /// The operator's name.
         operator: String,
@@ -152,7 +161,7 @@ pub enum Error {
     },
     /// Watermark alignment is set on an operator other than a source.
     #[error(
-        "build job graph: operator {operator:?}: align watermarks in group {group:?}: only a source can wait, give the \
+        "cannot align the watermarks of operator {operator:?} in group {group:?}: only a source can wait; give the \
          strategy to from_source_with_watermarks"
     )]
     AlignedOperator {
@@ -163,8 +172,7 @@ pub enum Error {
     },
     /// No pair of records can satisfy an interval join's bounds.
     #[error(
-        "build job graph: operator {operator:?}: join records from {lower} ms to {upper} ms apart: no pair fits, make \
-         the lower bound less than the upper one"
+        "invalid bounds of join {operator:?}: no pair is from {lower} ms to {upper} ms apart; lower the first bound"
     )]
     EmptyInterval {
         /// The operator's name.

@@ -48,7 +48,7 @@ impl BadRecord {
 
 impl fmt::Display for BadRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "parse {}", self.file)?;
+        write!(f, "cannot parse {}", self.file)?;
         if let Some(line) = self.line {
             write!(f, ", line {line}")?;
         }

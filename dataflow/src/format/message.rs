@@ -79,12 +79,12 @@ impl<T: DeserializeOwned + 'static> Decode<T> for Json<T> {
     fn decode(&mut self, bytes: &[u8]) -> Result<Option<T>, DecodeError> {
         let has_decimals = *self.has_decimals.get_or_insert_with(may_have_decimals::<T>);
         let exact = if has_decimals { with_exact_decimals::<T>(bytes) } else { Ok(None) };
-        let exact = exact.map_err(|reason| DecodeError::Malformed(format!("read JSON: {reason}")))?;
+        let exact = exact.map_err(|reason| DecodeError::Malformed(format!("cannot read JSON: {reason}")))?;
         let bytes = exact.as_ref().map_or(bytes, String::as_bytes);
         // serde_json accepts any bytes in a string that the type skips.
         let record =
             simdutf8::basic::from_utf8(bytes).map_or_else(|_| serde_json::from_slice(bytes), quick_json::from_str);
-        record.map(Some).map_err(|error| DecodeError::Malformed(format!("read JSON: {error}")))
+        record.map(Some).map_err(|error| DecodeError::Malformed(format!("cannot read JSON: {error}")))
     }
 }
 
@@ -92,9 +92,11 @@ impl<T: Serialize + 'static> Encode<T> for Json<T> {
     #[inline]
     fn encode(&mut self, record: &T, bytes: &mut Vec<u8>) -> Result<(), UserError> {
         let start = bytes.len();
-        serde_json::to_writer(&mut *bytes, record).map_err(|error| permanent(format!("write JSON: {error}")))?;
+        serde_json::to_writer(&mut *bytes, record).map_err(|error| permanent(format!("cannot write JSON: {error}")))?;
         if memchr::memmem::find(&bytes[start..], b"null").is_some() && !is_finite(record) {
-            return Err(permanent("write JSON: it has neither NaN nor infinity; map the float to None or to a text"));
+            return Err(permanent(
+                "cannot write JSON: NaN and infinity have no JSON form; map the float to None or to a text",
+            ));
         }
         Ok(())
     }
@@ -109,7 +111,7 @@ impl Decode<String> for Text {
     fn decode(&mut self, bytes: &[u8]) -> Result<Option<String>, DecodeError> {
         match std::str::from_utf8(bytes) {
             Ok(text) => Ok(Some(text.to_owned())),
-            Err(error) => Err(DecodeError::Malformed(format!("byte {} is no UTF-8", error.valid_up_to()))),
+            Err(error) => Err(DecodeError::Malformed(format!("byte {} is not UTF-8", error.valid_up_to()))),
         }
     }
 }

@@ -106,7 +106,8 @@ impl SideOutputs {
     #[cold]
     fn mismatch(&self, tag: &str, given: &str) -> Stopped {
         let message = format!(
-            "emit to side output {tag:?}: a record of type {given}, but side_output() was called with a tag of another type"
+            "cannot emit to side output {tag:?}: a record of type {given}, but side_output() was called with a tag of \
+             another type"
         );
         let operator = self.context.operator_name(self.operator);
         self.context.fail(self.context.failure(FailureKind::InvalidInput, Some(&operator), message))

@@ -18,7 +18,8 @@ impl<T> Default for Awaiting<T> {
 
 /// Returns the current record's event time.
 pub(super) fn time_of<K: Key>(context: &KeyedContext<'_, K>) -> Result<Timestamp, UserError> {
-    let reason = "cannot order a record by its event time: it has none; call assign_timestamps_and_watermarks before";
+    let reason =
+        "cannot order a record by its event time: the record has none; call assign_timestamps_and_watermarks first";
     context.timestamp().ok_or_else(|| permanent(reason))
 }
 

@@ -73,7 +73,8 @@ impl<T: Data> Pipe for FromTest<T> {
         let context = setup.context();
         if context.parallelism() != 1 {
             let message = format!(
-                "feed test input: it has {} sub-tasks, but only one can be fed; leave its parallelism at 1",
+                "cannot feed test input: the input has {} sub-tasks, but only one can be fed; leave its parallelism \
+                 at 1",
                 context.parallelism()
             );
             return Err(context.failure(FailureKind::InvalidInput, None, message));

@@ -49,24 +49,25 @@ const STATES_PER_ATTEMPT: usize = 4;
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     /// A task failed.
-    #[error("run job under test: it failed: {0}")]
+    #[error("the job under test failed: {0}")]
     Failed(Failure),
     /// The input has already ended.
-    #[error("feed job under test: this input was ended before; nothing may follow")]
+    #[error("cannot feed job under test: this input has already ended")]
     Ended,
     /// The input belongs to another flow.
-    #[error("feed job under test: the input belongs to another job")]
+    #[error("cannot feed job under test: the input belongs to another job")]
     Foreign,
     /// The savepoint could not be created.
-    #[error("save job under test: {0}")]
+    #[error("cannot save job under test: {0}")]
     Saving(String),
     /// No operator has the state that a test asks for.
     #[error(
-        "count keys of job under test: no operator has a keyed state named {0:?}; use the name that open() registers"
+        "cannot count keys of job under test: no operator has a keyed state named {0:?}; use the name that open() \
+         registers"
     )]
     NoState(String),
     /// The flow did not become idle.
-    #[error("run job under test: it does not come to rest; are there other sources in it, without an end?")]
+    #[error("the job under test never becomes idle; remove other unbounded sources from it")]
     Stuck,
 }
 

@@ -123,8 +123,8 @@ where
                 return Err(self.context.fail(user_failure(&self.context, &self.operator, &error)));
             }
             AsyncOutcome::TimedOut(limit) => {
-                let advice = "raise the time-out, or say what is to be emitted then";
-                (FailureKind::Io, format!("call asynchronous function: no answer within {limit:?}; {advice}"))
+                let advice = "raise the time-out, or define the output for that case";
+                (FailureKind::Io, format!("the asynchronous function did not answer within {limit:?}; {advice}"))
             }
             AsyncOutcome::Panicked(message) => (FailureKind::Panic, message),
         };

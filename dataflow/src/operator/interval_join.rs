@@ -287,7 +287,7 @@ where
     #[inline(never)]
     fn on_late(&mut self, record: Either<L, R>, time: Timestamp) -> Result<(), Stopped> {
         if time == NO_TIME {
-            let reason = "join a record by its event time: it has none; call assign_timestamps_and_watermarks before";
+            let reason = "cannot join a record by its event time: the record has none; call assign_timestamps_and_watermarks first";
             return Err(self.state.fail(&reason.into()));
         }
         let runtime = &mut self.state.runtime;

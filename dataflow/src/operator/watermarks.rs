@@ -190,7 +190,8 @@ impl<F, G, N> AssignTimestampsOperator<F, G, N> {
 
     #[cold]
     fn refuse(&self) -> Stopped {
-        let message = "assign event time: i64::MIN stands for \"no time\"; give the record a later one".to_owned();
+        let message =
+            "cannot assign event time: i64::MIN stands for \"no time\"; give the record a later one".to_owned();
         self.context.fail(self.context.failure(FailureKind::InvalidInput, Some(&self.operator), message))
     }
 

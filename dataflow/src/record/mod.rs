@@ -30,7 +30,7 @@ pub(crate) use crate::codec::check;
 /// - serde cannot serialize a non-UTF-8 `Path`. Use `OsString`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be a record or a part of state",
-    note = "it has to be `Clone`, `Send`, `Sync`, and derive `serde::Serialize` and `serde::Deserialize`"
+    note = "the type must be `Clone`, `Send` and `Sync`, and derive `serde::Serialize` and `serde::Deserialize`"
 )]
 pub trait Data: Clone + Send + Sync + 'static + Serialize + DeserializeOwned {}
 
@@ -100,7 +100,7 @@ pub enum Control {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The codec cannot serialize the record.
-    #[error("encode records of type {record_type}: {reason}")]
+    #[error("cannot encode records of type {record_type}: {reason}")]
     Encode {
         /// The Rust type.
         record_type: &'static str,
@@ -109,8 +109,8 @@ pub enum Error {
     },
     /// One record alone does not fit into a frame.
     #[error(
-        "encode a record of type {record_type}: it has {length} bytes, at most {MAX_PAYLOAD_BYTES} are allowed; \
-         divide it, or send where it is to be found"
+        "cannot encode a record of type {record_type}: its {length} bytes exceed the limit of {MAX_PAYLOAD_BYTES}; \
+         split the record, or send a reference to the data"
     )]
     TooLarge {
         /// The Rust type.
@@ -120,8 +120,8 @@ pub enum Error {
     },
     /// No value of the type round-trips.
     #[error(
-        "use {record_type} as a record, key or state: what is written of a value cannot be read again: {reason}; a field \
-         that is not written needs #[serde(default)] or #[serde(skip)]"
+        "cannot use {record_type} as a record, key or state: a serialized value cannot be deserialized: {reason}; a \
+         field that is not written needs #[serde(default)] or #[serde(skip)]"
     )]
     Lost {
         /// The Rust type.
@@ -130,7 +130,7 @@ pub enum Error {
         reason: String,
     },
     /// The bytes do not encode a batch of this type.
-    #[error("decode records of type {record_type}: {reason}")]
+    #[error("cannot decode records of type {record_type}: {reason}")]
     Decode {
         /// The Rust type.
         record_type: &'static str,
@@ -138,7 +138,7 @@ pub enum Error {
         reason: String,
     },
     /// Record and timestamp counts differ.
-    #[error("decode records of type {record_type}: {records} records with {times} times")]
+    #[error("cannot decode records of type {record_type}: {records} records with {times} times")]
     Times {
         /// The Rust type.
         record_type: &'static str,

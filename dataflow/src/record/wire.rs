@@ -140,7 +140,10 @@ mod tests {
         let bytes = encode_batch(&Batch::from(vec![("word".to_owned(), 7u64); 100])).unwrap().remove(0);
         for length in 0..bytes.len() {
             let error = decode_batch::<(String, u64)>(&bytes[..length]).unwrap_err();
-            assert!(error.to_string().starts_with("decode records of type (alloc::string::String, u64)"), "{error}");
+            assert!(
+                error.to_string().starts_with("cannot decode records of type (alloc::string::String, u64)"),
+                "{error}"
+            );
         }
         let crooked = encode_batch(&Batch::new(vec![1u8, 2], vec![0])).unwrap();
         assert!(matches!(decode_batch::<u8>(&crooked[0]), Err(Error::Times { records: 2, times: 1, .. })));

@@ -24,7 +24,7 @@ impl AsyncPool {
         let start = || {
             let mut builder = Builder::new_multi_thread();
             builder.worker_threads(WORKER_THREADS).thread_name("async calls").enable_all();
-            builder.build().map_err(|error| format!("start threads for asynchronous calls: {error}"))
+            builder.build().map_err(|error| format!("cannot start threads for asynchronous calls: {error}"))
         };
         match self.runtime.get_or_init(start) {
             Ok(runtime) => Ok(runtime.spawn(future).abort_handle()),

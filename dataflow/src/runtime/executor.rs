@@ -233,7 +233,7 @@ impl Executor {
         let vertex = flow.graph().vertex(attempt.vertex.vertex);
         let known = vertex.filter(|vertex| attempt.job == self.job && attempt.vertex.subtask.0 < vertex.parallelism);
         let Some(vertex) = known else {
-            let message = format!("start attempt {attempt}: this program's graph has no such sub-task");
+            let message = format!("cannot start attempt {attempt}: this program's graph has no such sub-task");
             return reporter.report(failed(FailureKind::GraphMismatch, attempt, message), Vec::new());
         };
         let restore = self.restore_source(attempt, vertex, deployment);
@@ -276,7 +276,8 @@ impl Executor {
         let flow = Arc::clone(&self.flow);
         let body = move || on_behalf_of(attempt, || run_subtask(&flow, environment, resources, &subtask_reporter));
         if let Err(error) = spawn_awaited(TaskKind::Subtask, &name, self.threads.clone(), body) {
-            let message = format!("start thread {name:?}: {error}; lower the job's parallelism or raise the limit");
+            let message =
+                format!("cannot start thread {name:?}: {error}; lower the job's parallelism or raise the limit");
             reporter.report(failed(FailureKind::Io, attempt, message), Vec::new());
         }
     }
@@ -302,7 +303,7 @@ fn failed(kind: FailureKind, attempt: ExecutionAttemptId, message: String) -> Ex
 }
 
 pub(crate) fn checkpoint_failure(error: &checkpoint::Error) -> Failure {
-    Failure { kind: error.kind(), vertex: None, operator: None, message: format!("use checkpoints: {error}") }
+    Failure { kind: error.kind(), vertex: None, operator: None, message: format!("cannot use checkpoints: {error}") }
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ impl Instruments {
         let instrument = Arc::clone(lock(&self.0).entry(name.to_owned()).or_insert_with(new));
         assert!(
             instrument.bounds == bounds,
-            "cannot create metric {name:?}: it exists with another kind or other bounds; rename it"
+            "cannot create metric {name:?}: a metric of this name has another kind or other bounds; rename it"
         );
         Handle { own: instrument.here(), instrument }
     }

@@ -214,8 +214,8 @@ impl<K: Clone, V: Clone> Group<K, V> {
 #[inline(never)]
 fn astray<K>() -> ! {
     panic!(
-        "a key of type {} has changed on its way to this sub-task: Key::write_canonical must write the same bytes each \
-         time, which the order of a HashMap, for one, does not allow",
+        "a key of type {} has a different hash after the exchange; Key::write_canonical must write the same bytes \
+         each time, so avoid a HashMap's order",
         std::any::type_name::<K>()
     )
 }

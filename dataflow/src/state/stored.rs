@@ -43,7 +43,7 @@ impl StoreFiles {
 impl Drop for StoreFiles {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.folder) {
-            tracing::warn!(%error, folder = %self.folder.display(), "files of a snapshot are left until the executor ends");
+            tracing::warn!(%error, folder = %self.folder.display(), "cannot delete a snapshot's files before the executor ends");
         }
         // Also remove the store's folder if it is now empty.
         if let Some(folder) = self.folder.parent() {
@@ -102,7 +102,7 @@ impl PassedBarrier {
         // Hold the lock while writing, so that the other thread waits.
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         while let Some(write) = waiting.writes.pop() {
-            let before = waiting.error.replace("what writes state has panicked".to_owned());
+            let before = waiting.error.replace("the snapshot writer panicked".to_owned());
             let written = write();
             waiting.error = before.or(written.err());
         }

@@ -44,7 +44,7 @@ pub fn check(complaints: &[String], faults: &[FaultRecord]) -> Verdict {
     let suspicious: Vec<String> = complaints.iter().filter(|line| !is_due(line)).cloned().collect();
     match suspicious.first() {
         None => Verdict::valid(
-            "no log has a panic, a failed assertion or damage that was not done on purpose, no server ended by itself, all coordinators follow",
+            "no log has a panic, a failed assertion or damage that was not done on purpose, no server ended unexpectedly, all coordinators follow",
         ),
         Some(first) => {
             let why = format!("{} complaints, the first: {first}", suspicious.len());

@@ -43,7 +43,7 @@ fn another_folder(run: &Run, fault: &FaultRecord, evidence: &[String], host: Hos
             ));
         }
     }
-    let named = evidence.iter().find(|line| line.contains(&format!("{host} has another folder at")));
+    let named = evidence.iter().find(|line| line.contains(&format!("{host} sees a different folder at")));
     named.cloned().ok_or_else(|| format!("nothing says that {host} has another folder than the others"))
 }
 

@@ -23,7 +23,7 @@ impl Cluster {
                 && let Some(process) = self.take(host)
             {
                 let log = format!("{host}-{}.err", process.incarnation);
-                ended.push(format!("{log}: the server on {host} ended by itself: {end}"));
+                ended.push(format!("{log}: the server on {host} ended unexpectedly: {end}"));
             }
         }
         Ok(ended)

@@ -9,7 +9,7 @@ use crate::host::Host;
 use crate::process::Process;
 
 /// Fragment of the leader's message to the older task manager.
-const TOLD: &str = "came later than this one";
+const TOLD: &str = "like this one";
 
 #[derive(Default)]
 pub(super) struct SameName {

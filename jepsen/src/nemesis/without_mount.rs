@@ -32,7 +32,7 @@ impl Nemesis for WithoutMount {
     fn stop(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
         let mut evidence = Vec::new();
         for host in targets {
-            let words = format!("{host} has another folder at");
+            let words = format!("{host} sees a different folder at");
             let named = cluster.until(&format!("a job says that {words} .."), |cluster| said(cluster, &words));
             // Records a timeout as evidence, leaving the verdict to W1.
             evidence.push(named.unwrap_or_else(|error| format!("{error:#}")));

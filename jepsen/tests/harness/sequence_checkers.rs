@@ -261,14 +261,15 @@ fn a_job_with_a_damaged_checkpoint_fails_by_it_and_by_nothing_else() {
 #[test]
 fn a_worker_without_its_mount_is_named_and_completes_no_checkpoint() {
     let mut run = good();
-    let told = |words: &str| Proof::Fired(vec![format!("read file:///run/a: {words}: is it mounted there?")]);
+    let told =
+        |words: &str| Proof::Fired(vec![format!("read file:///run/a: {words}; mount the shared file system there")]);
     run.faults[0].fault = Fault::WithoutMount;
-    run.faults[0].proof = told("t1 has another folder at file:///run/checkpoints");
+    run.faults[0].proof = told("t1 sees a different folder at file:///run/checkpoints");
     assert_eq!(verdict(&run, "W1"), "valid");
     run.faults[0].to = 8 * SECOND;
     assert_eq!(verdict(&run, "W1"), "invalid", "a checkpoint is completed meanwhile");
     run.faults[0].to = 6 * SECOND;
-    run.faults[0].proof = told("t2 has another folder at file:///run/checkpoints");
+    run.faults[0].proof = told("t2 sees a different folder at file:///run/checkpoints");
     assert_eq!(verdict(&run, "W1"), "invalid", "another one is named");
 }
 

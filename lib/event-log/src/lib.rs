@@ -29,7 +29,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Failure to open the event log.
 #[derive(Debug, thiserror::Error)]
-#[error("write events in {}: {source}; make it a writable folder, or leave events.dir out", dir.display())]
+#[error("cannot write events in {}: {source}; make it a writable folder, or leave events.dir out", dir.display())]
 pub struct Error {
     dir: PathBuf,
     source: io::Error,
@@ -154,7 +154,7 @@ fn write_all(mut file: File, path: &Path, records: &Receiver<EventRecord>) {
         let mut line = record.to_line();
         line.push('\n');
         if let Err(error) = file.write_all(line.as_bytes()) {
-            tracing::error!("write events to {}: {error}; no more are written", path.display());
+            tracing::error!("cannot write events to {}: {error}; further events are dropped", path.display());
             return;
         }
     }

@@ -37,7 +37,8 @@ impl<W: Write + AsFd> LossyLog<W> {
 impl<W: Write + AsFd> Write for LossyLog<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let dropped = self.dropped;
-        if dropped > 0 && self.offer(format!("\nWARN {dropped} log lines were dropped: nothing read them\n").as_bytes())
+        if dropped > 0
+            && self.offer(format!("\nWARN {dropped} log lines were dropped: the log's reader is too slow\n").as_bytes())
         {
             self.dropped = 0;
         }
@@ -86,6 +87,9 @@ mod tests {
         reader.read_exact(&mut vec![0; (lines - 3) * 1024]).unwrap();
         log.write_all(b"next").unwrap();
         drop(log);
-        assert_eq!(io::read_to_string(reader).unwrap(), "\nWARN 3 log lines were dropped: nothing read them\nnext");
+        assert_eq!(
+            io::read_to_string(reader).unwrap(),
+            "\nWARN 3 log lines were dropped: the log's reader is too slow\nnext"
+        );
     }
 }

@@ -19,14 +19,14 @@ pub const VARIABLE: &str = "FAILPOINTS";
 /// Failure to configure a fail point.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("set fail point {name:?}: there is none of that name; there are {}", names().join(", "))]
+    #[error("cannot set fail point {name:?}: the name is unknown; choose from {}", names().join(", "))]
     Unknown { name: String },
     #[error(
-        "set fail point {name}: action {action:?} is not understood: {reason}; write [chance%][count*]what, such as \
-         1*abort, sleep(100), 10%error or off"
+        "cannot set fail point {name}: action {action:?} is not understood: {reason}; write [chance%][count*]what, \
+         such as 1*abort, sleep(100), 10%error or off"
     )]
     Action { name: &'static str, action: String, reason: String },
-    #[error("read {VARIABLE}: {piece:?} is not name=action")]
+    #[error("cannot read {VARIABLE}: {piece:?} is not name=action")]
     Assignment { piece: String },
 }
 
@@ -265,6 +265,6 @@ mod tests {
         point.set("off").expect("an action");
         point.hit();
         let refused = point.set("explode").expect_err("no action").to_string();
-        assert!(refused.starts_with("set fail point sink.commit.pre: action \"explode\""), "{refused}");
+        assert!(refused.starts_with("cannot set fail point sink.commit.pre: action \"explode\""), "{refused}");
     }
 }

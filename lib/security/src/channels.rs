@@ -68,7 +68,7 @@ impl Channels {
     pub(crate) fn dial(&self, address: &str, keep_alive_timeout: Duration) -> Result<Channel, Status> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .and_then(|endpoint| endpoint.user_agent(if self.is_forwarding { FORWARDING_AGENT } else { MEMBER_AGENT }))
-            .map_err(|_| Status::invalid_argument(format!("dial {address:?}: it is not host:port")))?
+            .map_err(|_| Status::invalid_argument(format!("cannot dial {address:?}: the address is not host:port")))?
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(keep_alive_timeout)
             .keep_alive_while_idle(true);

@@ -44,7 +44,7 @@ impl ClusterKey {
     pub fn read(path: &Path) -> Result<Self, Error> {
         let bytes = BASE64_STANDARD.decode(files::ascii(&files::read(path)?).trim()).unwrap_or_default();
         let wrong =
-            |_| Error::content(path, "it holds no cluster key; copy cluster.key from a coordinator's directory");
+            |_| Error::content(path, "the file holds no cluster key; copy cluster.key from a coordinator's directory");
         bytes.try_into().map(Self).map_err(wrong)
     }
 

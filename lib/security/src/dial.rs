@@ -65,8 +65,10 @@ async fn handshake(socket: TcpStream, address: &str, tls: &Tls, expected: &Expec
     let connected = tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await?;
     connected.map(|stream| Stream::Right(Box::new(stream.into()))).map_err(|error| {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-            Some(rustls::Error::General(reason)) => io::Error::other(format!("verify the server: {reason}")),
-            Some(_) | None => io::Error::other(format!("start TLS: {error}; the server may have no certificate")),
+            Some(rustls::Error::General(reason)) => io::Error::other(format!("cannot verify the server: {reason}")),
+            Some(_) | None => {
+                io::Error::other(format!("cannot start TLS: {error}; the server may have no certificate"))
+            }
         }
     })
 }

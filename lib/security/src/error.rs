@@ -5,20 +5,20 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{action} {}: {source}; check the path, its permissions and the disk", path.display())]
+    #[error("cannot {action} {}: {source}; check the path, its permissions and the disk", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     /// `reason` includes the next step.
-    #[error("use {}: {reason}", path.display())]
+    #[error("cannot use {}: {reason}", path.display())]
     Content { path: PathBuf, reason: String },
-    #[error("read token: {0}; copy the whole line that begins with `tidemill1.`")]
+    #[error("cannot read token: {0}; copy the whole line that begins with `tidemill1.`")]
     Token(&'static str),
-    #[error("open sealed data: cluster.key does not fit; use the file of one of this cluster's coordinators")]
+    #[error("cannot open sealed data: cluster.key does not fit; use the file of one of this cluster's coordinators")]
     WrongKey,
-    #[error("create certificate: {0}; check the configured host name")]
+    #[error("cannot create certificate: {0}; check the configured host name")]
     Create(#[from] rcgen::Error),
-    #[error("use certificate: {0}; check that the certificate, the key and the CA belong together")]
+    #[error("cannot use certificate: {0}; check that the certificate, the key and the CA belong together")]
     Use(#[from] rustls::Error),
-    #[error("read configuration: {0} work only together; set all of them or none")]
+    #[error("cannot read configuration: {0} must be set together")]
     Incomplete(&'static str),
 }
 

@@ -46,7 +46,7 @@ pub fn read(path: &Path) -> Result<Vec<u8>, Error> {
     let mut file = File::open(path).map_err(Error::io("read", path))?.take(BYTES_MAX + 1);
     file.read_to_end(&mut bytes).map_err(Error::io("read", path))?;
     if file.limit() == 0 {
-        return Err(Error::content(path, "it is larger than 1 MiB, so it is no key or token; check the path"));
+        return Err(Error::content(path, "the file exceeds 1 MiB, so it is not a key or token; check the path"));
     }
     Ok(bytes)
 }
@@ -93,6 +93,6 @@ pub fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Error> {
     if !path.try_exists().map_err(Error::io("find", path))? {
         return Ok(None);
     }
-    let damaged = "it is damaged or from a newer release; remove it and join again with security.join-file";
+    let damaged = "the file is damaged or from a newer release; remove it and join again with security.join-file";
     decode(&read(path)?).map(Some).ok_or_else(|| Error::content(path, damaged))
 }

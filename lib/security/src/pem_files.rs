@@ -24,7 +24,8 @@ pub struct PemFiles {
 impl PemFiles {
     fn read(&self) -> Result<Arc<CertifiedKey>, Error> {
         let key = PrivateKeyDer::from_pem_slice(files::ascii(&files::read(&self.key)?).as_bytes());
-        let key = key.map_err(|_| Error::content(&self.key, "it holds no private key; save it as unencrypted PEM"))?;
+        let key =
+            key.map_err(|_| Error::content(&self.key, "the file holds no private key; save it as unencrypted PEM"))?;
         certified(certificates(&self.certificate)?, key).map_err(|error| {
             Error::content(&self.key, format!("{error}; give the key of {}", self.certificate.display()))
         })
@@ -35,7 +36,8 @@ impl PemFiles {
         let certified = self.read()?;
         let certificate = certified.end_entity_cert()?;
         let Some((cluster, _)) = Member::claimed(certificate).filter(|(_, member)| member == own) else {
-            let reason = format!("it is not for this process; add the alternative name URI:{}", own.uri("CLUSTER"));
+            let reason =
+                format!("the certificate is not for this process; add the alternative name URI:{}", own.uri("CLUSTER"));
             return Err(Error::content(&self.certificate, reason));
         };
         let trust = Trust { cluster, authorities: certificates(authorities)?.iter().map(|der| der.to_vec()).collect() };
@@ -53,7 +55,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     let text = files::ascii(&files::read(path)?);
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let found = found.ok().filter(|found| !found.is_empty());
-    found.ok_or_else(|| Error::content(path, "it holds no whole certificate; save it as PEM"))
+    found.ok_or_else(|| Error::content(path, "the file holds no complete certificate; save it as PEM"))
 }
 
 impl Guard {

@@ -194,7 +194,7 @@ impl Port {
     pub fn new(listener: TcpListener, guard: Guard, purpose: &'static str) -> Self {
         // A burst overflows the default queue, and each dropped connection waits a second. The kernel caps the value.
         if let Err(error) = rustix::net::listen(&listener, i32::MAX) {
-            tracing::warn!(purpose, "lengthen the queue of new connections: {error}");
+            tracing::warn!(purpose, "cannot lengthen the queue of new connections: {error}");
         }
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let places = usize::try_from(descriptors / 4).unwrap_or(usize::MAX);
@@ -241,7 +241,7 @@ impl Port {
                 }
             };
             if !std::mem::replace(&mut warned, true) {
-                tracing::warn!(purpose = self.purpose, "accept connections: {trouble}");
+                tracing::warn!(purpose = self.purpose, "cannot accept connections: {trouble}");
             }
         }
         self.still_unproven().iter().for_each(|lease| lease.cut.cancel());

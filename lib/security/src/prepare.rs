@@ -32,7 +32,8 @@ impl CoordinatorJoin {
         if !text.contains(KEYRING_PREFIX) {
             return Token::parse(&text).map(Self::Token).map_err(|error| Error::content(&path, error));
         }
-        let damaged = |_| Error::content(&path, "it is incomplete or changed; copy it again from the prepared folder");
+        let damaged =
+            |_| Error::content(&path, "the file is incomplete or changed; copy it again from the prepared folder");
         from_line(KEYRING_PREFIX, &text).map(Self::Prepared).map_err(damaged)
     }
 }

@@ -129,6 +129,6 @@ impl Channels {
             },
             Err(status) => status,
         };
-        Status::unavailable(format!("reach coordinator {address}: {}", describe(&failure))).into_http()
+        Status::unavailable(format!("cannot reach coordinator {address}: {}", describe(&failure))).into_http()
     }
 }

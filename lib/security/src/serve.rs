@@ -33,7 +33,7 @@ const UNPROVEN_CALLS_MAX: u32 = 256;
 const CALLS_GIVEN_UP_MAX: usize = 1000;
 
 async fn open(accepted: Accepted, protocol: Protocol) -> Option<(TokioIo<Stream>, Arc<Peer>)> {
-    let opened = accepted.open(protocol).await.inspect_err(|error| tracing::debug!("open connection: {error}"));
+    let opened = accepted.open(protocol).await.inspect_err(|error| tracing::debug!("cannot open connection: {error}"));
     opened.ok()?.map(|(stream, peer)| (TokioIo::new(stream), Arc::new(peer)))
 }
 

@@ -91,7 +91,7 @@ pub(crate) fn to_line(prefix: &str, value: &impl Serialize) -> String {
 pub(crate) fn from_line<T: DeserializeOwned>(prefix: &str, text: &str) -> Result<T, Error> {
     let line: String = text.chars().filter(|c| !c.is_whitespace() && !matches!(c, '"' | '\'')).collect();
     if line.is_empty() {
-        return Err(Error::Token("it is empty"));
+        return Err(Error::Token("the text is empty"));
     }
     if line.matches(prefix).count() > 1 {
         return Err(Error::Token("the text holds several tokens"));
@@ -99,7 +99,7 @@ pub(crate) fn from_line<T: DeserializeOwned>(prefix: &str, text: &str) -> Result
     let encoded = line.strip_prefix(prefix).ok_or(Error::Token("the text does not begin with a token"))?;
     let bytes = BASE64_URL_SAFE_NO_PAD.decode(encoded).unwrap_or_default();
     let whole = bytes.split_at_checked(CHECKSUM_BYTES).filter(|(sum, body)| digest(body).0.starts_with(sum));
-    whole.and_then(|(_, body)| files::decode(body)).ok_or(Error::Token("it is incomplete or changed"))
+    whole.and_then(|(_, body)| files::decode(body)).ok_or(Error::Token("the token is incomplete or changed"))
 }
 
 #[cfg(test)]

@@ -10,9 +10,9 @@ type Pairs = Vec<(String, String)>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("read configuration {}: {reason}", path.display())]
+    #[error("cannot read configuration {}: {reason}", path.display())]
     File { path: PathBuf, reason: String },
-    #[error("read configuration: {0}")]
+    #[error("cannot read configuration: {0}")]
     Options(config::Error),
 }
 
@@ -34,7 +34,7 @@ pub fn configuration(scope: Scope, file: Option<&Path>, overrides: &[String]) ->
 fn read(path: &Path, repeated: &mut Vec<String>) -> Result<Pairs, String> {
     let bytes = std::fs::read(path).map_err(|error| format!("{error}; check --config"))?;
     let text =
-        String::from_utf8(bytes).ok().filter(|text| !text.contains('\0')).ok_or("it is not UTF-8; save it so")?;
+        String::from_utf8(bytes).ok().filter(|text| !text.contains('\0')).ok_or("the file is not UTF-8; convert it")?;
     let is_yaml =
         path.extension().is_some_and(|end| end.eq_ignore_ascii_case("yaml") || end.eq_ignore_ascii_case("yml"));
     parse(text.trim_start_matches('\u{feff}'), is_yaml, repeated)
@@ -46,11 +46,11 @@ fn parse(text: &str, is_yaml: bool, repeated: &mut Vec<String>) -> Result<Pairs,
     if is_yaml {
         let documents = match YamlLoader::load_from_str(text) {
             Ok(documents) => documents,
-            Err(error) => return flat_pairs(text, repeated).ok_or_else(|| format!("it is not YAML: {error}")),
+            Err(error) => return flat_pairs(text, repeated).ok_or_else(|| format!("invalid YAML: {error}")),
         };
         for document in documents {
             if matches!(document, Yaml::String(_)) {
-                return Err("it has no `key: value` pairs; put a blank after each key's colon".to_owned());
+                return Err("the file has no `key: value` pairs; put a blank after each key's colon".to_owned());
             }
             flatten_yaml("", document, &mut pairs)?;
         }
@@ -160,6 +160,6 @@ mod tests {
         assert_eq!(pairs, [("a", "2"), ("b", "-Dx: y")].map(|(key, value)| (key.to_owned(), value.to_owned())));
         assert_eq!(parse("a: \"x\" y\n b: 1", true).unwrap().len(), 2);
         assert!(parse("a:2", true).unwrap_err().contains("a blank after"));
-        assert!(parse("a: 1\nb: \"x", true).unwrap_err().contains("not YAML"));
+        assert!(parse("a: 1\nb: \"x", true).unwrap_err().contains("invalid YAML"));
     }
 }

@@ -53,9 +53,9 @@ impl JobStorage {
             match metadata::decode(&self.name(&path), &self.read_whole(&path).await?) {
                 Ok((found, Base::FolderAbove)) if is_complete(&found, &files) => complete.push(found),
                 Ok(_) => {
-                    tracing::warn!(file = self.name(&path), "a checkpoint is passed over: files of it are missing")
+                    tracing::warn!(file = self.name(&path), "skipped a checkpoint with missing files")
                 }
-                Err(error) => tracing::warn!(%error, "a checkpoint is passed over"),
+                Err(error) => tracing::warn!(%error, "skipped an unreadable checkpoint"),
             }
         }
         complete.reverse();

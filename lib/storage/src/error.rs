@@ -6,22 +6,25 @@ use super::store::Refusal;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The folder's URL is invalid or unsupported.
-    #[error("use checkpoint folder {url:?}: {reason}; give an absolute path or a URL such as file:///data/checkpoints")]
+    #[error(
+        "cannot use checkpoint folder {url:?}: {reason}; give an absolute path or a URL such as \
+         file:///data/checkpoints"
+    )]
     Url { url: String, reason: String },
     /// A path is invalid or escapes the job's folder.
-    #[error("use checkpoint file {path:?}: the path is empty, or leads out of the job's folder")]
+    #[error("cannot use checkpoint file {path:?}: the path is empty, or leads out of the job's folder")]
     Path { path: String },
-    #[error("read {file}: it is missing; without it this checkpoint cannot be restored")]
+    #[error("cannot read {file}: the file is missing, so this checkpoint cannot be restored")]
     Missing { file: String },
     /// This machine's checkpoint folder has no completed checkpoint of the job, which suggests a missing mount.
-    #[error("read {file}: {machine} has another folder at {folder}: is it mounted there?")]
+    #[error("cannot read {file}: {machine} sees a different folder at {folder}; mount the shared file system there")]
     OtherFolder {
         file: String,
         machine: String,
         /// The job's folder.
         folder: String,
     },
-    #[error("read {file}: it ends before byte {end}; it was truncated, and this checkpoint cannot be restored")]
+    #[error("cannot read {file}: the file ends before byte {end}, so this checkpoint cannot be restored")]
     Truncated {
         file: String,
         /// Exclusive end of the requested range.
@@ -29,32 +32,37 @@ pub enum Error {
     },
     /// Checksum mismatch in the byte range `begin..end`.
     #[error(
-        "read {file}, bytes {begin} to {end}: checksum {found:08x} instead of {expected:08x}; it is damaged, and this \
+        "cannot read {file}, bytes {begin} to {end}: checksum {found:08x} instead of {expected:08x}, so this \
          checkpoint cannot be restored"
     )]
     Corrupt { file: String, begin: u64, end: u64, expected: u32, found: u32 },
     #[error(
-        "read savepoint {folder}: there is none in this folder; `tidemill savepoint fall-back` makes one of a checkpoint \
-         that a job has left"
+        "cannot find a savepoint in {folder}; to make one from a job's checkpoint, run `tidemill savepoint fall-back`"
     )]
     NoSavepoint { folder: String },
     /// Savepoint metadata cannot be encoded or decoded.
-    #[error("use savepoint metadata {file}: {reason}")]
+    #[error("cannot use savepoint metadata {file}: {reason}")]
     Metadata { file: String, reason: String },
     /// The folder already holds a savepoint, which may be a job's only restore point.
-    #[error("write savepoint {folder}: the folder holds one already; name another folder, or delete that one first")]
+    #[error(
+        "cannot write savepoint {folder}: the folder already holds a savepoint; name another folder, or delete that \
+         one first"
+    )]
     Occupied { folder: String },
     /// A job's folder is deleted with all that it holds.
-    #[error("cannot write a savepoint to {folder}: it lies in the checkpoint folder of job {job}; name another folder")]
+    #[error(
+        "cannot write a savepoint to {folder}: the folder is inside the checkpoint folder of job {job}; name another \
+         folder"
+    )]
     AmongCheckpoints { folder: String, job: String },
     #[error("cannot keep {folder} as a savepoint: its state was moved or deleted; use the folder of the earlier stop")]
     Moved { folder: String },
-    #[error("cannot delete {folder}: it is a checkpoint, which shares its files; delete the job's folder above it")]
+    #[error("cannot delete {folder}: a checkpoint shares its files; delete the job's folder above it")]
     Checkpoint { folder: String },
     /// A probe file was read back with different content.
-    #[error("check {file}: it was written, and reads otherwise")]
+    #[error("storage check failed: {file} was read back with different content")]
     Unfaithful { file: String },
-    #[error("{action} {file}: {source}")]
+    #[error("cannot {action} {file}: {source}")]
     Store {
         action: &'static str,
         file: String,
@@ -62,7 +70,7 @@ pub enum Error {
         /// Whether the error is permanent.
         lasting: bool,
     },
-    #[error("{action} {file}: {source}")]
+    #[error("cannot {action} {file}: {source}")]
     FileSystem { action: &'static str, file: String, source: std::io::Error },
 }
 

@@ -59,7 +59,7 @@ impl LocalCopy {
             Ok(bytes)
         };
         match read() {
-            Ok(bytes) if u64::try_from(bytes.len()) != Ok(length) => Found::Damaged("it is truncated".to_owned()),
+            Ok(bytes) if u64::try_from(bytes.len()) != Ok(length) => Found::Damaged("the copy is truncated".to_owned()),
             Ok(bytes) if crc32fast::hash(&bytes) != checksum => Found::Damaged("its checksum is wrong".to_owned()),
             Ok(bytes) => Found::Whole(bytes),
             Err(error) if error.kind() == ErrorKind::NotFound => Found::None,
@@ -107,7 +107,7 @@ impl LocalCopy {
 }
 
 fn warn(path: &Path, error: &io::Error) {
-    tracing::warn!(path = %path.display(), %error, "local copy of state; the checkpoint storage has it all the same");
+    tracing::warn!(path = %path.display(), %error, "cannot use the local copy of state; the checkpoint storage is unaffected");
 }
 
 /// Writer of a local copy. Dropping an unfinished writer removes the copy.

@@ -171,14 +171,14 @@ impl<'a> Place<'a> {
         match url.split_once("://") {
             Some(("file", path)) => Self::folder(url, path.strip_prefix("localhost").unwrap_or(path)),
             Some(("s3" | "s3a", path)) => Self::bucket(url, path),
-            Some((scheme, _)) => Err(refuse(url, format!("this program keeps no checkpoints at {scheme}://"))),
+            Some((scheme, _)) => Err(refuse(url, format!("the scheme {scheme}:// is not supported"))),
             None => Self::folder(url, url),
         }
     }
 
     fn folder(url: &str, path: &'a str) -> Result<Self, Error> {
         if path.is_empty() {
-            return Err(refuse(url, "it is empty".to_owned()));
+            return Err(refuse(url, "the path is empty".to_owned()));
         }
         if !Path::new(path).is_absolute() {
             let reason = "the path is not absolute, and processes have other working directories";
@@ -190,12 +190,12 @@ impl<'a> Place<'a> {
     fn bucket(url: &str, path: &'a str) -> Result<Self, Error> {
         let (bucket, folder) = path.split_once('/').unwrap_or((path, ""));
         if let Some((_, bucket)) = bucket.rsplit_once('@') {
-            let reason = "it has credentials in it, which would be replicated; have coordinators and task managers \
-                          started with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead";
+            let reason = "the URL contains credentials, which would be replicated; start coordinators and task \
+                          managers with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead";
             return Err(refuse(&format!("s3://...@{bucket}"), reason.to_owned()));
         }
         if bucket.is_empty() {
-            return Err(refuse(url, "it names no bucket".to_owned()));
+            return Err(refuse(url, "the URL names no bucket".to_owned()));
         }
         if !cfg!(feature = "s3") {
             return Err(refuse(url, WITHOUT_S3.to_owned()));
@@ -235,11 +235,11 @@ mod tests {
     #[test]
     fn a_url_that_names_no_usable_folder_is_refused_with_the_reason() {
         for (url, reason) in [
-            ("", "it is empty"),
-            ("file://", "it is empty"),
+            ("", "the path is empty"),
+            ("file://", "the path is empty"),
             ("relative/folder", "not absolute"),
-            ("ftp://host/folder", "no checkpoints at ftp://"),
-            ("s3:///folder", "it names no bucket"),
+            ("ftp://host/folder", "scheme ftp://"),
+            ("s3:///folder", "the URL names no bucket"),
         ] {
             let error = CheckpointStorage::open(url).unwrap_err().to_string();
             assert!(error.contains(reason) && error.contains(&format!("{url:?}")), "{error}");

@@ -25,15 +25,15 @@ pub(super) fn encode(file: &str, savepoint: &Savepoint, base: Base) -> Result<Ve
 
 pub(super) fn decode(file: &str, bytes: &[u8]) -> Result<(Savepoint, Base), Error> {
     let damaged = |reason: &str| Error::Metadata { file: file.to_owned(), reason: reason.to_owned() };
-    let rest = bytes.strip_prefix(MAGIC.as_slice()).ok_or_else(|| damaged("it is no savepoint's"))?;
-    let (&version, rest) = rest.split_first().ok_or_else(|| damaged("it is truncated"))?;
+    let rest = bytes.strip_prefix(MAGIC.as_slice()).ok_or_else(|| damaged("the file is not savepoint metadata"))?;
+    let (&version, rest) = rest.split_first().ok_or_else(|| damaged("the file is truncated"))?;
     let known = [Base::OwnFolder, Base::FolderAbove].into_iter().find(|base| *base as u8 == version);
     let Some(base) = known else {
         let newest = Base::FolderAbove as u8;
-        let reason = format!("format {version}, this program reads formats up to {newest}; use a release that fits");
+        let reason = format!("format {version}, this program reads formats up to {newest}; use a newer release");
         return Err(damaged(&reason));
     };
-    let (checksum, body) = rest.split_first_chunk().ok_or_else(|| damaged("it is truncated"))?;
+    let (checksum, body) = rest.split_first_chunk().ok_or_else(|| damaged("the file is truncated"))?;
     if crc32fast::hash(body) != u32::from_le_bytes(*checksum) {
         return Err(damaged("its checksum is wrong"));
     }

@@ -29,9 +29,8 @@ const UNUSED: [&str; 4] = ["AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CO
 pub(super) fn unused_settings(is_set: impl Fn(&str) -> bool) -> Option<String> {
     let set: Vec<&str> = UNUSED.into_iter().filter(|name| is_set(name)).collect();
     let names = set.join(", ");
-    (!set.is_empty()).then(|| {
-        format!("{names}: set, and not used here; credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
-    })
+    (!set.is_empty())
+        .then(|| format!("ignoring {names}; credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"))
 }
 
 /// Runtime for all bucket I/O, so that connections outlive the callers' runtimes.
@@ -71,7 +70,7 @@ pub(super) fn open(bucket: &str, patience: Patience) -> Result<Arc<dyn ObjectSto
 pub fn open_bucket(bucket: &str, options: &[(String, String)]) -> Result<Arc<dyn ObjectStore>, String> {
     let is_known = |name: &str| name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>().is_ok();
     if let Some((name, _)) = options.iter().find(|(name, _)| !is_known(name)) {
-        return Err(format!("{name} is no setting of S3"));
+        return Err(format!("{name} is not an S3 setting"));
     }
     let variables = std::env::vars().filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty());
     build(variables.chain(options.iter().cloned()), bucket, Patience::Long)

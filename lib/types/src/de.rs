@@ -107,7 +107,7 @@ impl<'a> Reader<'a> {
             return Ok(nanos.div_euclid(unit.nanos()));
         }
         let advice = "use a type of chrono, or choose the integers' unit with integer_times, which rounds down";
-        Err(Error::new(format!("{} is no whole number of {}; {advice}", value.describe(), unit.name())))
+        Err(Error::new(format!("{} is not a whole number of {}; {advice}", value.describe(), unit.name())))
     }
 
     fn integer<V, N: TryFrom<i128> + std::str::FromStr>(&self) -> Result<N, Error> {

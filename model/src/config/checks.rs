@@ -40,9 +40,9 @@ pub(super) fn without_effect(configuration: &Configuration) -> Vec<(&'static str
     };
     let interval = &EXECUTION_CHECKPOINTING_INTERVAL;
     let remedy = |key: &str| match needed(key) {
-        Some((other, wanted)) => (value(other) != wanted).then(|| format!("it needs {other}={wanted}")),
+        Some((other, wanted)) => (value(other) != wanted).then(|| format!("this option needs {other}={wanted}")),
         None => (key.starts_with("execution.checkpointing.") && !configuration.is_given(interval))
-            .then(|| format!("it needs {}", interval.key())),
+            .then(|| format!("this option needs {}", interval.key())),
     };
     // A cluster's defaults may be completed by each job.
     let given = configuration.given.keys().filter(|_| configuration.scope() == Scope::Job);
@@ -117,7 +117,7 @@ fn longer(configuration: &Configuration, option: &DurationOption, than: &Duratio
     if value > bound {
         return Ok(());
     }
-    let rule = format!("it must be longer than {} ({})", than.key(), print_duration(bound));
+    let rule = format!("the value must be longer than {} ({})", than.key(), print_duration(bound));
     Err(Error::Contradiction { key: option.key(), value: print_duration(value), rule })
 }
 
@@ -131,7 +131,7 @@ fn at_least(
     if value >= bound {
         return Ok(());
     }
-    let rule = format!("it must be at least {bound_name} ({})", print_duration(bound));
+    let rule = format!("the value must be at least {bound_name} ({})", print_duration(bound));
     Err(Error::Contradiction { key: option.key(), value: print_duration(value), rule })
 }
 

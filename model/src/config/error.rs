@@ -7,7 +7,7 @@ const SUGGESTIONS: usize = 3;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("read option {key:?}: there is no such option; {}", suggest(nearest))]
+    #[error("unknown option {key:?}; {}", suggest(nearest))]
     UnknownKey {
         /// The key as written.
         key: String,
@@ -15,7 +15,7 @@ pub enum Error {
         nearest: Vec<&'static str>,
     },
     /// A value that its option does not allow.
-    #[error("read option {key}: {value:?} is not allowed; write {allowed}")]
+    #[error("invalid value {value:?} for option {key}; write {allowed}")]
     Value {
         key: String,
         /// The value as written.
@@ -24,23 +24,23 @@ pub enum Error {
         allowed: String,
     },
     /// A file gives one option twice.
-    #[error("read option {key}: it is given twice; keep one of them")]
+    #[error("option {key} is given twice; remove one")]
     Repeated { key: String },
     /// An override without an equals sign.
-    #[error("read override {argument:?}: write it as key=value")]
+    #[error("invalid override {argument:?}; write key=value")]
     Override {
         /// The override as written.
         argument: String,
     },
     /// An option that has no default was not given.
-    #[error("read option {key}: it has no default and must be given ({meaning})")]
+    #[error("missing option {key} ({meaning})")]
     Required {
         key: &'static str,
         /// The option's description.
         meaning: &'static str,
     },
     /// Two options contradict each other.
-    #[error("check option {key} ({value}): {rule}")]
+    #[error("invalid option {key} ({value}): {rule}")]
     Contradiction {
         /// The option to change.
         key: &'static str,

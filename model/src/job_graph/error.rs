@@ -5,18 +5,18 @@ use crate::id::JobVertexId;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("check job graph: it has no vertices; add a source and a sink before execute()")]
+    #[error("invalid job graph: no vertices; add a source and a sink before execute()")]
     Empty,
-    #[error("check job graph: {count} vertices, at most {MAX_VERTICES} are allowed")]
+    #[error("invalid job graph: {count} vertices, at most {MAX_VERTICES} are allowed")]
     TooManyVertices { count: usize },
     #[error(
-        "check job graph: {count} sub-tasks over all vertices, at most {MAX_SUBTASKS} are allowed; lower the parallelism \
-         or divide the job"
+        "invalid job graph: {count} sub-tasks over all vertices, at most {MAX_SUBTASKS} are allowed; lower the \
+         parallelism or divide the job"
     )]
     TooManySubtasks { count: usize },
     /// Too many edges for their parallelism.
     #[error(
-        "check job graph: {edges} edges join {count} sub-tasks, at most {MAX_EDGE_ENDS} are allowed; lower the \
+        "invalid job graph: {edges} edges join {count} sub-tasks, at most {MAX_EDGE_ENDS} are allowed; lower the \
          parallelism, join fewer streams, or divide the job"
     )]
     TooManyEdgeEnds {
@@ -25,25 +25,25 @@ pub enum Error {
         count: usize,
     },
     /// Two vertices share an id.
-    #[error("check job graph: vertex {vertex} occurs twice")]
+    #[error("invalid job graph: vertex {vertex} occurs twice")]
     DuplicateVertex { vertex: JobVertexId },
     /// A parallelism out of range.
     #[error(
-        "check job graph: vertex {vertex} has parallelism {parallelism}, allowed are 1 to {max_parallelism} \
+        "invalid job graph: vertex {vertex} has parallelism {parallelism}, allowed are 1 to {max_parallelism} \
          (pipeline.max-parallelism, if it is set)"
     )]
     Parallelism { vertex: JobVertexId, parallelism: u32, max_parallelism: u32 },
     /// An edge to a vertex that does not exist.
-    #[error("check job graph: an edge names vertex {vertex}, which does not exist")]
+    #[error("invalid job graph: an edge names vertex {vertex}, which does not exist")]
     UnknownVertex { vertex: JobVertexId },
-    #[error("check job graph: vertex {vertex} is reachable from itself; a data flow has no cycles")]
+    #[error("invalid job graph: vertex {vertex} is reachable from itself; a data flow has no cycles")]
     Cycle {
         /// A vertex on the cycle or downstream of it.
         vertex: JobVertexId,
     },
     /// A one-to-one edge between vertices of different parallelism.
     #[error(
-        "check job graph: the forward edge {source_vertex} -> {target} joins parallelism {upstream} to {downstream}"
+        "invalid job graph: the forward edge {source_vertex} -> {target} joins parallelism {upstream} to {downstream}"
     )]
     ForwardMismatch {
         /// The producing vertex.
@@ -57,14 +57,14 @@ pub enum Error {
     },
     /// A group without a usable name.
     #[error(
-        "check job graph: vertex {vertex} is in a group named {name:?}; a name has 1 to {MAX_GROUP_NAME_BYTES} bytes \
-         and no control characters"
+        "invalid job graph: vertex {vertex} is in a group named {name:?}; a name has 1 to {MAX_GROUP_NAME_BYTES} \
+         bytes and no control characters"
     )]
     GroupName { vertex: JobVertexId, name: String },
     /// Co-located vertices that do not share slots.
     #[error(
-        "check job graph: vertices {first} and {second} are co-located by {group}, but their slot sharing groups are \
-         {first_sharing} and {second_sharing}; put both into one"
+        "invalid job graph: vertices {first} and {second} are co-located by {group}, but their slot sharing groups \
+         are {first_sharing} and {second_sharing}; put both into one"
     )]
     CoLocationSharing {
         group: CoLocationGroup,
@@ -75,7 +75,7 @@ pub enum Error {
     },
     /// Co-located vertices of different parallelism.
     #[error(
-        "check job graph: vertices {first} and {second} are co-located by {group}, but their parallelism is \
+        "invalid job graph: vertices {first} and {second} are co-located by {group}, but their parallelism is \
          {first_parallelism} and {second_parallelism}; give both the same"
     )]
     CoLocationParallelism {

@@ -4,22 +4,22 @@
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A required field is absent.
-    #[error("decode {field}: it is missing; the sender does not follow the contract")]
+    #[error("cannot decode {field}: the sender omitted this required field")]
     Missing { field: &'static str },
     /// An id or hash has the wrong number of bytes.
-    #[error("decode {field}: {actual} bytes, expected {expected}")]
+    #[error("cannot decode {field}: {actual} bytes, expected {expected}")]
     Length { field: &'static str, actual: usize, expected: usize },
     /// An enum is unspecified, or has a value that this release does not know.
-    #[error("decode {field}: {value} is no value of it that this release knows; compare the releases of both sides")]
+    #[error("cannot decode {field}: this release does not know the value {value}; upgrade this process")]
     UnknownEnum { field: &'static str, value: i32 },
     /// A required list or name is empty.
-    #[error("decode {field}: it is empty; the sender does not follow the contract")]
+    #[error("cannot decode {field}: the sender left this required field empty")]
     Empty { field: &'static str },
     /// A list that encodes a map or set has a duplicate key.
-    #[error("decode {field}: {key} occurs twice")]
+    #[error("cannot decode {field}: {key} occurs twice")]
     Duplicate { field: &'static str, key: String },
     /// A field refers to an entry that the message does not contain.
-    #[error("decode {field}: {key} is not in the message")]
+    #[error("cannot decode {field}: {key} is not in the message")]
     Unknown { field: &'static str, key: String },
 }
 

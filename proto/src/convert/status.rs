@@ -52,9 +52,9 @@ mod tests {
 
     #[test]
     fn a_refusal_carries_its_kind_and_the_leader() {
-        let refusal = status(ErrorKind::NotLeader, "submit job: not the leader", Some("host:1".into()));
+        let refusal = status(ErrorKind::NotLeader, "cannot submit job: not the leader", Some("host:1".into()));
         assert_eq!(refusal.code(), Code::FailedPrecondition);
-        assert_eq!(refusal.message(), "submit job: not the leader");
+        assert_eq!(refusal.message(), "cannot submit job: not the leader");
         let detail = error_detail(&refusal).expect("it has a detail");
         assert_eq!((detail.kind(), detail.leader.as_deref()), (ErrorKind::NotLeader, Some("host:1")));
     }

@@ -34,20 +34,20 @@ fn main() -> anyhow::Result<()> {
     tidemill_failpoint::set_from_environment()?;
     // The default soft limit exists for programs that call select().
     if let Err(error) = rlimit::increase_nofile_limit(u64::MAX) {
-        tracing::warn!(%error, "the limit of open files stays as it is");
+        tracing::warn!(%error, "cannot raise the limit of open files");
     }
     let configuration =
         tidemill_startup::configuration(Scope::TaskManager, arguments.config.as_deref(), &arguments.overrides)?;
     configuration.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
-    let runtime = tidemill_startup::server_runtime().context("start runtime")?;
+    let runtime = tidemill_startup::server_runtime().context("cannot start the async runtime")?;
     runtime.block_on(serve(&configuration, arguments.insecure))
 }
 
 async fn serve(configuration: &Configuration, insecure: bool) -> anyhow::Result<()> {
-    let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
+    let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     // Ignore SIGHUP, so that a closed terminal or logrotate does not stop the server.
-    drop(signal(SignalKind::hangup()).context("listen for SIGHUP")?);
+    drop(signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?);
     let task_manager = TaskManager::bind(configuration, insecure).await?;
     tracing::info!("configuration: {configuration}");
     // The parent process waits for this line.
@@ -61,7 +61,7 @@ async fn serve(configuration: &Configuration, insecure: bool) -> anyhow::Result<
         std::process::id()
     )
     .and_then(|()| stdout.flush())
-    .context("write ready line")?;
+    .context("cannot write the ready line")?;
     let shutdown = async move {
         tokio::select! {
             _ = terminate.recv() => {}

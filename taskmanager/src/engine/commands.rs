@@ -41,14 +41,14 @@ impl Agent {
         }
         let number = match self.checked_number(&spec, &deployment) {
             Ok(number) => number,
-            Err(reason) => return outbox.refuse(format!("deploy job {}: {reason}", spec.id)),
+            Err(reason) => return outbox.refuse(format!("cannot deploy job {}: {reason}", spec.id)),
         };
         let name = GenerationId { job: spec.id, attempt: number };
         let hosted = self.jobs.entry(name.job).or_default();
         let superseded =
             deployment.start.iter().find_map(|id| Some((id.vertex, hosted.superseded(id.vertex, number)?)));
         if let Some((vertex, current)) = superseded {
-            let reason = format!("deploy {name}: attempt {current} of sub-task {vertex} is or was here");
+            let reason = format!("cannot deploy {name}: attempt {current} of sub-task {vertex} is or was here");
             return outbox.refuse(reason);
         }
         hosted.know(&deployment.start);
@@ -124,8 +124,9 @@ impl Agent {
         if let Finalization::Commit { attempts, .. } = &finalization {
             let superseded = |(&vertex, &attempt)| Some((vertex, attempt, hosted.higher(vertex, attempt)?));
             if let Some((vertex, attempt, current)) = attempts.iter().find_map(superseded) {
-                let reason =
-                    format!("publish attempt {attempt} of sub-task {vertex} of job {job}: superseded by {current}");
+                let reason = format!(
+                    "cannot publish attempt {attempt} of sub-task {vertex} of job {job}: superseded by {current}"
+                );
                 return outbox.refuse(reason);
             }
             number = attempts.values().max().copied().unwrap_or_default();
@@ -163,6 +164,6 @@ pub(super) fn by_generation(attempts: &[ExecutionAttemptId]) -> BTreeMap<Generat
 
 fn no_artifact(job: JobId) -> Failure {
     let message =
-        format!("start job {job}: it has no artifact, so no executor can be started; submit it by its program");
+        format!("cannot start job {job}: the job has no artifact to execute; submit it by running its program");
     Failure { kind: FailureKind::InvalidArtifact, vertex: None, operator: None, message }
 }

@@ -137,8 +137,8 @@ impl Agent {
             return generation.ready(executor, process_id, outbox);
         }
         let message = format!(
-            "the program built graph {fingerprint} here, but {wanted} was submitted: build the flow from the \
-             arguments alone, not from the clock, the machine or the environment"
+            "the program built graph {fingerprint} here, but {wanted} was submitted: build the job from the arguments \
+             alone, not from the clock, the machine or the environment"
         );
         let failure = Failure { kind: FailureKind::GraphMismatch, vertex: None, operator: None, message };
         self.give_up(executor, &failure, outbox);

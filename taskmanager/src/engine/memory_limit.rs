@@ -41,7 +41,7 @@ impl MemoryLimit {
     pub fn blame(&self, peak_bytes: u64, last_words: &str) -> Option<String> {
         let near = peak_bytes >= self.bytes - self.bytes / 10;
         let blamed = near || last_words.contains(FAILED_ALLOCATION);
-        blamed.then(|| format!("it reached {self}; the most that it was seen to use is {} mb", peak_bytes / MEBIBYTE))
+        blamed.then(|| format!("the executor reached {self}; its highest observed use is {} mb", peak_bytes / MEBIBYTE))
     }
 }
 
@@ -81,8 +81,7 @@ mod tests {
         let seen = limit.blame(95 * MEBIBYTE, "").expect("near it");
         assert_eq!(
             seen,
-            "it reached its memory limit of 100 mb (executor.memory.limit of the job); the most that it was seen to \
-             use is 95 mb"
+            "the executor reached its memory limit of 100 mb (executor.memory.limit of the job); its highest observed use is 95 mb"
         );
         assert!(limit.blame(20 * MEBIBYTE, "memory allocation of 1048576 bytes failed").is_some());
     }

@@ -168,7 +168,7 @@ impl AgentLoop {
                     }
                 }
                 () = &mut limit => {
-                    error!("end executors: some have not exited within {SHUTDOWN_LIMIT:?} of SIGKILL");
+                    error!("cannot end executors: some have not exited within {SHUTDOWN_LIMIT:?} of SIGKILL");
                     return;
                 }
             }
@@ -291,7 +291,7 @@ impl AgentLoop {
                 if let Some(session) = &self.session
                     && let Err(error) = session.outbound.try_send(outbound.into())
                 {
-                    warn!("send to the leader: {error}; the next session's report will say it");
+                    warn!("cannot send to the leader: {error}; the next session's report repeats the message");
                     self.session = None;
                 }
             }
@@ -310,7 +310,7 @@ impl AgentLoop {
                 remove_files(self.directory.executor(job, attempt));
             }
             Action::DropSession { reason } => {
-                warn!("leave the leader: {reason}");
+                warn!("leaving the leader: {reason}");
                 self.session = None;
             }
             Action::Refuse { reason } => warn!("refused: {reason}"),
@@ -320,14 +320,14 @@ impl AgentLoop {
     /// Evicts artifacts that exceed the cache budget. Later deployments fetch them again.
     fn make_room(&self) {
         let surplus = self.directory.cached_artifacts().map(|cached| self.agent.surplus_artifacts(cached));
-        let surplus = surplus.inspect_err(|error| warn!("look for artifacts that are not needed: {error}"));
+        let surplus = surplus.inspect_err(|error| warn!("cannot list unused artifacts: {error}"));
         for artifact in surplus.unwrap_or_default() {
             match self.directory.discard(artifact) {
                 Ok(discarded) => {
-                    info!(%artifact, "removing an artifact that was not used for the longest time");
+                    info!(%artifact, "removing the least recently used artifact");
                     remove_files(discarded);
                 }
-                Err(error) => warn!("remove artifact {artifact}: {error}; it is tried again with the next job"),
+                Err(error) => warn!("cannot remove artifact {artifact}: {error}; retrying with the next job"),
             }
         }
     }
@@ -351,7 +351,7 @@ fn remove_files(folder: PathBuf) {
     spawn(TaskKind::Transfer, format_args!("remove {name}"), async move {
         match tokio::fs::remove_dir_all(&folder).await {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                warn!("remove {folder:?}: {error}; it goes when the task manager is restarted");
+                warn!("cannot remove {folder:?}: {error}; the next restart removes it");
             }
             Ok(()) | Err(_) => {}
         }

@@ -33,13 +33,13 @@ const ELF_HEADER_BYTES: usize = 20;
 /// Failure to fetch an artifact from one coordinator.
 #[derive(Debug, thiserror::Error)]
 enum Error {
-    #[error("fetch artifact from {address}: {reason}")]
+    #[error("cannot fetch artifact from {address}: {reason}")]
     Unreachable { address: String, reason: String },
-    #[error("fetch artifact from {address}: it has no such blob")]
+    #[error("cannot fetch artifact from {address}: that coordinator lacks the blob")]
     Absent { address: String },
-    #[error("fetch artifact from {address}: what it sent has hash {actual}; its copy is damaged")]
+    #[error("cannot fetch artifact from {address}: the received bytes have the hash {actual}, so that copy is damaged")]
     WrongHash { address: String, actual: BlobId },
-    #[error("store artifact: {0}; is taskmanager.dir full or read-only?")]
+    #[error("cannot store artifact: {0}; check that taskmanager.dir is writable and has free space")]
     Disk(#[from] io::Error),
 }
 
@@ -195,17 +195,19 @@ async fn check_executable(path: &Path) -> Result<(), String> {
         File::open(path).await?.take(limit).read_to_end(&mut header).await?;
         io::Result::Ok(header)
     };
-    let header = read.await.map_err(|error| format!("read its header: {error}"))?;
+    let header = read.await.map_err(|error| format!("cannot read its header: {error}"))?;
     check_elf(&header)
 }
 
 fn check_elf(header: &[u8]) -> Result<(), String> {
     let here = std::env::consts::ARCH;
     if header.len() < ELF_HEADER_BYTES || header[..4] != *b"\x7fELF" {
-        return Err(format!("it is no Linux executable (ELF); submit the program itself, built for {here} Linux"));
+        return Err(format!(
+            "the artifact is not a Linux executable (ELF); submit the program itself, built for {here} Linux"
+        ));
     }
     if header[4] != 2 {
-        return Err(format!("it is no 64-bit executable; build it for {here} Linux"));
+        return Err(format!("the artifact is not a 64-bit executable; build it for {here} Linux"));
     }
     let machine = match header[5] {
         1 => u16::from_le_bytes([header[18], header[19]]),
@@ -217,7 +219,7 @@ fn check_elf(header: &[u8]) -> Result<(), String> {
         243 => "riscv64",
         _ => "another machine",
     };
-    if name == here { Ok(()) } else { Err(format!("it is an executable for {name}, this machine is {here}")) }
+    if name == here { Ok(()) } else { Err(format!("the artifact is built for {name}, but this machine is {here}")) }
 }
 
 #[cfg(test)]
@@ -242,9 +244,9 @@ mod tests {
     #[test]
     fn what_cannot_run_here_is_refused_with_the_reason() {
         let reason = |header: &[u8]| check_elf(header).expect_err("not for this machine");
-        assert!(reason(b"#!/bin/sh\nexec something else\n").contains("no Linux executable"));
-        assert!(reason(b"\x7fELF").contains("no Linux executable"));
-        assert!(reason(&elf(1, 62)).contains("no 64-bit"));
+        assert!(reason(b"#!/bin/sh\nexec something else\n").contains("not a Linux executable"));
+        assert!(reason(b"\x7fELF").contains("not a Linux executable"));
+        assert!(reason(&elf(1, 62)).contains("not a 64-bit"));
         assert!(reason(&elf(2, 8)).contains("another machine"));
     }
 }

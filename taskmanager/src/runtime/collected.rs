@@ -60,8 +60,8 @@ async fn put(blob: BlobId, records: &Bytes, coordinators: &Coordinators) -> Resu
         for address in coordinators.leader_first() {
             match put_at(blob, records, &address, coordinators).await {
                 Ok(()) => return Ok(()),
-                Err(Refusal::Final(reason)) => return Err(format!("store collected records: {reason}")),
-                Err(Refusal::Passing(reason)) => warn!(%blob, %address, "store collected records: {reason}"),
+                Err(Refusal::Final(reason)) => return Err(format!("cannot store collected records: {reason}")),
+                Err(Refusal::Passing(reason)) => warn!(%blob, %address, "cannot store collected records: {reason}"),
             }
         }
         backoff.pause().await;

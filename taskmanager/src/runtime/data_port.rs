@@ -47,7 +47,7 @@ async fn serve(accepted: Accepted, gate: Gate, inbox: mpsc::Sender<Input>, metri
         Err(_) => format!("no handshake within {HANDSHAKE_TIMEOUT:?}"),
     };
     metrics.refuse_connection(RefusalReason::NoHandshake);
-    debug!("receive data connection: {error}");
+    debug!("cannot receive data connection: {error}");
 }
 
 /// Handles one handshake. Returns `None` unless the agent must relay the connection.
@@ -73,14 +73,14 @@ async fn receive(
         metrics.refuse_connection(RefusalReason::Version);
         let here = DATA_PROTOCOL_VERSION;
         let reason = format!("protocol version {version}, this release speaks {here}");
-        warn!("refuse data connection: {reason}");
+        warn!("refused a data connection: {reason}");
         return last_words(socket, Answer::Refused, &reason).await;
     }
     match rule(&handshake, inbox).await {
         Ruling::NotYet => last_words(socket, Answer::NotYet, "the executor is not there yet").await,
         Ruling::Refused(reason) => {
             metrics.refuse_connection(RefusalReason::Misled);
-            warn!("refuse data connection: {reason}");
+            warn!("refused a data connection: {reason}");
             last_words(socket, Answer::Refused, &reason).await
         }
         Ruling::Pass(connections) => {
@@ -119,7 +119,7 @@ async fn rule(handshake: &pb::DataHandshake, inbox: &mpsc::Sender<Input>) -> Rul
 async fn last_words(mut socket: Stream, answer: Answer, reason: &str) -> io::Result<Option<Relayed>> {
     let message = pb::DataHandshakeAnswer { answer: answer.into(), reason: reason.to_owned() };
     if let Err(error) = socket.write_all(&frame::encode(&message)?).await {
-        debug!("answer data connection: {error}");
+        debug!("cannot answer data connection: {error}");
         return Ok(None);
     }
     // The peer may have disconnected.

@@ -16,11 +16,11 @@ use crate::engine::CachedArtifact;
 pub enum Error {
     /// Another process holds the lock.
     #[error(
-        "lock task manager directory {path:?}: another process uses it; stop that one, or give this one another \
-         directory with -D taskmanager.dir=..."
+        "cannot lock task manager directory {path:?}: another process uses it; stop that one, or give this one \
+         another directory with -D taskmanager.dir=..."
     )]
     InUse { path: PathBuf },
-    #[error("prepare {path:?}: {source}; make it writable, or choose another with -D taskmanager.dir=...")]
+    #[error("cannot prepare {path:?}: {source}; make it writable, or choose another with -D taskmanager.dir=...")]
     Prepare { path: PathBuf, source: io::Error },
 }
 

@@ -153,14 +153,14 @@ impl Enrolment {
                 continue;
             };
             if status.code() == Code::PermissionDenied && status.message().ends_with(REVOKED) {
-                return fail(format!("the cluster refuses it: {REVOKED}"));
+                return fail(format!("the cluster refuses this task manager: {REVOKED}"));
             }
             let passing = status.code() == Code::Unavailable;
             // With a certificate, the session already reports an unreachable cluster.
             if status.message() == warned || (passing && self.guard().tls().is_some()) {
-                debug!("enroll: {}", status.message());
+                debug!("cannot enroll: {}", status.message());
             } else {
-                warn!("enroll: {}", status.message());
+                warn!("cannot enroll: {}", status.message());
                 status.message().clone_into(&mut warned);
             }
             sleep(if passing { RETRY_PAUSE } else { INTERVAL }).await;

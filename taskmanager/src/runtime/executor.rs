@@ -82,7 +82,7 @@ impl ExecutorHandle {
             // The executor is exiting, and its exit will be reported.
             Err(mpsc::error::TrySendError::Closed(_)) => {}
             Err(mpsc::error::TrySendError::Full(_)) => {
-                warn!(%executor, "kill executor: it has not read {COMMAND_CAPACITY} commands");
+                warn!(%executor, "killing the executor, which has not read {COMMAND_CAPACITY} commands");
                 self.kill();
             }
         }
@@ -113,7 +113,7 @@ async fn prepare(job: JobId, coordinators: &Coordinators, user: u32) -> Result<(
     }
     let secrets = if secured { secrets::fetch(job, coordinators).await? } else { Secrets::new() };
     let relay = Relay::start(coordinators.guard.clone(), job, user, coordinators.peer_timeout()).await;
-    Ok((secrets, Some(relay.map_err(|error| format!("open its relay port: {error}"))?)))
+    Ok((secrets, Some(relay.map_err(|error| format!("cannot open its relay port: {error}"))?)))
 }
 
 fn lost(message: String) -> Failure {
@@ -133,12 +133,12 @@ async fn supervise(
     let prepared = tokio::select! {
     biased;
     prepared = prepare(job, &coordinators, spawner.user()) => prepared,
-    _ = queues.kill.wait_for(|kill| *kill) => Err("it was cancelled while waiting for its secrets".to_owned()),
+    _ = queues.kill.wait_for(|kill| *kill) => Err("the executor was cancelled while waiting for its secrets".to_owned()),
     };
     let (secrets, relay) = match prepared {
         Ok(prepared) => prepared,
         Err(reason) => {
-            return Event::ExecutorStartFailed { executor, failure: lost(format!("start executor: {reason}")) };
+            return Event::ExecutorStartFailed { executor, failure: lost(format!("cannot start executor: {reason}")) };
         }
     };
     let mask = Mask::new(&secrets);
@@ -151,7 +151,7 @@ async fn supervise(
     let control = match UnixStream::from_std(control) {
         Ok(control) => control,
         Err(error) => {
-            let failure = lost(format!("use control socket of executor process {process_id}: {error}"));
+            let failure = lost(format!("cannot use control socket of executor process {process_id}: {error}"));
             return end(executor, process, failure, &mask).await;
         }
     };
@@ -176,7 +176,7 @@ async fn supervise(
     match exited {
         Ok(exit) => Event::ExecutorExited { executor, exit },
         Err(error) => {
-            let failure = lost(format!("run executor process {process_id}: {error}"));
+            let failure = lost(format!("cannot run executor process {process_id}: {error}"));
             Event::ExecutorStartFailed { executor, failure }
         }
     }
@@ -207,7 +207,7 @@ async fn write_commands(
         io::Result::Ok(())
     };
     if let Err(error) = write.await {
-        warn!("write command: {error}; the executor's exit will say more");
+        warn!("cannot write command: {error}; the executor's exit will say more");
     }
 }
 
@@ -231,8 +231,9 @@ async fn read_events(
                 (message, true)
             }
             Err(error) => {
-                let failure =
-                    lost(format!("read event of the executor: {error}; was the artifact built for another release?"));
+                let failure = lost(format!(
+                    "cannot read event of the executor: {error}; was the artifact built for another release?"
+                ));
                 (ExecutorMessage::Refused(failure), false)
             }
         };
@@ -248,7 +249,7 @@ async fn pass_connections(socket: OwnedFd, mut queue: mpsc::Receiver<Connection>
         let bytes = connection.handshake.encode_to_vec();
         let sent = socket.async_io(Interest::WRITABLE, |socket| pass(socket, &bytes, &connection.socket)).await;
         if let Err(error) = sent {
-            warn!("pass data connection to the executor: {error}; its peer dials again");
+            warn!("cannot pass data connection to the executor: {error}; its peer dials again");
         } else if connection.plain {
             plain.keep(connection.socket);
         }

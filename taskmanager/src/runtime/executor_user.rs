@@ -18,17 +18,20 @@ const NEEDED: CapabilitySet = CapabilitySet::SETUID
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("run executors as {0:?}: there is no such user; create it, or correct taskmanager.executor.user")]
+    #[error("cannot run executors as {0:?}: the user does not exist; create it, or correct taskmanager.executor.user")]
     Unknown(String),
-    #[error("run executors as {0:?}: that user can read the task manager's key; choose an unprivileged other user")]
+    #[error(
+        "cannot run executors as {0:?}: that user can read the task manager's key; choose an unprivileged other user"
+    )]
     Privileged(String),
     #[error(
-        "run executors as {0:?}: this process may not; grant it CAP_SETUID, CAP_SETGID, CAP_KILL, CAP_CHOWN and \
-         CAP_DAC_OVERRIDE, or unset taskmanager.executor.user"
+        "cannot run executors as {0:?}: this process lacks the rights; grant it CAP_SETUID, CAP_SETGID, CAP_KILL, \
+         CAP_CHOWN and CAP_DAC_OVERRIDE, or unset taskmanager.executor.user"
     )]
     Incapable(String),
     #[error(
-        "run executors as {0:?}: in this user namespace, that id also stands for all users outside it; choose another"
+        "cannot run executors as {0:?}: in this user namespace, that id also stands for all users outside it; choose \
+         another"
     )]
     Ambiguous(String),
 }

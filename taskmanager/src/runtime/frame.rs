@@ -16,7 +16,7 @@ pub(crate) fn encode(message: &impl Message) -> io::Result<Bytes> {
     let length = message.encoded_len();
     let prefix = u32::try_from(length).ok().filter(|_| length <= CONTROL_LIMIT);
     let Some(prefix) = prefix else {
-        let text = format!("encode frame: {length} bytes, at most {CONTROL_LIMIT} are allowed");
+        let text = format!("cannot encode frame: {length} bytes, at most {CONTROL_LIMIT} are allowed");
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     };
     let mut bytes = BytesMut::with_capacity(4 + length);
@@ -41,7 +41,7 @@ pub(crate) async fn read<M: Message + Default>(
     reader.read_exact(&mut prefix[1..]).await?;
     let length = usize::try_from(u32::from_le_bytes(prefix)).map_err(io::Error::other)?;
     if length > limit {
-        let text = format!("read frame: {length} bytes, at most {limit} are allowed");
+        let text = format!("cannot read frame: {length} bytes, at most {limit} are allowed");
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
     // Grow the buffer as data arrives, so that a bogus length allocates nothing.

@@ -55,7 +55,11 @@ async fn answer(gate: Gate, router: Router, peer: Arc<Peer>, request: Request<Bo
 
 async fn ready(State(shown): State<Shown>) -> (StatusCode, String) {
     let reason = if shown.status.borrow().connected {
-        shown.avoided.borrow().as_ref().map(|reason| format!("avoided: {reason}; mend that, and start it again"))
+        shown
+            .avoided
+            .borrow()
+            .as_ref()
+            .map(|reason| format!("avoided: {reason}; correct that, and restart the task manager"))
     } else {
         Some("not registered: no leader found; see coordinator.addresses".to_owned())
     };

@@ -22,7 +22,9 @@ const FLINK: [Figure; 12] = [
     ("numRecordsOutPerSecond", "Recent rate of numRecordsOut", |it| Some(it.records_out_per_second)),
     ("busyTimeMsPerSecond", "Busy time of the busiest sub-task", |it| Some(it.busy_ms_per_second.most)),
     ("idleTimeMsPerSecond", "Idle time of the least idle sub-task", |it| Some(it.idle_ms_per_second.least)),
-    ("backPressuredTimeMsPerSecond", "Longest wait for room", |it| Some(it.back_pressured_ms_per_second.most)),
+    ("backPressuredTimeMsPerSecond", "Back-pressured time of the most back-pressured sub-task", |it| {
+        Some(it.back_pressured_ms_per_second.most)
+    }),
     ("currentInputWatermark", "Lowest watermark of the inputs", |it| it.watermark.map(|time| time as f64)),
     ("operator_numLateRecordsDropped", "Records dropped for being late", |it| Some(it.total.late_records as f64)),
     ("operator_pendingRecords", "Records that wait in a source's system", |it| it.backlog_records.map(|it| it as f64)),
@@ -110,10 +112,10 @@ fn register_users(page: &mut Page, series: &[(Labels, VertexFigures)]) {
     }
     let mut taken = numbers.keys().cloned().collect();
     for (name, values) in histograms {
-        page.histograms(&reserve_histogram(name, &mut taken), "A histogram of the job's own", values);
+        page.histograms(&reserve_histogram(name, &mut taken), "A user-defined histogram", values);
     }
     for (name, values) in numbers {
-        page.fractions(&name, "A counter or gauge of the job's own", values);
+        page.fractions(&name, "A user-defined counter or gauge", values);
     }
 }
 

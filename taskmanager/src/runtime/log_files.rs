@@ -132,9 +132,7 @@ impl LogWriter {
                 Err(error) => {
                     if !self.failing {
                         let LogFiles { folder, stream } = &self.files;
-                        warn!(
-                            "write {stream} of a job to {folder:?}: {error}; what it writes is lost until that is over"
-                        );
+                        warn!("cannot write {stream} of a job to {folder:?}: {error}; its output is lost meanwhile");
                     }
                     self.failing = true;
                     self.part = None;

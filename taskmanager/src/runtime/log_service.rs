@@ -29,7 +29,7 @@ pub(crate) async fn serve(mut client: TaskManagerClient<Channel>, task_manager: 
     loop {
         match answer_all(&mut client, &task_manager, &logs).await {
             Err(status) if status.code() == Code::Unimplemented => {
-                debug!("the leader is of a release that does not ask for logs");
+                debug!("the leader's release does not request logs");
                 return std::future::pending().await;
             }
             ended => debug!(?ended, "the stream for logs has ended"),
@@ -79,5 +79,5 @@ fn answer(logs: &Logs, question: &pb::LogQuestion) -> pb::LogAnswer {
             pb::LogAnswer { piece, ..pb::LogAnswer::default() }
         }),
     };
-    answer.unwrap_or_else(|error| failed(format!("it cannot read them: {error}")))
+    answer.unwrap_or_else(|error| failed(format!("cannot read the log files: {error}")))
 }

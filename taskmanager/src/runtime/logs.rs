@@ -88,7 +88,7 @@ impl Logs {
             let logs = Arc::clone(&self);
             let tidied = spawn_blocking(move || logs.tidy()).await;
             if let Ok(Err(error)) = tidied {
-                warn!("tidy up the logs of jobs in {:?}: {error}; it is tried again", self.folder);
+                warn!("cannot clean up job logs in {:?}: {error}; retrying", self.folder);
             }
             tokio::select! {
                 () = self.closed.notified() => {}
@@ -208,7 +208,9 @@ async fn copy(pipe: Option<OwnedFd>, mut writer: LogWriter) {
     let Some(pipe) = pipe else { return };
     let mut pipe = match Receiver::from_owned_fd(pipe) {
         Ok(pipe) => pipe,
-        Err(error) => return warn!("read what a process of a job writes: {error}; it will fail when it writes"),
+        Err(error) => {
+            return warn!("cannot read the output of a job's process: {error}; the process will fail when it writes");
+        }
     };
     let mut buffer = vec![0; PIPE_BYTES];
     loop {

@@ -113,16 +113,16 @@ impl Metrics {
         page.metric("access_denied_total", "Requests refused for lack of rights", Total::from(guard.refusals()));
         let expiries =
             guard.expiries().into_iter().map(|it| (vec![("certificate", it.name.to_owned())], it.ends.as_secs()));
-        page.gauges("certificate_expiry_timestamp_seconds", "When a certificate in use expires", expiries);
+        page.gauges("certificate_expiry_timestamp_seconds", "Expiry time of a certificate in use", expiries);
         if let Some(free) = free_bytes(&self.directory) {
-            page.gauge("disk_free_bytes", "Room on the disk of taskmanager.dir", free);
+            page.gauge("disk_free_bytes", "Free bytes on the disk of taskmanager.dir", free);
         }
         page.metric("heartbeats_total", "Heartbeats sent to leaders", self.heartbeats.clone());
         page.metric("session_losses_total", "Sessions with leaders that were lost", self.session_losses.clone());
         let refused = self.refused_connections.clone();
-        page.metric("data_connections_refused_total", "Connections to the data port that were not let in", refused);
+        page.metric("data_connections_refused_total", "Refused connections to the data port", refused);
         let failed = self.failed_attempts.clone();
-        page.metric("attempts_failed_total", "Attempts that executors said have failed", failed);
+        page.metric("attempts_failed_total", "Attempts that executors reported as failed", failed);
         register_records(&mut page, status);
         let flink = super::job_metrics::register(&mut page, status, &self.name, self.by_subtask);
         page.text() + &flink.text()

@@ -133,9 +133,9 @@ impl Spawner {
 
     pub(crate) async fn spawn(&self, start: ExecutorStart, fetched: FromLeader) -> Result<Spawned, Failure> {
         let (reply, answer) = oneshot::channel();
-        let overloaded = |_| io_failure("start executor: too many starts wait already".into());
+        let overloaded = |_| io_failure("cannot start executor: too many starts are pending".into());
         self.requests.try_send(Request { start, fetched, reply }).map_err(overloaded)?;
-        answer.await.map_err(|_| io_failure("start executor: the spawning thread has ended".into()))?
+        answer.await.map_err(|_| io_failure("cannot start executor: the spawning thread has ended".into()))?
     }
 }
 
@@ -168,7 +168,9 @@ fn spawn(
     settings: &ExecutorSettings,
     fetched: FromLeader,
 ) -> Result<Spawned, Failure> {
-    let failed = |step: &'static str| move |error: io::Error| io_failure(format!("start executor: {step}: {error}"));
+    let failed = |step: &'static str| {
+        move |error: io::Error| io_failure(format!("cannot start executor: failed to {step}: {error}"))
+    };
     let (control, child_control) = StdUnixStream::pair().map_err(failed("make its control socket"))?;
     control.set_nonblocking(true).map_err(failed("make its control socket"))?;
     let flags = SocketFlags::CLOEXEC;
@@ -186,7 +188,7 @@ fn spawn(
     let unsent = write_first_frames(&control, start, task_manager, (&folder, local_state.as_deref()), fetched)
         .map_err(failed("write its first frame"))?;
     let Program::Artifact(program) = &start.spec.program else {
-        return Err(io_failure("start executor: the job has no artifact".to_owned()));
+        return Err(io_failure("cannot start executor: the job has no artifact".to_owned()));
     };
     fs::create_dir_all(&folder).map_err(failed("prepare its folder"))?;
     if let Some(user) = &settings.user {
@@ -312,13 +314,14 @@ fn exec_failure(start: &ExecutorStart, error: &io::Error) -> Failure {
     let artifact = start.spec.artifact().map(|artifact| artifact.to_string()).unwrap_or_default();
     let errno = error.raw_os_error().map(rustix::io::Errno::from_raw_os_error);
     let (kind, hint) = match errno {
-        Some(rustix::io::Errno::NOEXEC) => {
-            (FailureKind::InvalidArtifact, "it is no executable for this machine; build it for this target")
-        }
+        Some(rustix::io::Errno::NOEXEC) => (
+            FailureKind::InvalidArtifact,
+            "the artifact is not an executable for this machine; build it for this target",
+        ),
         Some(rustix::io::Errno::ACCESS) => (
             FailureKind::Io,
-            "executing it is not permitted; is taskmanager.dir on a file system mounted noexec, or closed \
-             to taskmanager.executor.user?",
+            "execution is not permitted; check that taskmanager.dir is not mounted noexec, and is open to \
+             taskmanager.executor.user",
         ),
         Some(rustix::io::Errno::NOENT) => (
             FailureKind::InvalidArtifact,
@@ -326,7 +329,7 @@ fn exec_failure(start: &ExecutorStart, error: &io::Error) -> Failure {
         ),
         _ => (FailureKind::Io, "the machine refused; see the limits on processes and memory"),
     };
-    let message = format!("start artifact {artifact}: {error}; {hint}");
+    let message = format!("cannot start artifact {artifact}: {error}; {hint}");
     Failure { kind, vertex: None, operator: None, message }
 }
 

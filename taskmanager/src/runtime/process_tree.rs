@@ -50,7 +50,7 @@ pub(super) fn end_leftovers(folder: &Path) -> io::Result<()> {
         let Some(process) = entry.file_name().to_str().and_then(|id| Pid::from_raw(id.parse().ok()?)) else { continue };
         let environment = fs::read(entry.path().join("environ")).unwrap_or_default();
         if environment.split(|byte| *byte == 0).any(|pair| pair == mark.as_bytes()) {
-            tracing::info!(process_id = process.as_raw_nonzero(), "end a process that an earlier job has left");
+            tracing::info!(process_id = process.as_raw_nonzero(), "killing a process that an earlier job left behind");
             let _gone = rustix::process::kill_process(process, Signal::KILL);
         }
     }
@@ -80,7 +80,7 @@ pub(super) async fn end_orphans() {
         }
         tokio::time::sleep(ROUND).await;
     }
-    tracing::warn!("end the processes that a job has left: some outlive SIGKILL; check for a hanging file system");
+    tracing::warn!("cannot kill the processes that a job left behind; check for a hanging file system");
 }
 
 /// Returns whether there were any.

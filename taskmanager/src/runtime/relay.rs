@@ -96,7 +96,9 @@ impl Outbound {
         };
         match timeout(self.peer_timeout, dial).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(remote) => copy(remote, local, self.peer_timeout).await,
-            Err(error) => warn!(job_id = %self.job, "relay records to {} ({}): {error}", peer.name, peer.data_address),
+            Err(error) => {
+                warn!(job_id = %self.job, "cannot relay records to {} ({}): {error}", peer.name, peer.data_address)
+            }
         }
     }
 
@@ -124,7 +126,7 @@ pub(crate) async fn copy(mut remote: Stream, mut local: impl AsyncRead + AsyncWr
         copy_bidirectional_with_sizes(&mut remote, &mut local, BUFFER_BYTES, BUFFER_BYTES).await
     };
     if let Err(error) = copied.await {
-        debug!("relay records: {error}");
+        debug!("cannot relay records: {error}");
     }
 }
 

@@ -30,8 +30,8 @@ pub(crate) async fn fetch(job: JobId, coordinators: &Coordinators) -> Result<Sec
         // The shared channels may be plain connections from before the enrolment.
         match Channels::new(coordinators.guard.clone()).ask(&coordinators.leader_first(), call).await {
             Ok(answer) => return Ok(convert::secrets(answer.secrets)),
-            Err(status) if status.code() == Code::Unavailable => debug!("fetch secrets: {}", status.message()),
-            Err(status) => return Err(format!("fetch its secrets: {}", status.message())),
+            Err(status) if status.code() == Code::Unavailable => debug!("cannot fetch secrets: {}", status.message()),
+            Err(status) => return Err(format!("cannot fetch its secrets: {}", status.message())),
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }

@@ -44,15 +44,15 @@ const REFUSALS_TOLD: usize = 16;
 /// Reason why a session failed to open or ended.
 #[derive(Debug, thiserror::Error)]
 enum Error {
-    #[error("connect to coordinator {address}: {reason}")]
+    #[error("cannot connect to coordinator {address}: {reason}")]
     Connect { address: String, reason: String },
-    #[error("register at coordinator {address}: {message}")]
+    #[error("cannot register at coordinator {address}: {message}")]
     Refused { address: String, message: String, kind: pb::ErrorKind, leader: Option<String> },
-    #[error("register at coordinator {address}: no welcome within {patience:?}")]
+    #[error("cannot register at coordinator {address}: no answer within {patience:?}")]
     NoWelcome { address: String, patience: Duration },
-    #[error("hear the leader {address}: {reason}")]
+    #[error("lost the leader {address}: {reason}")]
     Lost { address: String, reason: String },
-    #[error("leave coordinator {address}: the agent refused its leadership")]
+    #[error("left coordinator {address}: the agent refused its leadership")]
     Left { address: String },
 }
 
@@ -295,14 +295,14 @@ impl Session {
                     heard.as_mut().reset(clock::deadline(silence));
                     match message {
                         Err(status) => return End::Lost(status.to_string()),
-                        Ok(None) => return End::Lost("it closed the stream".into()),
+                        Ok(None) => return End::Lost("the leader closed the stream".into()),
                         Ok(Some(message)) => receive(message, sessions).await,
                     }
                 }
                 _ = &mut self.drop_signal => return End::Left,
                 _ = beats.tick() => {
                     if self.outbound.try_send(heartbeats.next(&sessions.status.borrow())).is_err() {
-                        return End::Lost(format!("it did not take {} messages", self.outbound.max_capacity()));
+                        return End::Lost(format!("the leader has not read {} messages", self.outbound.max_capacity()));
                     }
                     sessions.metrics.heartbeats.increase();
                 }
@@ -322,7 +322,7 @@ async fn receive(message: pb::CoordinatorMessage, sessions: &Sessions) {
         Ok(command) => {
             let _agent_ended = sessions.inbox.send(Input::Event(Event::Commanded(command))).await;
         }
-        Err(error) => warn!("read message of the leader: {error}"),
+        Err(error) => warn!("cannot read message of the leader: {error}"),
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct Vital(pub(crate) String);
 impl Drop for Vital {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            fail(format!("its task {:?} has panicked; see its log, and start it again", self.0));
+            fail(format!("the task manager's task {:?} panicked; see the log, and restart the task manager", self.0));
         }
     }
 }
@@ -60,7 +60,7 @@ where
         let _vital = (kind != TaskKind::Connection).then(|| Vital(name.clone()));
         let output = future.await;
         if kind == TaskKind::Service {
-            fail(format!("its service {name:?} has ended; see its log, and start it again"));
+            fail(format!("the task manager's service {name:?} stopped; see the log, and restart the task manager"));
         }
         output
     };

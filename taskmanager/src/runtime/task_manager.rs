@@ -47,11 +47,11 @@ const INBOX_CAPACITY: usize = 1024;
 pub enum Error {
     /// A non-loopback address without a way to a certificate.
     #[error(
-        "bind {host}: this task manager has no certificate; set security.join-file to a file with a token from `tidemill \
-         security join-token`, or start with --insecure if the network is closed to others"
+        "cannot bind {host}: this task manager has no certificate; set security.join-file to a file with a token from \
+         `tidemill security join-token`, or start with --insecure if the network is closed to others"
     )]
     Exposed { host: String },
-    #[error("bind {host}:{port} ({key}): {source}; choose another with -D {key}=...")]
+    #[error("cannot bind {host}:{port} ({key}): {source}; choose another with -D {key}=...")]
     Bind {
         host: String,
         port: u16,
@@ -60,7 +60,10 @@ pub enum Error {
         source: io::Error,
     },
     /// The advertised host is a wildcard address, to which peers cannot connect.
-    #[error("advertise {host}: it stands for every address of this machine; set taskmanager.host to one of them")]
+    #[error(
+        "cannot advertise {host}: a wildcard address cannot be dialled; set taskmanager.host to this machine's name \
+         or address"
+    )]
     Unspecified { host: String },
     #[error(transparent)]
     Directory(#[from] directory::Error),
@@ -72,10 +75,10 @@ pub enum Error {
     #[error(transparent)]
     ExecutorUser(#[from] executor_user::Error),
     /// A basic system call failed, such as spawning a thread.
-    #[error("start task manager: {0}")]
+    #[error("cannot start task manager: {0}")]
     Start(#[from] io::Error),
     /// A service has ended, or the cluster has revoked this task manager.
-    #[error("run task manager: {0}")]
+    #[error("cannot run task manager: {0}")]
     Failed(String),
 }
 

@@ -132,7 +132,9 @@ fn proportional_bytes(processes: &[u32]) -> Option<u64> {
 
 fn too_many_threads(threads: u64, limit: u64) -> String {
     let key = TASKMANAGER_EXECUTOR_MAX_THREADS.key();
-    format!("it had {threads} threads with its children, and {limit} are allowed; start fewer, or raise {key}")
+    format!(
+        "the executor had {threads} threads with its children, and {limit} are allowed; start fewer, or raise {key}"
+    )
 }
 
 #[cfg(test)]

@@ -180,7 +180,7 @@ async fn a_task_manager_is_not_ready_while_the_leader_avoids_it() {
     let agent = Agent::start(&[&leader.address], &[]);
     let mut session = leader.session().await;
     session.register(EPOCH).await;
-    let full = "it could not run job 5: no space left";
+    let full = "the task manager could not run job 5: no space left";
     for (avoided, words) in [(Some(full), full), (None, "HTTP/1.1 200 OK")] {
         let answer = pb::HeartbeatAnswer { sequence: 1, avoided: avoided.map(str::to_owned) };
         session.send(EPOCH, FromLeader::Heartbeat(answer)).await;
@@ -363,7 +363,7 @@ async fn an_artifact_that_is_no_executable_or_builds_another_graph_fails_the_att
     let mut session = leader.session().await;
     session.register(EPOCH).await;
     for (number, spec, kind, words) in [
-        (0, spec(script, "run"), pb::FailureKind::InvalidArtifact, "it is no Linux executable (ELF)"),
+        (0, spec(script, "run"), pb::FailureKind::InvalidArtifact, "the artifact is not a Linux executable (ELF)"),
         (1, spec(program, "mismatch"), pb::FailureKind::GraphMismatch, "was submitted"),
     ] {
         session.send(EPOCH, deploy(&session, &spec, number)).await;

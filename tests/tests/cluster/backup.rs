@@ -229,9 +229,9 @@ async fn a_job_that_ended_after_the_backup_does_not_run_again() -> Result<()> {
     })
     .await?;
     let id = job.to_string();
-    assert!(text(&plan(&["--resume", &id])?.stdout).contains("goes on from checkpoint"));
+    assert!(text(&plan(&["--resume", &id])?.stdout).contains("resumes from checkpoint"));
     assert!(text(&plan(&["--abandon", &id])?.stdout).contains("NOT RESUMED: the operator"));
-    assert!(text(&plan(&["--abandon", &"7".repeat(32)])?.stderr).contains("not among the unfinished jobs"));
+    assert!(text(&plan(&["--abandon", &"7".repeat(32)])?.stderr).contains("no unfinished job has this id"));
 
     let processes = &mut orders.cluster.processes;
     processes.kill(coordinator).await?;

@@ -48,7 +48,7 @@ async fn types_may_grow_between_a_savepoint_and_the_program_that_goes_on_from_it
     let detached = orders.submit_detached("detached", 1, &[&from]).await?;
     let job = detached.job;
     let told = detached.wait().await?;
-    ensure!(told.code == Some(0) && told.stderr.contains("has taken up the state of the savepoint"), "{told:?}");
+    ensure!(told.code == Some(0) && told.stderr.contains("was restored from the savepoint"), "{told:?}");
     client.cancel_job(job).await?;
     orders.release()?;
     let submitted = orders.submit("out", 1, &[&from]).await?;

@@ -170,7 +170,7 @@ async fn a_job_whose_master_panics_again_and_again_fails_with_words_and_leaves_i
     let failed = cluster.until_job(job.job, "the job fails", |details| details.status.is_terminal()).await?;
     let causes: Vec<&str> = failed.history.iter().filter_map(|entry| Some(&*entry.cause.as_ref()?.message)).collect();
     assert_eq!(failed.status.name(), "FAILED", "{causes:?}");
-    assert!(causes.iter().any(|cause| cause.contains("its master on the leading coordinator panicked")), "{causes:?}");
+    assert!(causes.iter().any(|cause| cause.contains("the job master panicked")), "{causes:?}");
     drop(job);
     let next = cluster.submit_held(Path::new(JOB), "other", NUMBERS).await?;
     cluster.until_flowing(next.job, 1_000).await?;

@@ -40,7 +40,7 @@ async fn what_a_panicking_job_wrote_is_there_after_its_end_and_after_a_restart_o
     cluster.processes.kill(owner).await?;
     until("the dead task manager is named", || async {
         let (code, _, complaint) = logs(&cluster, &[&job]).ok()?;
-        (code == Some(1) && complaint.contains(&name) && complaint.contains("it is not here")).then_some(())
+        (code == Some(1) && complaint.contains(&name) && complaint.contains("is not connected")).then_some(())
     })
     .await?;
 

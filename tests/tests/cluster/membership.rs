@@ -128,7 +128,7 @@ async fn a_rolling_restart_of_all_coordinators_leaves_a_job_untouched() -> Resul
         cluster.processes.stop_process(name).await?;
         let log = fs::read_to_string(cluster.processes.log(name))?;
         // On a busy machine, the coordinator may lose leadership before the signal arrives.
-        led += usize::from(leads && log.contains("hand leadership over"));
+        led += usize::from(leads && log.contains("transferring leadership"));
         cluster.processes.start_process(name).await?;
         until_caught_up(&cluster.client(), 3).await?;
     }

@@ -108,7 +108,7 @@ async fn a_bucket_that_cannot_be_used_is_told_at_submission() -> Result<()> {
         ("s3://no-such-bucket/jobs", "bucket does not exist"),
         ("s3:///jobs", "names no bucket"),
         ("s3://id:secret@bucket/jobs", "AWS_SECRET_ACCESS_KEY"),
-        ("gopher://bucket", "no checkpoints at gopher://"),
+        ("gopher://bucket", "scheme gopher://"),
     ] {
         orders = orders.keeping(url);
         let error = refused(orders.submit("out", 1, &[]).await)?;

@@ -22,7 +22,7 @@ async fn a_job_is_suspended_into_an_empty_folder_and_asked_again_it_is_the_same_
     let second = orders.text("second")?;
     client.take_savepoint(job, &first).await?;
     let refused = client.take_savepoint(job, &first).await.err().context("there is a savepoint in the folder")?;
-    ensure!(refused.to_string().contains(&first) && refused.to_string().contains("holds one already"), "{refused}");
+    ensure!(refused.to_string().contains(&first) && refused.to_string().contains("holds a savepoint"), "{refused}");
     let refused = client.suspend_job(job, Some(&first)).await.err().context("there is another savepoint")?;
     ensure!(refused.to_string().contains(&first), "{refused}");
     ensure!(!client.get_job(job).await?.status.is_terminal(), "a job that could not keep its savepoint runs on");

@@ -198,7 +198,7 @@ async fn without_room_for_checkpoints_they_fail_with_the_reason_and_the_job_goes
 }
 
 /// Checks that no checkpoint completes, and that the error names the process without the shared folder.
-async fn apart(who: ProcessName, reason: &str) -> Result<()> {
+async fn apart(who: ProcessName, role: &str) -> Result<()> {
     let Some(cluster) = TestCluster::start_apart(who, 2, 1).await? else { return Ok(()) };
     let orders = OrdersCluster::new(cluster, JOB, 2, 100_000)?;
     let submitted = orders.submit("out", 2, &[]).await?;
@@ -206,7 +206,7 @@ async fn apart(who: ProcessName, reason: &str) -> Result<()> {
     let failed = |details: &JobDetails| activity(details).is_some_and(|activity| activity.last_failure.is_some());
     let details = orders.cluster.until_job(submitted.job, "a checkpoint fails", failed).await?;
     let failure = activity(&details).and_then(|activity| activity.last_failure).context("the last failure")?;
-    let reason = format!("{who}{reason} has another folder at {}", orders.text("checkpoints")?);
+    let reason = format!("{role}{who} sees a different folder at {}", orders.text("checkpoints")?);
     anyhow::ensure!(failure.reason.starts_with(&reason) && failure.reason.contains("mounted"), "{failure:?}");
     anyhow::ensure!(details.latest_checkpoint.is_none(), "{details:?}");
     Ok(())
@@ -219,5 +219,5 @@ async fn a_worker_without_the_checkpoint_folder_is_named_before_a_checkpoint_is_
 
 #[tokio::test]
 async fn a_coordinator_without_the_checkpoint_folder_is_named_before_a_checkpoint_is_completed() -> Result<()> {
-    apart(ProcessName::Coordinator(1), ", which leads,").await
+    apart(ProcessName::Coordinator(1), "the leader ").await
 }

@@ -25,7 +25,7 @@ fn job() -> JobDetails {
         size_bytes: 3 << 20,
         notified: true,
     };
-    let reason = "it took too long; not acknowledged by v1[0]".to_owned();
+    let reason = "the checkpoint timed out; not acknowledged by v1[0]".to_owned();
     let activity = CheckpointActivity {
         failed: 2,
         last_failure: Some(CheckpointFailure { id: CheckpointId(8), reason, held_up_by: vec![vertex, vertex] }),
@@ -88,7 +88,7 @@ fn a_job_says_whether_it_could_go_on_after_a_failure() {
     let mut job = job();
     assert_eq!(recovery(&job, NOW).as_deref(), Some("from checkpoint 9, 2.0 s old, 3 MiB"));
     let late = recovery(&job, Timestamp(NOW.0 + 2000)).unwrap_or_default();
-    assert!(late.ends_with("4.0 s old, 3 MiB; OVERDUE, one is wanted every 1.0 s"), "{late}");
+    assert!(late.ends_with("4.0 s old, 3 MiB; OVERDUE, the interval is 1.0 s"), "{late}");
     if let Some(details) = &mut job.checkpoints {
         details.newest_age = Some(Duration::from_secs(6));
     }
@@ -98,6 +98,6 @@ fn a_job_says_whether_it_could_go_on_after_a_failure() {
         details.retained.clear();
     }
     let none = recovery(&job, NOW).unwrap_or_default();
-    assert!(none.contains("no checkpoint is completed"), "{none}");
+    assert!(none.contains("no checkpoint has completed"), "{none}");
     assert_eq!(recovery(&details(JobStatus::Running), NOW), None);
 }

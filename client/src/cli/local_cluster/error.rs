@@ -13,13 +13,14 @@ pub enum Error {
     #[error(transparent)]
     Security(#[from] tidemill_security::Error),
     /// TLS was requested for an existing cluster that was started without it.
-    #[error("start cluster in {} with TLS: it exists without; start it without --tls, then run `tidemill cluster secure`", dir.display())]
+    #[error("cannot start cluster in {} with TLS: the cluster exists without TLS; start it without --tls, then run \
+         `tidemill cluster secure`", dir.display())]
     WithoutTls {
         /// The cluster's folder.
         dir: PathBuf,
     },
     /// A system call failed.
-    #[error("{action} {}: {source}", path.display())]
+    #[error("cannot {action} {}: {source}", path.display())]
     Io {
         /// Failed operation, as a verb.
         action: &'static str,
@@ -30,7 +31,7 @@ pub enum Error {
         source: io::Error,
     },
     /// No ports are free.
-    #[error("choose ports of 127.0.0.1: {source}")]
+    #[error("cannot choose ports of 127.0.0.1: {source}")]
     Ports {
         /// Underlying error.
         #[source]
@@ -38,8 +39,8 @@ pub enum Error {
     },
     /// The number of processes is out of range.
     #[error(
-        "start local cluster: {coordinators} coordinators and {task_managers} task managers are not possible; at least \
-         1 coordinator and at most {limit} processes are"
+        "cannot start {coordinators} coordinators and {task_managers} task managers: a local cluster has at least 1 \
+         coordinator and at most {limit} processes"
     )]
     Size {
         /// Requested number of coordinators.
@@ -50,7 +51,7 @@ pub enum Error {
         limit: u32,
     },
     /// `cluster.toml` is malformed or has an unsupported version.
-    #[error("read {}: {reason}; restore the file, or use another --dir", path.display())]
+    #[error("cannot read {}: {reason}; restore the file, or use another --dir", path.display())]
     Malformed {
         /// Path of `cluster.toml`.
         path: PathBuf,
@@ -58,14 +59,15 @@ pub enum Error {
         reason: String,
     },
     /// There is no cluster in the folder.
-    #[error("open local cluster in {}: there is none; start one with `tidemill cluster start --dir {}`", dir.display(), dir.display())]
+    #[error("cannot find a local cluster in {}; start one with `tidemill cluster start --dir {}`", dir.display(), dir.display())]
     Absent {
         /// Cluster folder.
         dir: PathBuf,
     },
     /// The cluster is already running.
     #[error(
-        "start local cluster in {}: it runs already ({processes}); stop it first with `tidemill cluster stop --dir {}`",
+        "cannot start local cluster in {}: the cluster is already running ({processes}); stop it first with `tidemill \
+         cluster stop --dir {}`",
         dir.display(), dir.display()
     )]
     AlreadyRunning {
@@ -75,15 +77,15 @@ pub enum Error {
         processes: String,
     },
     /// Another command holds the folder's lock.
-    #[error("lock {}: another `tidemill cluster` command works on this folder; try again when it is done", dir.display())]
+    #[error("cannot lock {}: another `tidemill cluster` command is using this folder; try again when it is done", dir.display())]
     Locked {
         /// Cluster folder.
         dir: PathBuf,
     },
     /// The requested size differs from the existing cluster's.
     #[error(
-        "start local cluster in {}: it was made with {existing} {what}, not {given}; leave the option out, or use \
-         another --dir",
+        "cannot start local cluster in {}: the cluster was created with {existing} {what}, not {given}; leave the \
+         option out, or use another --dir",
         dir.display()
     )]
     Different {
@@ -101,7 +103,8 @@ pub enum Error {
     Setting(#[from] tidemill_model::config::Error),
     /// A server binary is missing.
     #[error(
-        "find {}: not in {}; install with\n  {install}\nor set TIDEMILL_BIN_DIR to the folder that has the programs",
+        "cannot find {}: not in {}; install with\n  {install}\nor set TIDEMILL_BIN_DIR to the folder that has the \
+         programs",
         names.join(" and "), tried.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", ")
     )]
     ProgramMissing {
@@ -113,13 +116,13 @@ pub enum Error {
         install: String,
     },
     /// The cluster has no such process.
-    #[error("find process {name}: this cluster has none of that name")]
+    #[error("cannot find process {name} in this cluster")]
     UnknownProcess {
         /// Requested name.
         name: ProcessName,
     },
     /// A process exited during startup.
-    #[error("start {name}: it ended with {status}; its log {} ends with:\n{tail}", log.display())]
+    #[error("cannot start {name}: the process ended with {status}; its log {} ends with:\n{tail}", log.display())]
     Exited {
         /// Process name.
         name: ProcessName,
@@ -131,7 +134,7 @@ pub enum Error {
         tail: String,
     },
     /// A process did not become ready in time.
-    #[error("start {name}: it is not ready after {seconds} s; its log {} ends with:\n{tail}", log.display())]
+    #[error("cannot start {name}: the process is not ready after {seconds} s; its log {} ends with:\n{tail}", log.display())]
     NotReady {
         /// Process name.
         name: ProcessName,
@@ -143,7 +146,8 @@ pub enum Error {
         tail: String,
     },
     /// Task managers started but did not register with the leader in time.
-    #[error("wait for task slots: {registered} of {wanted} are registered after {seconds} s; see the logs in {}", logs.display())]
+    #[error("cannot start local cluster: only {registered} of {wanted} task slots are registered after {seconds} s; see \
+         the logs in {}", logs.display())]
     NotRegistered {
         /// Number of registered slots.
         registered: u32,
@@ -155,7 +159,7 @@ pub enum Error {
         logs: PathBuf,
     },
     /// A process did not exit in time.
-    #[error("stop {name}: process {pid} still runs after SIGKILL; its state is in /proc/{pid}/status")]
+    #[error("cannot stop {name}: process {pid} still runs after SIGKILL; its state is in /proc/{pid}/status")]
     Unstoppable {
         /// Process name.
         name: ProcessName,

@@ -130,7 +130,7 @@ impl Layout {
         let layout: Self = toml::from_str(&text)
             .map_err(|error| Error::Malformed { path: path.clone(), reason: error.to_string() })?;
         if layout.version != VERSION {
-            let reason = format!("its version is {}, this program knows {VERSION}", layout.version);
+            let reason = format!("the file has version {}, but this program reads version {VERSION}", layout.version);
             return Err(Error::Malformed { path, reason });
         }
         Ok(Some(layout))

@@ -39,7 +39,7 @@ impl ProcessIdentity {
     /// Signals the process, unless it has exited.
     pub(super) fn signal(&self, signal: Signal) -> io::Result<()> {
         let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw) else {
-            return Err(io::Error::other(format!("{} is no process id", self.pid)));
+            return Err(io::Error::other(format!("{} is not a process id", self.pid)));
         };
         if !self.is_running() {
             return Ok(());

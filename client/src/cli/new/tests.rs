@@ -102,7 +102,7 @@ fn a_name_that_no_crate_can_have_is_refused_with_the_reason() {
         ("7up", "cannot start with a digit"),
         ("fn", "it is a Rust keyword"),
         ("test", "conflicts with"),
-        ("tidemill", "the job uses a crate of this name"),
+        ("tidemill", "a dependency has this name"),
     ] {
         let error = new(&dir, &[name]).unwrap_err().to_string();
         assert!(error.contains(reason) && error.contains("--name"), "{name}: {error}");

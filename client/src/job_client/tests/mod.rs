@@ -246,7 +246,7 @@ async fn a_job_that_waits_for_slots_is_neither_saved_nor_stopped_and_the_error_s
         client.drain_job(job()).await.unwrap_err(),
     ];
     for error in errors {
-        assert!(error.to_string().contains("it has not started: needs 9 slots"), "{error}");
+        assert!(error.to_string().contains("before its start: needs 9 slots"), "{error}");
     }
     assert!(standins.calls("stop_job").is_empty(), "no stop request was sent");
 }
@@ -260,7 +260,7 @@ async fn a_job_that_cannot_be_saved_is_told_apart_from_one_that_has_ended() {
     assert!(matches!(batch, SavepointError::NoCheckpoints { .. }), "{batch}");
     standins.set_job(details(job(), finished()));
     let ended = client.suspend_job(job(), None).await.unwrap_err();
-    assert!(ended.to_string().contains("it has ended (FINISHED)"), "{ended}");
+    assert!(ended.to_string().contains("the job ended first (FINISHED)"), "{ended}");
 }
 
 #[test]

@@ -148,7 +148,9 @@ impl Environment {
         let named = files.encoding.as_deref();
         let encoding = named.and_then(encoding);
         let checked = match named.filter(|_| encoding.is_none()) {
-            Some(name) => Err(format!("no encoding is called {name:?}; others are \"windows-1252\" and \"utf-16le\"")),
+            Some(name) => {
+                Err(format!("unknown encoding {name:?}; use a name such as \"windows-1252\" or \"utf-16le\""))
+            }
             None if files.paths.is_empty() => Err("no file is named".to_owned()),
             None => Ok(()),
         };

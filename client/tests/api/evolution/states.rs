@@ -223,7 +223,7 @@ fn a_state_of_another_kind_is_refused_and_not_read_as_nothing() {
             }
             let refused = job.refused();
             let old = format!("{before:?}").to_lowercase();
-            let told = ["state \"state\" of operator \"asking\"", &format!("kept as {old}"), "the program wants"];
+            let told = ["state \"state\" of operator \"asking\"", &format!("the stored {old}"), "cannot be converted"];
             for part in told {
                 assert!(refused.contains(part), "{part:?} is told in {refused}");
             }

@@ -79,7 +79,7 @@ fn a_repeated_item_takes_the_later_items_of_its_key_along() {
 #[test]
 fn a_job_fails_with_the_reason_when_repeating_is_futile() {
     let error = |script| run(patient().retry_for(Duration::from_millis(10)), script).unwrap_err();
-    assert!(error(|_, _| Some(Err("reset".into()))).contains("send 6 items, repeated for 10ms: reset"));
+    assert!(error(|_, _| Some(Err("reset".into()))).contains("send 6 items after retrying for 10ms: reset"));
     assert!(!error(|_, _| Some(Err(permanent("wrong password")))).contains("repeated"));
     assert!(error(|_, _| Some(Ok(Answer::Refused("odd".to_owned())))).contains("odd; BatchOptions::skip_refused"));
     assert!(error(|_, _| panic!("a bug")).contains("a bug"));

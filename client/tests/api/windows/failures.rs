@@ -12,7 +12,7 @@ fn a_session_gap_of_nothing_fails_the_job_with_advice() {
     let windows = Windows::dynamic_session(|event: &Event| ms(event.value));
     timed(&env, &[event(1, 0, 0)]).key_by(|event| event.key).window(windows).count().discard();
     let Error::JobFailed { failure, .. } = env.execute("no gap").unwrap_err() else { panic!("it failed") };
-    assert!(failure.message.contains("shorter than a millisecond"), "{failure}");
+    assert!(failure.message.contains("under a millisecond"), "{failure}");
     assert_eq!(failure.operator.as_deref(), Some("Window Count"));
 }
 
@@ -39,23 +39,23 @@ fn senseless_windows_are_refused_by_execute() {
         assert!(error.to_string().contains(message), "{error}");
     };
     keyed().window(Windows::tumbling(ms(0))).count().discard();
-    check("operator \"Window Count\": set the size of a window: 0 is not allowed");
+    check("operator \"Window Count\": invalid size of a window: 0");
     keyed().window(Windows::sliding(ms(1), ms(0))).count().discard();
-    check("set the slide of a window: 0 is not allowed");
+    check("invalid slide of a window: 0");
     keyed().window(Windows::session(Duration::from_micros(999))).count().discard();
-    check("set the gap of a window: 0 is not allowed");
+    check("invalid gap of a window: 0");
     keyed().window(Windows::tumbling(ms(5)).offset(ms(5))).count().discard();
-    check("set the offset of a window: 5 is not allowed");
+    check("invalid offset of a window: 5");
     keyed().count_window(0).count().discard();
-    check("set the trigger count of a window: 0 is not allowed");
+    check("invalid trigger count of a window: 0");
     keyed().count_window_sliding(0, 1).count().discard();
-    check("set the evictor count of a window: 0 is not allowed");
+    check("invalid evictor count of a window: 0");
     keyed().window(Windows::session(ms(1))).fold(0, |count, _| *count += 1).discard();
     check("use fold_merging");
     keyed().window(Windows::session(ms(1))).trigger(Trigger::delta(1.0, |_| 0.0)).count().discard();
-    check("use a delta trigger on session windows: it cannot merge");
+    check("cannot use a delta trigger on session windows: that trigger cannot merge");
     keyed().interval_join(keyed(), 0, 0).lower_bound_exclusive().process(|left, _| *left).discard();
-    check("no pair fits");
+    check("no pair is from");
     // The environment stays usable after an invalid job.
     keyed().window(Windows::tumbling(ms(1))).count().discard();
     env.execute("sensible").unwrap();

@@ -107,7 +107,7 @@ impl Blocks {
     fn open(file: &InputFile, reader_schema: Option<Schema>, conversion: Conversion) -> Result<Self, UserError> {
         let (mut input, mut header) = (file.reader(0), BTreeMap::new());
         if take(&mut input, 4)? != MAGIC {
-            return Err("it is no Avro file".into());
+            return Err("the file is not in Avro format".into());
         }
         while let Some(count) = Some(long::<i64>(&mut input)?).filter(|count| *count != 0) {
             if count < 0 {

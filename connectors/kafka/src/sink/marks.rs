@@ -57,11 +57,11 @@ pub(super) fn prepare(
     let problem = if settings.get("cleanup.policy").is_some_and(|policy| policy.contains("delete")) && expires {
         "its marks expire; set cleanup.policy=compact".to_owned()
     } else if own < replicas.min(3) {
-        format!("it has {own} replicas, but the output has {replicas}; add replicas")
+        format!("the topic has {own} replicas, but the output has {replicas}; add replicas")
     } else if let Some((own, wanted)) =
         in_sync(&settings).zip(in_sync(output)).filter(|(own, wanted)| *own < replicas.min(*wanted).min(2))
     {
-        format!("it has min.insync.replicas={own}, but the output has {wanted}; raise it")
+        format!("the topic has min.insync.replicas={own}, but the output has {wanted}; raise it")
     } else {
         return Ok(());
     };

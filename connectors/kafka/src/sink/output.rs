@@ -50,7 +50,7 @@ impl Output {
             limit = limit.min(aside.number("max.message.bytes"));
             let rules = Rules::new(&self.brokers, &aside)?;
             if rules.needs_key() {
-                let reason = "it is compacted, and would delete some; use cleanup.policy=delete";
+                let reason = "the topic is compacted, and would delete some records; use cleanup.policy=delete";
                 return Err(permanent(format!("cannot divert records to topic {topic:?}: {reason}")));
             }
             self.diverted_bytes_max = rules.bytes_max().min(aside.number("max.message.bytes").unwrap_or(usize::MAX));
@@ -66,8 +66,7 @@ impl Output {
         let Self { topic, marks_topic, id_prefix, .. } = self;
         let probe: BaseProducer<Observer> = self.brokers.connect(&[], &[])?;
         probe.topic(topic)?;
-        let cluster =
-            probe.handle().fetch_cluster_id(REQUEST_TIME).ok_or("the brokers do not tell their cluster's id")?;
+        let cluster = probe.handle().fetch_cluster_id(REQUEST_TIME).ok_or("the brokers report no cluster id")?;
         Ok(format!(
             "topic {topic:?} of cluster {cluster}, with marks in {marks_topic:?} and the id prefix {id_prefix:?}"
         ))

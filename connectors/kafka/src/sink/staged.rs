@@ -138,7 +138,9 @@ impl<'a> Staged<'a> {
 
 #[cold]
 fn unknown() -> UserError {
-    tidemill::permanent("cannot read staged records: another sink or a later release wrote them; restore with that")
+    tidemill::permanent(
+        "cannot read staged records: another sink or a later release wrote them; restore with that sink and release",
+    )
 }
 
 fn take_array<const N: usize>(staged: &mut &[u8]) -> Option<[u8; N]> {

@@ -78,7 +78,9 @@ pub(super) fn commit_finally(options: &KafkaSource, splits: Vec<PartitionPositio
             // No successor reads a topic that is gone.
             Some(Code::UnknownTopicOrPartition) => return Ok(()),
             Some(Code::UnknownMemberId | Code::IllegalGeneration) => {
-                return Err(permanent(format!("cannot {action}: it has members; give the source a group of its own")));
+                return Err(permanent(format!(
+                    "cannot {action}: the group has active members; give the source a group of its own"
+                )));
             }
             code if is_forbidden(code) || started.elapsed() > REQUEST_TIME * 2 => {
                 return Err(client.explain(&action, &error));

@@ -112,7 +112,7 @@ impl<U: Unpack> PartitionReader<U> {
     #[cold]
     fn other_log(&self, evidence: &str) -> UserError {
         permanent(format!(
-            "{evidence}: the topic was created anew, or has lost records in an election; choose where to go on with \
+            "{evidence}: the topic was recreated, or lost records in an election; choose where to resume with \
              KafkaSource::reset_topic or reset_partition"
         ))
     }

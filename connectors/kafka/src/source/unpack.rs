@@ -60,7 +60,7 @@ impl<T: Data, D: Decode<T>> Unpack for Messages<T, D> {
     #[inline]
     fn unpack(&mut self, place: &Place<'_>, message: &RawMessage<'_>) -> Result<Option<Message<T>>, DecodeError> {
         if message.headers().any(|(name, _)| str::from_utf8(name).is_err()) {
-            return Err(DecodeError::Malformed("a header's name is no UTF-8".to_owned()));
+            return Err(DecodeError::Malformed("a header's name is not UTF-8".to_owned()));
         }
         Ok(match message.value() {
             Some(bytes) => self.0.decode(bytes)?.map(|value| place.with_value(message, Some(value))),

@@ -211,7 +211,7 @@ impl Connection {
         match self.next().map_err(broken)? {
             Some(Message::CopyData(body)) => Ok(Some(body.into_bytes())),
             Some(Message::CopyDone | Message::CommandComplete(_)) => {
-                Err(broken(io::Error::other("the server ended it")))
+                Err(broken(io::Error::other("the server ended the stream")))
             }
             Some(_) | None => Ok(None),
         }
@@ -240,6 +240,6 @@ fn broken(error: io::Error) -> UserError {
     if is_lasting(&error) {
         permanent(text)
     } else {
-        format!("{text}; a restart goes on from the last checkpoint").into()
+        format!("{text}; a restart resumes from the last checkpoint").into()
     }
 }

@@ -65,13 +65,13 @@ pub(super) fn find<E>(worker: &mut Worker<E>, table: &Table) -> Result<Membershi
         return Ok(Membership::NoMember);
     };
     if !publication.get::<_, bool>(3) || listed.iter().any(|row| row.get(2)) {
-        return Err(refusal(worker, table, "it leaves some changes out; use a publication without filters"));
+        return Err(refusal(worker, table, "the publication omits some changes; use a publication without filters"));
     }
     if publication.get(4) {
         return Err(refusal(
             worker,
             table,
-            "it hides what happens to partitions; use one without publish_via_partition_root",
+            "the publication hides changes of partitions; use one without publish_via_partition_root",
         ));
     }
     let numbers =
@@ -127,7 +127,11 @@ pub(super) fn prepare<E>(worker: &mut Worker<E>, tables: &[Table], has_slot: boo
             // The publication must be older than every position that is read with it.
             Membership::NoPublication if has_slot || worker.position.lsn.is_some() => {
                 let advice = "name the slot's publication with PostgresSource::publication, or use a new slot";
-                return Err(refusal(worker, table, &format!("it does not exist, but the slot is older; {advice}")));
+                return Err(refusal(
+                    worker,
+                    table,
+                    &format!("the publication is missing, although the slot exists; {advice}"),
+                ));
             }
             Membership::NoPublication => {
                 tables.iter().try_for_each(|table| check_harmless(worker, table, None))?;
@@ -158,7 +162,8 @@ pub(super) fn require<E>(worker: &mut Worker<E>, table: &Table) -> Result<Publis
         return Err(refusal(
             worker,
             table,
-            "it does not have all changes of the table; give each source its own slot, and leave its publication alone",
+            "the publication lacks changes of the table; give each source its own slot, and leave its publication \
+             alone",
         ));
     };
     check_harmless(worker, table, Some(&published)).map(|()| published)

@@ -85,7 +85,7 @@ impl<E> RowType<E> {
 
 fn no_column(table: &str, field: &str) -> UserError {
     permanent(format!(
-        "table {table} publishes no column for the field {field:?}: it is missing, renamed or generated; use \
+        "table {table} publishes no column for the field {field:?}: that column is missing, renamed or generated; use \
          #[serde(alias)] for its other name, or allow_missing_column({field:?})"
     ))
 }

@@ -40,7 +40,9 @@ pub(super) fn rows(staged: &[u8]) -> Result<Vec<(Action, &str)>, UserError> {
     };
     let rows = str::from_utf8(staged).ok().and_then(|text| text.split_terminator('\0').map(row).collect());
     rows.ok_or_else(|| {
-        permanent("cannot read staged rows: another sink or a later release wrote them; restore with that")
+        permanent(
+            "cannot read staged rows: another sink or a later release wrote them; restore with that sink and release",
+        )
     })
 }
 
@@ -80,7 +82,7 @@ fn write(value: &Value<'_>, depth: usize, out: &mut Vec<u8>) -> Result<(), UserE
         | Value::Timestamp { .. }
         | Value::Row(..)
         | Value::Branch(..)
-        | Value::Unreadable(_) => return Err(format!("{} is no value of serde", value.describe()).into()),
+        | Value::Unreadable(_) => return Err(format!("{} is not a serde value", value.describe()).into()),
     }
     Ok(())
 }

@@ -60,7 +60,7 @@ fn times_keep_their_unit() {
     for name in ["ms.parquet", "us.parquet", "ns.parquet", "us.avro"] {
         assert_eq!((theirs::<i64>(name).unwrap(), theirs(name).unwrap()), (vec![TIME_MS], vec![time()]), "{name}");
     }
-    assert_fails(theirs::<i64>("fine.parquet"), &["no whole number of", "integer_times"]);
+    assert_fails(theirs::<i64>("fine.parquet"), &["not a whole number of", "integer_times"]);
     let rounding = Parquet::<Row<i64>>::new().integer_times(TimeUnit::Milliseconds);
     assert_eq!(read(FolderSource::new(format!("{}/fine.parquet", *THEIRS), rounding)).unwrap(), [Row { v: 1 }]);
     assert_eq!(theirs::<NaiveDateTime>("int96.parquet").unwrap()[0].to_string(), "9999-12-31 00:00:00");

@@ -261,7 +261,7 @@ impl JobMaster {
             // - `Stale`: this epoch is over, and its actors are about to stop.
             // - `Refused`: a cancellation was applied first. Decisions wait until its event arrives.
             // - `Superseded`: other checkpoint ids are reserved.
-            tracing::debug!(job_id = %self.job.spec.id, command = body.name(), %response, "not applied");
+            tracing::debug!(job_id = %self.job.spec.id, command = body.name(), %response, "command not applied");
         }
         self.checkpoints_applied(now, body, response, actions);
         if !matches!(response, Response::Done | Response::Superseded) {

@@ -151,7 +151,7 @@ impl ResourceManager {
                 continue;
             }
             self.names.taken(&hello.location.name, other);
-            self.lose(other, "another incarnation of it has started".to_owned(), actions);
+            self.lose(other, "a new process with its name has registered".to_owned(), actions);
         }
         if let Some(known) = self.task_managers.get(&id) {
             actions.extend(known.link.session().map(|session| ResourceManagerAction::Close { session }));

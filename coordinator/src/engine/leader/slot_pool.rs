@@ -116,7 +116,7 @@ impl SlotPool {
     #[must_use]
     pub fn avoided(&self, task_manager: TaskManagerId) -> Option<String> {
         let ((job, _), reason) = self.unfit.iter().find(|((_, unfit), _)| *unfit == task_manager)?;
-        Some(format!("it could not run job {job}: {reason}"))
+        Some(format!("the task manager could not run job {job}: {reason}"))
     }
 
     /// Returns the jobs that hold slots on a task manager.

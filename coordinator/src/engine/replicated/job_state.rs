@@ -229,7 +229,7 @@ impl JobState {
                 // If the job never restarted, the strategy's reason tells the user nothing new.
                 RestartDecision::GiveUp(_) if self.restarts == 0 => return self.fail(cause, now),
                 RestartDecision::GiveUp(reason) => {
-                    let message = format!("{}; it is not started again: {reason}", cause.message);
+                    let message = format!("{}; no further restart: {reason}", cause.message);
                     return self.fail(&Failure { message, ..cause.clone() }, now);
                 }
                 RestartDecision::After(pause) => self.pause = pause,
@@ -400,7 +400,7 @@ impl JobState {
             return Err("an attempt has a number beyond the last one".to_owned());
         }
         if self.status == JobStatus::Running && !self.awaiting.is_empty() {
-            return Err("it runs although sub-tasks await their attempts".to_owned());
+            return Err("the job is running although sub-tasks await their attempts".to_owned());
         }
         if self.suspended_at.is_some_and(|id| !self.checkpoints.completed.contains_key(&id)) {
             return Err("the checkpoint that it was suspended at is not retained".to_owned());

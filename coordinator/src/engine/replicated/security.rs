@@ -134,7 +134,9 @@ impl SecurityState {
     fn change(&mut self, command: &SecurityCommand, now: Timestamp) -> Result<(), String> {
         match command {
             SecurityCommand::SetKeys { keys, .. } if keys.version == self.keys.version + 1 => self.set_keys(keys),
-            SecurityCommand::SetKeys { .. } => return Err("the keys changed meanwhile; repeat the command".to_owned()),
+            SecurityCommand::SetKeys { .. } => {
+                return Err("another command changed the keys; repeat the command".to_owned());
+            }
             SecurityCommand::AddUser { name, user } => self.add_user(name, user)?,
             SecurityCommand::ResetUser { name, role, token } => {
                 let user = self.user(name)?;
@@ -164,7 +166,9 @@ impl SecurityState {
             }
             SecurityCommand::RemoveSecret { user, name } => {
                 let removed = self.secrets.get_mut(user).and_then(|secrets| secrets.remove(name));
-                removed.ok_or_else(|| format!("{user} has no secret {name:?}; `tidemill secret list` names them"))?;
+                removed.ok_or_else(|| {
+                    format!("{user} has no secret {name:?}; `tidemill secret list` lists the secrets")
+                })?;
             }
             SecurityCommand::Enroll { name, key } => self.enroll(name, *key, now)?,
             SecurityCommand::Revoke { name } => {
@@ -197,7 +201,7 @@ impl SecurityState {
     }
 
     fn user(&mut self, name: &str) -> Result<&mut User, String> {
-        self.users.get_mut(name).ok_or_else(|| format!("there is no user {name:?}; `tidemill user list` names them"))
+        self.users.get_mut(name).ok_or_else(|| format!("user {name:?} does not exist; see `tidemill user list`"))
     }
 
     fn add_user(&mut self, name: &str, user: &User) -> Result<(), String> {

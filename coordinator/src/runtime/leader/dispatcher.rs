@@ -147,13 +147,10 @@ impl Dispatcher {
     /// replicated state and task manager reports.
     fn replace(&mut self, job: JobId, me: WeakActorRef<Self>) {
         let Some(Master { actor, undecided, retired }) = self.masters.remove(&job) else { return };
-        tracing::error!(job_id = %job, leader_epoch = %self.context.epoch, "job master does not keep up");
+        tracing::error!(job_id = %job, leader_epoch = %self.context.epoch, "job master's mailbox overflowed");
         retired.set();
         let seconds = GIVEN_UP.as_secs();
-        let words = format!(
-            "its master on the leading coordinator did not keep up with what its tasks say; another one takes over after \
-             {seconds} s"
-        );
+        let words = format!("the job master fell behind its tasks' messages; a new one takes over after {seconds} s");
         self.given_up.insert(job, words);
         spawn("replace-master", async move {
             tokio::time::sleep(GIVEN_UP).await;
@@ -173,15 +170,14 @@ impl Dispatcher {
     }
 
     fn give_up(&mut self, job: JobId, undecided: Undecided, panic: &PanicError, me: WeakActorRef<Self>) {
-        let reason = panic.with_str(str::to_owned).unwrap_or_else(|| "a panic without words".to_owned());
-        tracing::error!(job_id = %job, leader_epoch = %self.context.epoch, reason, "job master gives up");
+        let reason = panic.with_str(str::to_owned).unwrap_or_else(|| "a panic without a message".to_owned());
+        tracing::error!(job_id = %job, leader_epoch = %self.context.epoch, reason, "job master panicked too often");
         let words = format!(
-            "its master on the leading coordinator panicked {} times within {} s, at last with: {reason}; see that \
-             coordinator's log",
+            "the job master panicked {} times within {} s, last with: {reason}; see the leading coordinator's log",
             RESTART_LIMIT + 1,
             RESTART_WINDOW.as_secs()
         );
-        let until = format!("{words}; another one tries again after {} s", GIVEN_UP.as_secs());
+        let until = format!("{words}; a new job master retries after {} s", GIVEN_UP.as_secs());
         self.given_up.insert(job, until);
         spawn("give-up", succeed(self.context.clone(), job, undecided, words, me));
     }

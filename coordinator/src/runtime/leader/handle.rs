@@ -32,10 +32,10 @@ const LAST_TRY: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The leadership has ended; the request had no effect.
-    #[error("ask the leader: this coordinator does not lead any more; ask the new leader")]
+    #[error("cannot serve the request: this coordinator is no longer the leader; send it to the new leader")]
     NotLeader,
     /// The response was lost; the request may have taken effect.
-    #[error("ask the leader: the outcome is unknown: {reason}; the request may be repeated, it is idempotent")]
+    #[error("the request's outcome is unknown: {reason}; repeating the request is safe")]
     Unknown { reason: String },
     /// The request is invalid.
     #[error("{message}")]
@@ -43,10 +43,10 @@ pub enum Error {
         /// The cause and its remedy.
         message: String,
     },
-    #[error("find job {0}: no such job in this cluster; `tidemill list` names them")]
+    #[error("cannot find job {0} in this cluster; see `tidemill list`")]
     UnknownJob(JobId),
     /// The replica has stopped.
-    #[error("ask the leader: the coordinator has stopped: {reason}")]
+    #[error("cannot serve the request: the coordinator has stopped: {reason}")]
     Stopped { reason: String },
 }
 
@@ -122,8 +122,8 @@ impl LeaderHandle {
     async fn change(&self, action: &str, body: CommandBody) -> Result<(), Error> {
         match self.propose(body).await?.response {
             Response::Done => Ok(()),
-            Response::Rejected(reason) => Err(Error::Refused { message: format!("{action}: {reason}") }),
-            response => Err(Error::Refused { message: format!("{action}: {response}") }),
+            Response::Rejected(reason) => Err(Error::Refused { message: format!("cannot {action}: {reason}") }),
+            response => Err(Error::Refused { message: format!("cannot {action}: {response}") }),
         }
     }
 
@@ -151,23 +151,24 @@ impl LeaderHandle {
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     pub async fn submit(&self, spec: JobSpec) -> Result<Accepted, Error> {
         let id = spec.id;
-        spec.graph.validate().map_err(|error| Error::Refused { message: format!("submit job {id}: {error}") })?;
+        spec.graph
+            .validate()
+            .map_err(|error| Error::Refused { message: format!("cannot submit job {id}: {error}") })?;
         // Skip the storage check for a retry, which must succeed like the first submission.
         if let Some(settings) = &spec.settings.checkpointing
             && self.context.job(id).1.is_none()
         {
-            let refused = |reason| Error::Refused { message: format!("submit job {id}: {reason}") };
+            let refused = |reason| Error::Refused { message: format!("cannot submit job {id}: {reason}") };
             storage::check(&settings.directory).await.map_err(refused)?;
         }
         let Decided { response, log_index, .. } = self.propose(CommandBody::SubmitJob { spec: Box::new(spec) }).await?;
-        let refused = |reason: String| Err(Error::Refused { message: format!("submit job {id}: {reason}") });
+        let refused = |reason: String| Err(Error::Refused { message: format!("cannot submit job {id}: {reason}") });
         match response {
             Response::Submitted { created } => Ok(Accepted { created, log_index }),
-            Response::Conflict => refused("the id belongs to a job with another content; take a fresh id".to_owned()),
-            Response::Expired => refused("the id is older than the history that is kept; take a fresh id".to_owned()),
+            Response::Conflict => refused("the id belongs to a job with different content; use a new id".to_owned()),
+            Response::Expired => refused("the id is older than the retained history; use a new id".to_owned()),
             Response::MadeAhead { by } => refused(format!(
-                "the id was made {} hours ahead of the coordinators' clock; set the clock of the machine that submits, or \
-                 theirs, and take a fresh id",
+                "the id's time is {} hours ahead of the coordinators' clock; correct the wrong clock, and use a new id",
                 by.as_secs() / 3600
             )),
             Response::BlobMissing(blob) => refused(format!("artifact {blob} has not been uploaded; upload it first")),
@@ -216,7 +217,7 @@ impl LeaderHandle {
         let earlier = |state: &ClusterState| state.jobs.get(&job).filter(|it| !it.status.is_terminal())?.stop;
         if let Some(earlier) = self.context.log.state().read(earlier).filter(|earlier| *earlier != how) {
             let doing = if earlier == StopMode::Drain { "draining" } else { "stopping at a savepoint" };
-            let message = format!("cannot stop job {job}: it is already {doing}; wait, or cancel it");
+            let message = format!("cannot stop job {job}: the job is already {doing}; wait, or cancel it");
             return Err(Error::Refused { message });
         }
         self.order(job, ("stop", "cannot be stopped any more"), CommandBody::StopJob { job, how }).await
@@ -230,9 +231,11 @@ impl LeaderHandle {
             Response::Done => Ok(log_index),
             Response::UnknownJob => Err(Error::UnknownJob(job)),
             Response::Refused { status } => {
-                Err(Error::Refused { message: format!("{verb} job {job}: it is {status} and {refusal}") })
+                Err(Error::Refused { message: format!("cannot {verb} job {job}: the job is {status} and {refusal}") })
             }
-            response => Err(Error::Refused { message: format!("{verb} job {job}: unexpected answer: {response}") }),
+            response => {
+                Err(Error::Refused { message: format!("cannot {verb} job {job}: unexpected answer: {response}") })
+            }
         }
     }
 
@@ -268,8 +271,10 @@ impl LeaderHandle {
         if state.spec.settings.checkpointing.is_some() {
             return Ok(());
         }
-        let message =
-            format!("save job {job}: it takes no checkpoints; run it with execution.checkpointing.interval and .dir");
+        let message = format!(
+            "cannot save job {job}: checkpoints are disabled; run it with execution.checkpointing.interval and \
+                 .dir"
+        );
         Err(Error::Refused { message })
     }
 
@@ -284,7 +289,7 @@ impl LeaderHandle {
         match decided.response {
             Response::Done => Ok(decided.log_index),
             response => Err(Error::Refused {
-                message: format!("drain task manager {task_manager}: unexpected answer: {response}"),
+                message: format!("cannot drain task manager {task_manager}: unexpected answer: {response}"),
             }),
         }
     }

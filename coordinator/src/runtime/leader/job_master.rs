@@ -328,6 +328,6 @@ async fn propose(context: Arc<LeaderContext>, body: CommandBody, _proposed: Prop
     // The dispatcher receives the command once it is applied. On failure the leadership ends, and the next one reads
     // the outcome from the state.
     if let Err(error) = context.propose(body).await {
-        tracing::debug!(%error, "a proposal has no answer");
+        tracing::debug!(%error, "a proposal got no answer");
     }
 }

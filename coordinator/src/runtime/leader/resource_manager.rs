@@ -162,7 +162,7 @@ impl ResourceManagerActor {
         let Some(outbound) = self.sessions.get(&session) else { return };
         let addressed = AddressedCommand { epoch: self.context.epoch, task_manager, command };
         if outbound.try_send(addressed).is_err() {
-            tracing::debug!(task_manager_id = %task_manager, %session, "session closed: it does not drain");
+            tracing::debug!(task_manager_id = %task_manager, %session, "session closed: the task manager does not read its commands");
             self.sessions.remove(&session);
         }
     }
@@ -189,7 +189,7 @@ impl Message<Open> for ResourceManagerActor {
         let location = &open.hello.location;
         tracing::info!(
             task_manager_id = %location.id, name = %location.name, data_address = location.data_address,
-            leader_epoch = %self.context.epoch, "task manager came"
+            leader_epoch = %self.context.epoch, "task manager connected"
         );
         let me = context.actor_ref().clone();
         self.step(ResourceManagerEvent::Hello { session, hello: open.hello }, &me);

@@ -49,7 +49,7 @@ pub fn run_leaderships(
                     }
                 });
                 if let Err(error) = leadership.await {
-                    tracing::error!(%error, term, "a leadership panicked");
+                    tracing::error!(%error, term, "the leader's actors panicked");
                 }
                 // Limits log entries from repeated failures.
                 tokio::time::sleep(RETRY).await;

@@ -40,7 +40,7 @@ pub(super) async fn answer(directory: String, job: JobId, request: Request) -> S
         }
     };
     answered.unwrap_or_else(|error| {
-        tracing::warn!(job_id = %job, %error, "checkpoint storage; it is tried again");
+        tracing::warn!(job_id = %job, %error, "checkpoint storage failed; retrying");
         StorageAnswer::Failed
     })
 }
@@ -80,7 +80,7 @@ async fn describe(
         }
         storage.describe_checkpoint(checkpoint).await.map_err(|error| error.to_string())
     };
-    let too_long = || format!("the checkpoint storage has not taken its description for {DESCRIPTION_LIMIT:?}");
+    let too_long = || format!("writing the checkpoint's description took over {DESCRIPTION_LIMIT:?}");
     let outcome = tokio::time::timeout(DESCRIPTION_LIMIT, describe).await.unwrap_or_else(|_| Err(too_long()));
     StorageAnswer::Described(checkpoint.checkpoint, outcome)
 }
@@ -108,13 +108,19 @@ fn other_folder(directory: &str, elsewhere: &[&str], coordinator: Option<&str>) 
     let names = elsewhere.join(", ");
     match (coordinator, elsewhere.len()) {
         (Some(coordinator), 1) => {
-            format!("{names} has another folder at {directory} than {coordinator}, which leads: is it mounted on both?")
+            format!(
+                "{names} sees a different folder at {directory} than the leader {coordinator}; mount the same file \
+                 system on both"
+            )
         }
         (Some(coordinator), _) => {
-            format!("{coordinator}, which leads, has another folder at {directory} than {names}: is it mounted there?")
+            format!(
+                "the leader {coordinator} sees a different folder at {directory} than {names}; mount the shared file \
+                 system there"
+            )
         }
-        (None, 1) => format!("{names} has another folder at {directory}: is it mounted there?"),
-        (None, _) => format!("{names} have another folder at {directory}: is it mounted there?"),
+        (None, 1) => format!("{names} sees a different folder at {directory}; mount the shared file system there"),
+        (None, _) => format!("{names} see a different folder at {directory}; mount the shared file system there"),
     }
 }
 
@@ -126,7 +132,7 @@ pub(super) async fn check(directory: &str) -> Result<(), String> {
     let check = async { open(directory.to_owned(), Patience::Short).await?.check().await };
     let checked = match tokio::time::timeout(CHECK_LIMIT, check).await {
         Ok(checked) => checked.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("use checkpoint folder {directory:?}: it has not answered for {CHECK_LIMIT:?}")),
+        Err(_) => Err(format!("cannot use checkpoint folder {directory:?}: no answer within {CHECK_LIMIT:?}")),
     };
     checked.map_err(|reason| match CheckpointStorage::unused_settings(directory) {
         Some(unused) => format!("{reason}; {unused}"),
@@ -147,15 +153,21 @@ mod tests {
     #[test]
     fn the_machine_is_named_that_has_another_folder() {
         let told = |elsewhere: &[&str], coordinator| other_folder("/mnt/checkpoints", elsewhere, coordinator);
-        assert_eq!(told(&["w1"], None), "w1 has another folder at /mnt/checkpoints: is it mounted there?");
-        assert_eq!(told(&["w1", "w3"], None), "w1, w3 have another folder at /mnt/checkpoints: is it mounted there?");
+        assert_eq!(
+            told(&["w1"], None),
+            "w1 sees a different folder at /mnt/checkpoints; mount the shared file system there"
+        );
+        assert_eq!(
+            told(&["w1", "w3"], None),
+            "w1, w3 see a different folder at /mnt/checkpoints; mount the shared file system there"
+        );
         assert_eq!(
             told(&["w1", "w2"], Some("c1")),
-            "c1, which leads, has another folder at /mnt/checkpoints than w1, w2: is it mounted there?"
+            "the leader c1 sees a different folder at /mnt/checkpoints than w1, w2; mount the shared file system there"
         );
         assert_eq!(
             told(&["w1"], Some("c1")),
-            "w1 has another folder at /mnt/checkpoints than c1, which leads: is it mounted on both?"
+            "w1 sees a different folder at /mnt/checkpoints than the leader c1; mount the same file system on both"
         );
     }
 }

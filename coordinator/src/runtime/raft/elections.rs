@@ -35,7 +35,7 @@ pub(super) async fn pace_elections(log: Arc<RaftLog>, timeout: Duration) {
         };
         if leader {
             if failures > FAILURES_WITHOUT_PAUSE {
-                tracing::info!(failures, "an election has found a leader");
+                tracing::info!(failures, "a leader was elected");
             }
             failures = 0;
         } else if let Some(term) = stands_in.filter(|term| *term > stood_in) {
@@ -43,7 +43,7 @@ pub(super) async fn pace_elections(log: Arc<RaftLog>, timeout: Duration) {
             // The current election may still succeed, and a new election would delay it.
             let wait = pause(failures, timeout, Uuid::new_v4().as_bytes()[0]);
             if failures == FAILURES_WITHOUT_PAUSE {
-                tracing::warn!(term, failures, "no election finds a leader; are disks or the network slow?");
+                tracing::warn!(term, failures, "elections keep failing; check for slow disks or a slow network");
             }
             failures += 1;
             if !wait.is_zero() {

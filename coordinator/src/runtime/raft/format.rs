@@ -20,13 +20,13 @@ const CHECKSUM_BYTES: usize = 4;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("decode {what}: its checksum does not match its {length} bytes; they are damaged")]
+    #[error("cannot decode {what}: checksum mismatch in {length} bytes; the data is damaged")]
     Checksum { what: &'static str, length: usize },
-    #[error("decode {what}: it is missing, although it was on the disk before")]
+    #[error("cannot decode {what}: the value has disappeared from the disk")]
     Missing { what: &'static str },
     #[error(transparent)]
     Codec(#[from] codec::Error),
-    #[error("decode {what}: it holds an impossible membership: {reason}")]
+    #[error("cannot decode {what}: invalid membership: {reason}")]
     Membership { what: &'static str, reason: String },
 }
 

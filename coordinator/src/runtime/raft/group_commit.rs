@@ -47,7 +47,7 @@ impl Notes {
         if !batch.is_empty()
             && let Err(error) = database.write(batch)
         {
-            tracing::warn!(%error, "write notes about the log");
+            tracing::warn!(%error, "cannot write the log's metadata");
         }
     }
 
@@ -134,13 +134,14 @@ impl Syncing {
         FailPoint::RaftSync.hit();
         self.database.flush_wal(true).map_err(|error| {
             let path = self.path.display();
-            format!("sync Raft log in {path}: {error}; check the disk")
+            format!("cannot sync Raft log in {path}: {error}; check the disk")
         })?;
         // Syncing a deleted file succeeds.
         if identity(&self.path) != self.identity {
             let path = self.path.display();
             return Err(format!(
-                "sync Raft log in {path}: the folder was deleted or replaced; see \"Membership\" in docs/operating.md"
+                "cannot sync Raft log in {path}: the folder was deleted or replaced; see \"Membership\" in \
+                 docs/operating.md"
             ));
         }
         self.durable.fetch_max(written, Ordering::Release);
@@ -149,10 +150,10 @@ impl Syncing {
         match pace.note(took) {
             Some(Pace::Slow) => tracing::warn!(
                 average = ?pace.average,
-                "syncs of the Raft log are slow: every decision of the cluster waits for them; see \"The disk of a coordinator\" in \
+                "syncs of the Raft log are slow, which delays every decision; see \"The disk of a coordinator\" in \
                  docs/operating.md"
             ),
-            Some(Pace::Usual) => tracing::info!(average = ?pace.average, "syncs of the Raft log are not slow any more"),
+            Some(Pace::Usual) => tracing::info!(average = ?pace.average, "syncs of the Raft log are fast again"),
             None => {}
         }
         Ok(())

@@ -78,7 +78,9 @@ impl RaftLog {
         let difference = self.health().difference.borrow().clone();
         let withheld = self.withheld();
         let refusals = self.refusals();
-        let refusals = refusals.iter().map(|(node, reason)| format!("it and node {node} refuse each other: {reason}"));
+        let refusals = refusals
+            .iter()
+            .map(|(node, reason)| format!("this coordinator and node {node} refuse each other: {reason}"));
         let concerns = self.health().concerns.lock().unwrap_or_else(PoisonError::into_inner).clone().into_values();
         failure.into_iter().chain(difference).chain(withheld).chain(refusals).chain(concerns).collect()
     }
@@ -95,7 +97,7 @@ impl RaftLog {
             }
             None => {
                 if let Some(reason) = concerns.remove(&concern) {
-                    tracing::info!("this is over: {reason}");
+                    tracing::info!("alarm cleared: {reason}");
                 }
             }
         }
@@ -155,7 +157,7 @@ impl RaftLog {
             let raft = self.raft().clone();
             spawn("give-up", async move {
                 if let Err(error) = raft.shutdown().await {
-                    tracing::warn!(%error, "stop Raft");
+                    tracing::warn!(%error, "cannot stop Raft");
                 }
             });
         }

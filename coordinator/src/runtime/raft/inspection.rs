@@ -109,7 +109,7 @@ impl RaftLog {
     ///
     /// Fails if the log is closed or damaged.
     pub async fn entries(&self, from: u64, limit: u64) -> io::Result<Vec<LoggedEntry>> {
-        let closed = || io::Error::other("read log: it is closed; the coordinator is stopping");
+        let closed = || io::Error::other("cannot read log: the coordinator is stopping");
         let mut log = LogStore::new(self.storage().upgrade().ok_or_else(closed)?);
         let entries = log.try_get_log_entries(from..from.saturating_add(limit)).await?;
         Ok(entries.into_iter().map(logged).collect())

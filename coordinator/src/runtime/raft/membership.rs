@@ -26,21 +26,22 @@ const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
 /// A failed membership change or leadership transfer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("change membership: this coordinator does not lead")]
+    #[error("cannot change membership: this coordinator is not the leader")]
     NotLeading,
-    #[error("change membership: another change is under way; wait for its end, then repeat")]
+    #[error("cannot change membership: another change is in progress; wait for it, then retry")]
     InProgress,
     /// Leadership ended, or a concurrent membership change took precedence.
-    #[error("change membership: the outcome is unknown: {reason}; see `tidemill cluster members`, then repeat")]
+    #[error("the membership change has an unknown outcome: {reason}; see `tidemill cluster members`, then retry")]
     Unknown { reason: String },
     /// Openraft refused the request.
-    #[error("change membership: {reason}")]
+    #[error("cannot change membership: {reason}")]
     Refused { reason: String },
     #[error(
-        "hand leadership over: node {successor} was not elected within {TRANSFER_TIMEOUT:?}; see its log, then repeat"
+        "cannot transfer leadership: node {successor} was not elected within {TRANSFER_TIMEOUT:?}; see its log, then \
+         retry"
     )]
     NotElected { successor: NodeId },
-    #[error("hand leadership over: there is no other voter that answers; start one or add one first")]
+    #[error("cannot transfer leadership: no other voter answers; start one or add one first")]
     NoSuccessor,
 }
 
@@ -198,7 +199,7 @@ impl RaftLog {
             return Err(Error::NotLeading);
         }
         let successor = successor.or_else(|| self.successor()).ok_or(Error::NoSuccessor)?;
-        tracing::info!(node_id = %successor, "hand leadership over");
+        tracing::info!(node_id = %successor, "transferring leadership");
         let stopped = |error: openraft::errors::Fatal<TypeConfig>| Error::Refused { reason: error.to_string() };
         self.raft().trigger().transfer_leader(successor.0).await.map_err(stopped)?;
         let mut leadership = self.leadership_changes();
@@ -217,8 +218,8 @@ impl RaftLog {
         let handed_over = tokio::time::timeout(FAREWELL_TIMEOUT, self.transfer_leadership_to(None)).await;
         match handed_over {
             Ok(Ok(_) | Err(Error::NotLeading | Error::NoSuccessor)) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "leadership was not handed over"),
-            Err(_) => tracing::warn!("leadership was not handed over within {FAREWELL_TIMEOUT:?}"),
+            Ok(Err(error)) => tracing::warn!(%error, "cannot transfer leadership"),
+            Err(_) => tracing::warn!("cannot transfer leadership within {FAREWELL_TIMEOUT:?}"),
         }
     }
 

@@ -41,15 +41,15 @@ use crate::runtime::spawn::spawn_vital;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The settings contradict each other.
-    #[error("start Raft: {0}; correct coordinator.raft.*")]
+    #[error("cannot start Raft: {0}; correct coordinator.raft.*")]
     Settings(String),
     #[error(transparent)]
     Storage(#[from] super::storage::Error),
     /// Openraft stopped.
-    #[error("run Raft: {0}; see this coordinator's log")]
+    #[error("cannot run Raft: {0}; see this coordinator's log")]
     Fatal(String),
     /// The first membership is refused.
-    #[error("initialise Raft: {0}")]
+    #[error("cannot initialize Raft: {0}")]
     Initialize(String),
 }
 
@@ -282,7 +282,7 @@ impl RaftLog {
     /// Stops the replica and waits until its database is closed.
     pub async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(%error, "stop Raft");
+            tracing::warn!(%error, "cannot stop Raft");
         }
         let mut closed = self.closed.clone();
         while closed.changed().await.is_ok() {}

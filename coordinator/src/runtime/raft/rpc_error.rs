@@ -9,8 +9,8 @@ use tonic::Status;
 pub enum RpcError {
     /// Addressed to another node or cluster.
     #[error(
-        "serve Raft call of node {from}: it is meant for node {to} of cluster {theirs}, but this is node {node} of \
-         cluster {ours}; check coordinator.join and the data directories of both"
+        "cannot serve Raft call of node {from}: the call is for node {to} of cluster {theirs}, but this is node \
+         {node} of cluster {ours}; check coordinator.join and the data directories of both"
     )]
     Misdirected { from: NodeId, to: NodeId, theirs: ClusterId, node: NodeId, ours: ClusterId },
     /// The caller runs a newer release.
@@ -18,25 +18,27 @@ pub enum RpcError {
     Version(#[from] version::Error),
     /// The caller has not learned of its removal from the cluster.
     #[error(
-        "serve Raft call of node {from}: it is not a member of cluster {cluster} any more; stop it and empty its data \
-         directory, or have it added again"
+        "cannot serve Raft call of node {from}: that node is no longer a member of cluster {cluster}; stop it and \
+         empty its data directory, or have it added again"
     )]
     Removed { from: NodeId, cluster: ClusterId },
     /// The peer's data directory has lost acknowledged writes.
-    #[error("talk to node {peer}: {reason}; empty that directory, then use `tidemill cluster replace`")]
+    #[error("cannot talk to node {peer}: {reason}; empty that directory, then use `tidemill cluster replace`")]
     Outdated { peer: NodeId, reason: String },
     /// This replica is excluded from elections, because it is not at its registered address.
-    #[error("serve Raft call of node {from}: {reason}")]
+    #[error("cannot serve Raft call of node {from}: {reason}")]
     Withheld { from: NodeId, reason: String },
-    #[error("serve Raft call: this coordinator does not lead")]
+    #[error("cannot serve Raft call: this coordinator is not the leader")]
     NotLeading,
-    #[error("serve Raft call: the leader's port has refused a connection, so this coordinator awaits an election")]
+    #[error(
+        "cannot serve Raft call: the leader's port has refused a connection, so this coordinator awaits an election"
+    )]
     Dismissed,
     /// The call violates the protocol.
-    #[error("serve Raft call: {0}")]
+    #[error("cannot serve Raft call: {0}")]
     Malformed(String),
     /// This replica's Raft has stopped or cannot write.
-    #[error("serve Raft call: {0}; see this coordinator's log")]
+    #[error("cannot serve Raft call: {0}; see this coordinator's log")]
     Raft(String),
 }
 

@@ -41,8 +41,8 @@ impl std::fmt::Display for Shortfall {
         let Self { has, had } = self;
         write!(
             f,
-            "its data directory is older than what it has acknowledged: it has {has} writes, and had {had}; it was put \
-             back from a copy, its disk has lost writes, or another process has a copy of it"
+            "its data directory has {has} writes, but had acknowledged {had}; the directory was restored from a copy, \
+             lost writes, or is also used by another process"
         )
     }
 }

@@ -53,18 +53,18 @@ const WAL_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("open Raft log in {}: {source}; check the disk, the permissions and that the folder is complete", path.display())]
+    #[error("cannot open Raft log in {}: {source}; check the disk, the permissions and that the folder is complete", path.display())]
     Open { path: PathBuf, source: rocksdb::Error },
     /// A member's log is missing. Voting with an empty log could lose committed entries.
     #[error(
-        "open Raft log in {}: it does not exist although this directory is a member of a cluster; repeat `tidemill \
-         admin recover` if it was interrupted here, or empty the whole data directory, start the coordinator again and \
-         give it its place by `tidemill cluster replace`", path.display()
+        "cannot open Raft log in {}: the log is missing, although this directory belongs to a cluster; repeat \
+         `tidemill admin recover` if it was interrupted here, or empty the whole data directory, start the \
+         coordinator again and run `tidemill cluster replace`", path.display()
     )]
     Missing { path: PathBuf },
     #[error(
-        "open Raft log in {}: it belongs to node {} of cluster {}, not to node {} of cluster {}; use the directory \
-         that belongs together, or repeat `tidemill admin recover` or `restore` if it was interrupted here",
+        "cannot open Raft log in {}: the log belongs to node {} of cluster {}, not to node {} of cluster {}; use the \
+         matching directory, or repeat `tidemill admin recover` or `restore` if it was interrupted here",
         path.display(), found.1, found.0, expected.1, expected.0
     )]
     Owner { path: PathBuf, found: (ClusterId, NodeId), expected: (ClusterId, NodeId) },
@@ -176,7 +176,7 @@ impl Storage {
             let place = path.display();
             io::Error::new(
                 error.kind(),
-                format!("open Raft log in {place}: {error}; check the disk and its permissions"),
+                format!("cannot open Raft log in {place}: {error}; check the disk and its permissions"),
             )
         })?;
         let mut options = Options::default();
@@ -333,7 +333,7 @@ impl Storage {
 
     /// Queues a completion for the next fsync.
     pub(crate) fn sync(&self, pending: Pending) -> io::Result<()> {
-        let ended = || io::Error::other("sync Raft log: its thread has ended");
+        let ended = || io::Error::other("cannot sync Raft log: its thread has ended");
         self.inner.pending.as_ref().ok_or_else(ended)?.send(pending).map_err(|_| ended())
     }
 
@@ -341,21 +341,21 @@ impl Storage {
     pub(crate) async fn synced(&self) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         self.sync(Pending::Write(sender))?;
-        receiver.await.map_err(|_| io::Error::other("sync Raft log: its thread has ended"))?
+        receiver.await.map_err(|_| io::Error::other("cannot sync Raft log: its thread has ended"))?
     }
 
     /// Adds the operation and path to a RocksDB error.
     pub(crate) fn failed(&self, what: &str, error: &rocksdb::Error) -> io::Error {
         let path = self.inner.path.display();
-        io::Error::other(format!("{what} in {path}: {error}; check the disk"))
+        io::Error::other(format!("cannot {what} in {path}: {error}; check the disk"))
     }
 
     /// Builds the error for a value that cannot be decoded.
     pub(crate) fn damaged(&self, family: &str, key: impl std::fmt::Display, error: &format::Error) -> io::Error {
         let path = self.inner.path.display();
         io::Error::other(format!(
-            "read key {key} of {family} in {path}: {error}; stop this coordinator, empty its data directory, start \
-             it again and give it its place by `tidemill cluster replace`"
+            "cannot read key {key} of {family} in {path}: {error}; stop this coordinator, empty its data directory, \
+             start it again and run `tidemill cluster replace`"
         ))
     }
 }

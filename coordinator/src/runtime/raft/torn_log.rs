@@ -23,7 +23,7 @@ pub(super) fn cut_off(folder: &Path) -> io::Result<()> {
         let Some(end) = torn_at(&fs::read(&logs[number])?) else { continue };
         let later = logs.split_off(number + 1);
         let torn = &logs[number];
-        tracing::warn!(path = %torn.display(), end, "the last writes before a power cut are incomplete: they are cut off");
+        tracing::warn!(path = %torn.display(), end, "discarded writes that a power failure left incomplete");
         // Truncate the newest file first, so that an interruption leaves no gap.
         for path in later.iter().rev() {
             shorten(path, 0)?;

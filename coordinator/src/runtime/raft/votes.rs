@@ -85,7 +85,7 @@ impl Reservations {
     /// A separate task makes the reservation and survives cancellation. Retries therefore succeed even with a short
     /// time-out.
     pub(super) async fn reserve(&self, term: u64) -> io::Result<()> {
-        let closed = || io::Error::other("reserve term: the log is closed");
+        let closed = || io::Error::other("cannot reserve term: the log is closed");
         let storage = self.storage.upgrade().ok_or_else(closed)?;
         let node = self.node;
         spawn("reserve-term", async move { storage.reserve(node, term).await }).await.map_err(io::Error::other)?

@@ -39,7 +39,7 @@ impl Range {
     fn parse(query: &str) -> Result<Self, Refusal> {
         let mut range = Self { from: 0, limit: ENTRIES };
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-            let wrong = || (StatusCode::BAD_REQUEST, format!("{pair:?} is neither from=N nor limit=N\n"));
+            let wrong = || (StatusCode::BAD_REQUEST, format!("invalid parameter {pair:?}; use from=N or limit=N\n"));
             let (key, value) = pair.split_once('=').ok_or_else(wrong)?;
             let value = value.parse().map_err(|_| wrong())?;
             match key {
@@ -53,7 +53,7 @@ impl Range {
 }
 
 fn replica(node: &Node) -> Result<Replica, Refusal> {
-    let waiting = || (StatusCode::SERVICE_UNAVAILABLE, "this coordinator's directory is empty and waits\n".to_owned());
+    let waiting = || (StatusCode::SERVICE_UNAVAILABLE, "this coordinator has not joined a cluster\n".to_owned());
     node.replica().ok_or_else(waiting)
 }
 

@@ -42,13 +42,13 @@ const HEADER_BYTES_MAX: u32 = 64 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("read backup {}: {source}; check the path and its permissions", path.display())]
+    #[error("cannot read backup {}: {source}; check the path and its permissions", path.display())]
     Io { path: PathBuf, source: io::Error },
     /// The file is damaged, truncated or not a backup.
-    #[error("read backup {}: {reason}; take another copy of it", path.display())]
+    #[error("cannot read backup {}: {reason}; use another copy", path.display())]
     Damaged { path: PathBuf, reason: String },
     /// The content is from a newer release or cannot be decoded.
-    #[error("read backup {}: {source}", path.display())]
+    #[error("cannot read backup {}: {source}", path.display())]
     Codec { path: PathBuf, source: codec::Error },
     /// A blob cannot be stored.
     #[error(transparent)]
@@ -116,9 +116,10 @@ fn pieces(blobs: BlobStore, header: Header, state: Bytes) -> impl Stream<Item = 
     let state_pieces = state_pieces.map(move |start| Ok(state.slice(start..state.len().min(start + PIECE_BYTES))));
     let stored = stream::iter(header.blobs).flat_map(move |(blob, _)| match blobs.read(blob) {
         Ok(Some(pieces)) => pieces.map(|piece| piece.map_err(Status::from)).boxed(),
-        Ok(None) => {
-            stream::iter([Err(refusal::internal(format!("back up blob {blob}: it was removed; try again")))]).boxed()
-        }
+        Ok(None) => stream::iter([Err(refusal::internal(format!(
+            "cannot back up blob {blob}: the blob was removed; try again"
+        )))])
+        .boxed(),
         Err(error) => stream::iter([Err(Status::from(error))]).boxed(),
     });
     stream::iter(std::iter::once(Ok(Bytes::from(head))).chain(state_pieces)).chain(stored)
@@ -161,15 +162,15 @@ impl Backup {
         let damaged = |reason: &str| Error::Damaged { path: path.to_owned(), reason: reason.to_owned() };
         let codec = |source| Error::Codec { path: path.to_owned(), source };
         let length = std::fs::metadata(path).map_err(io)?.len();
-        let body = length.checked_sub(DIGEST_BYTES).ok_or_else(|| damaged("it is too short to be a backup"))?;
+        let body = length.checked_sub(DIGEST_BYTES).ok_or_else(|| damaged("the file is too short to be a backup"))?;
         let mut reader = BufReader::new(File::open(path).map_err(io)?);
         let mut magic = [0; MAGIC.len()];
         let begun = reader.read_exact(&mut magic);
         if begun.is_err() || magic != *MAGIC {
-            return Err(damaged("it does not begin as a backup does"));
+            return Err(damaged("the file is not a backup"));
         }
         let mut digest = Sha256::new_with_prefix(magic);
-        let mut rest = body.checked_sub(MAGIC_BYTES).ok_or_else(|| damaged("it is too short to be a backup"))?;
+        let mut rest = body.checked_sub(MAGIC_BYTES).ok_or_else(|| damaged("the file is too short to be a backup"))?;
         while rest > 0 {
             let part = read_part(&mut reader, rest.min(READ_BYTES)).map_err(io)?;
             digest.update(&part);
@@ -178,7 +179,7 @@ impl Backup {
         let mut found = [0; 32];
         reader.read_exact(&mut found).map_err(io)?;
         if digest.finalize()[..] != found {
-            return Err(damaged("its checksum does not match; it is damaged or was not written to its end"));
+            return Err(damaged("the checksum does not match, so the file is damaged or incomplete"));
         }
         let mut reader = BufReader::new(File::open(path).map_err(io)?);
         let mut head = [0; MAGIC.len() + 4];

@@ -87,7 +87,7 @@ pub(super) async fn receive(
     store: &BlobStore,
     mut inbound: Streaming<pb::BlobChunk>,
 ) -> Result<(BlobId, Option<u64>), Refused> {
-    let first = inbound.message().await?.ok_or_else(|| refusal::user("store blob: the upload is empty"))?;
+    let first = inbound.message().await?.ok_or_else(|| refusal::user("cannot store blob: the upload is empty"))?;
     let blob = convert::blob_id(&first.id, "BlobChunk.id").map_err(Status::from)?;
     if store.renew(blob) {
         return Ok((blob, None));
@@ -112,12 +112,12 @@ pub(super) fn chunks(
 
 async fn stalled<T>(next: impl Future<Output = T>) -> Result<T, Status> {
     let timed = tokio::time::timeout(STALL_TIMEOUT, next).await;
-    timed.map_err(|_| Status::deadline_exceeded("copy blob: no progress; try again"))
+    timed.map_err(|_| Status::deadline_exceeded("cannot copy blob: no progress; try again"))
 }
 
 async fn push(store: BlobStore, blob: BlobId, replica: Replica, to: NodeId, member: Member) -> Result<(), Status> {
     let Some(pieces) = store.read(blob)? else {
-        return Err(refusal::internal(format!("push blob {blob}: it is gone")));
+        return Err(refusal::internal(format!("cannot push blob {blob}: the blob was removed")));
     };
     let mut client = client(&replica, &member)?;
     // A damaged file ends the stream, and the receiver's hash check then refuses the data.
@@ -160,7 +160,8 @@ pub(super) fn check_cluster<T>(request: &Request<T>, replica: &Replica) -> Resul
         return Ok(());
     }
     Err(Status::failed_precondition(format!(
-        "copy blob: the request is not for node {} of cluster {}; check coordinator.join and the data directories",
+        "cannot copy blob: the request is not for node {} of cluster {}; check coordinator.join and the data \
+         directories",
         replica.node, replica.cluster
     )))
 }
@@ -202,7 +203,7 @@ impl Node {
                 None => {
                     let reasons = failures.join("; ");
                     let message =
-                        format!("store blob {blob}: no majority of coordinators took it ({reasons}); try again");
+                        format!("cannot store blob {blob}: no majority of coordinators took it ({reasons}); try again");
                     return Err(convert::status(pb::ErrorKind::NoLeader, message, None));
                 }
             }
@@ -221,7 +222,7 @@ impl Node {
                 // The registration may not have reached this follower yet.
                 return Err(self.not_leading());
             }
-            let message = format!("read blob {blob}: it has not been uploaded");
+            let message = format!("cannot read blob {blob}: the blob was never uploaded");
             return Err(convert::status(pb::ErrorKind::NotFound, message, None));
         };
         let (first, later): (Vec<_>, Vec<_>) =
@@ -234,7 +235,9 @@ impl Node {
             }
         }
         let reasons = failures.join("; ");
-        Err(refusal::internal(format!("read blob {blob}: no coordinator could give it ({reasons}); try again")))
+        Err(refusal::internal(format!(
+            "cannot read blob {blob}: no coordinator could provide it ({reasons}); try again"
+        )))
     }
 
     /// Fetches all missing blobs registered up to log index `index`. Returns the failed blobs with their reasons.
@@ -242,7 +245,9 @@ impl Node {
         let mut applied = replica.log.state().applied_index();
         let reached = async { applied.wait_for(|applied| *applied >= index).await.is_ok() };
         if !tokio::time::timeout(SYNC_TIMEOUT, reached).await.unwrap_or(false) {
-            return Err(Status::deadline_exceeded(format!("sync blobs: log index {index} is not applied here yet")));
+            return Err(Status::deadline_exceeded(format!(
+                "cannot sync blobs: log index {index} is not applied here yet"
+            )));
         }
         let registered: Vec<BlobId> = replica.log.state().read(|state| state.blobs.keys().copied().collect());
         let mut missing = Vec::new();
@@ -287,7 +292,7 @@ impl Node {
         blob: BlobId,
     ) -> Result<impl Stream<Item = Result<pb::BlobChunk, Status>> + Send + 'static, Status> {
         self.obtain_blob(replica, blob).await?;
-        let missing = || refusal::internal(format!("read blob {blob}: it was removed meanwhile; try again"));
+        let missing = || refusal::internal(format!("cannot read blob {blob}: the blob was just removed; try again"));
         let pieces = self.blobs().read(blob)?.ok_or_else(missing)?;
         Ok(chunks(blob, pieces.into_stream()))
     }
@@ -314,7 +319,7 @@ pub(super) async fn sweep_regularly(node: Arc<Node>) {
             return;
         }
         if let Err(error) = node.sweep_blobs().await {
-            tracing::warn!(%error, "sweep blobs");
+            tracing::warn!(%error, "cannot remove unused blobs");
         }
     }
 }

@@ -28,20 +28,20 @@ const TEMPORARY: &str = "upload-";
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("store blob {blob}: it has more than {limit} bytes; raise blob.max-size on every coordinator")]
+    #[error("cannot store blob {blob}: the blob exceeds {limit} bytes; raise blob.max-size on every coordinator")]
     TooLarge {
         blob: BlobId,
         /// `blob.max-size`.
         limit: u64,
     },
     /// The content's hash differs from the blob id.
-    #[error("check blob {blob}: its bytes have the hash {actual}; they were damaged on the way, send it again")]
+    #[error("cannot store blob {blob}: the received bytes have the hash {actual}; upload the blob again")]
     Hash { blob: BlobId, actual: BlobId },
     #[error("cannot read blob {blob}: this coordinator's copy is damaged; it is fetched from a peer, so try again")]
     Damaged { blob: BlobId },
-    #[error("{action} blob {blob} in {}: {source}; check the disk", path.display())]
+    #[error("cannot {action} blob {blob} in {}: {source}; check the disk", path.display())]
     Io { action: &'static str, blob: BlobId, path: PathBuf, source: io::Error },
-    #[error("open blob folder {}: {source}; check the disk", path.display())]
+    #[error("cannot open blob folder {}: {source}; check the disk", path.display())]
     Folder { path: PathBuf, source: io::Error },
 }
 
@@ -198,7 +198,7 @@ impl BlobStore {
                 return Ok(None);
             }
             store.remove(blob)?;
-            tracing::error!(%blob, "a blob on this disk is damaged: removed, to be fetched from a peer");
+            tracing::error!(%blob, "removed a damaged blob; fetching it from a peer");
             Err(Error::Damaged { blob })
         })))
     }
@@ -290,7 +290,7 @@ impl BlobWriter {
     /// Fails if the blob exceeds the size limit, or on an I/O error.
     pub async fn write(&mut self, piece: Bytes) -> Result<(), Error> {
         let io = self.store.io("write", self.blob);
-        let Some(mut upload) = self.upload.take() else { return Err(io(io::Error::other("it has failed before"))) };
+        let Some(mut upload) = self.upload.take() else { return Err(io(io::Error::other("an earlier write failed"))) };
         upload.size_bytes += u64::try_from(piece.len()).unwrap_or(u64::MAX);
         if upload.size_bytes > self.store.size_max {
             return Err(Error::TooLarge { blob: self.blob, limit: self.store.size_max });
@@ -311,7 +311,7 @@ impl BlobWriter {
     /// Fails if the hash differs from the blob id, or on an I/O error.
     pub async fn finish(mut self) -> Result<u64, Error> {
         let io = self.store.io("finish", self.blob);
-        let Some(upload) = self.upload.take() else { return Err(io(io::Error::other("it has failed before"))) };
+        let Some(upload) = self.upload.take() else { return Err(io(io::Error::other("an earlier write failed"))) };
         let actual = BlobId(upload.hash.finalize().into());
         if actual != self.blob {
             return Err(Error::Hash { blob: self.blob, actual });

@@ -33,12 +33,15 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Some coordinators of `coordinator.join` could not be identified.
-    #[error("make cluster: {missing}; repeat when every coordinator of coordinator.join answers")]
+    #[error("cannot initialize cluster: {missing}; retry when every coordinator of coordinator.join answers")]
     Missing {
         /// Addresses and failure reasons.
         missing: String,
     },
-    #[error("make cluster: coordinator.join ({join}) does not name this coordinator ({own}); add it everywhere")]
+    #[error(
+        "cannot initialize cluster: coordinator.join ({join}) does not name this coordinator ({own}); add it \
+         everywhere"
+    )]
     NotListed {
         join: String,
         /// This coordinator's Raft address.
@@ -46,9 +49,9 @@ pub enum Error {
     },
     /// The client knows more coordinators than the cluster would have.
     #[error(
-        "make cluster: {known} coordinators were given, and this one, {own}, would make a cluster of {count} (coordinator.join: \
-         {join}), so that jobs were lost with it; set coordinator.join to the Raft addresses of all of them on each of them, \
-         start them again and repeat; for a cluster of {count} give no others"
+        "cannot initialize cluster: {known} coordinators were given, but {own} would form a cluster of {count} \
+         (coordinator.join: {join}); set coordinator.join to all Raft addresses on each coordinator, restart them and \
+         retry; for a cluster of {count}, give no others"
     )]
     Fewer {
         /// Number of coordinators that the client knows.
@@ -59,20 +62,20 @@ pub enum Error {
         join: String,
     },
     /// Names must be unique, because administrators refer to coordinators by name.
-    #[error("make cluster: two coordinators are named {name:?}; give each its own coordinator.name")]
+    #[error("cannot initialize cluster: two coordinators are named {name:?}; give each its own coordinator.name")]
     SameName { name: String },
     /// The data directories belong to different clusters.
-    #[error("make cluster: {described}; use directories of one cluster, or empty ones")]
+    #[error("cannot initialize cluster: {described}; use directories of one cluster, or empty ones")]
     SeveralClusters {
         /// Each coordinator's name and cluster.
         described: String,
     },
-    #[error("make cluster: {name} refuses to become node {node} of cluster {cluster}: {reason}")]
+    #[error("cannot initialize cluster: {name} refuses to become node {node} of cluster {cluster}: {reason}")]
     Refused { name: String, node: NodeId, cluster: ClusterId, reason: String },
     /// A coordinator stopped responding after it was identified.
     #[error(
-        "make cluster: {name} did not answer for {ADOPTION_TIMEOUT:?} when it was to become node {node} of cluster \
-         {cluster} ({reason}); it may have become it all the same: see that it runs, then repeat"
+        "cannot initialize cluster: {name} did not answer for {ADOPTION_TIMEOUT:?} while joining cluster {cluster} as \
+         node {node} ({reason}), and may have joined; check that it runs, then retry"
     )]
     NoAnswer {
         name: String,
@@ -83,9 +86,9 @@ pub enum Error {
     },
     /// The cluster already exists, and this directory is not a member.
     #[error(
-        "make cluster: cluster {cluster} is made already and this coordinator's directory is empty; an empty directory \
-         must not take a member's number, since it has forgotten that member's votes; run `tidemill cluster replace {name} \
-         {address}` if it was a member, else `tidemill cluster add {address}`"
+        "cannot initialize cluster: cluster {cluster} already exists, and this coordinator's empty directory has \
+         forgotten its votes; run `tidemill cluster replace {name} {address}` if it was a member, else `tidemill \
+         cluster add {address}`"
     )]
     NotAMember {
         cluster: ClusterId,
@@ -94,7 +97,7 @@ pub enum Error {
         /// This coordinator's Raft address.
         address: String,
     },
-    #[error("make cluster {cluster}: it is made, but has no leader yet; see the coordinators' logs, then repeat")]
+    #[error("cluster {cluster} is initialized, but has no leader yet; see the coordinators' logs, then retry")]
     NoLeader { cluster: ClusterId },
     #[error(transparent)]
     Node(#[from] node::Error),
@@ -158,7 +161,7 @@ impl Node {
         for (&node, coordinator) in &members {
             adopt(self.channels(), coordinator, cluster, node).await?;
         }
-        tracing::info!(cluster_id = %cluster, members = members.len(), "every directory is adopted: make the cluster");
+        tracing::info!(cluster_id = %cluster, members = members.len(), "all coordinators have joined; initializing the cluster");
         if let Some(replica) = self.replica() {
             let members = members.into_iter().map(|(node, coordinator)| (node, coordinator.member));
             replica.log.initialize(members.collect()).await?;
@@ -270,7 +273,7 @@ pub(super) async fn adopt(
     node: NodeId,
 ) -> Result<(), Error> {
     let name = coordinator.member.name.clone();
-    let mut last = Status::unavailable("it was not asked");
+    let mut last = Status::unavailable("the coordinator was not asked");
     let asking = async {
         loop {
             match ask_to_adopt(channels, coordinator, cluster, node).await {

@@ -20,7 +20,7 @@ pub(super) async fn serve(
 ) -> Result<pb::ChaosResponse, Status> {
     if node.settings().chaos_api == ChaosApi::Closed {
         return Err(refusal::user(
-            "use the chaos API: it is closed; start the coordinators with coordinator.chaos-api=true",
+            "cannot use the chaos API: the API is disabled; start the coordinators with coordinator.chaos-api=true",
         ));
     }
     let operation = request.operation.ok_or(ConvertError::Missing { field: "ChaosRequest.operation" })?;
@@ -36,7 +36,7 @@ pub(super) async fn serve(
         ChaosAnswer::Done => Ok(pb::ChaosResponse { log_index, done: true, ..pb::ChaosResponse::default() }),
         ChaosAnswer::Mismatch { found } => Ok(pb::ChaosResponse { log_index, register: found, ..Default::default() }),
         ChaosAnswer::Full => {
-            Err(refusal::user("use the chaos API: a key is too long, or there are too many; clean up"))
+            Err(refusal::user("cannot use the chaos API: a key is too long, or there are too many; clean up"))
         }
     }
 }

@@ -108,8 +108,8 @@ impl pb::client_server::Client for ClientService {
         let size = codec::encode(&spec).len();
         if size > SPEC_BYTES_MAX {
             let message = format!(
-                "submit job {}: its graph, arguments and environment have {size} bytes, at most {SPEC_BYTES_MAX} are \
-                 allowed; pass large values by file",
+                "cannot submit job {}: its graph, arguments and environment have {size} bytes, at most \
+                 {SPEC_BYTES_MAX} are allowed; pass large values by file",
                 spec.id
             );
             return Err(refusal::user(message));
@@ -347,12 +347,12 @@ fn membership_change(change: pb::MembershipChange) -> Result<MembershipChange, S
     use pb::membership_change::Change;
     let given = |text: String, field: &str| {
         if text.trim().is_empty() {
-            Err(refusal::user(format!("change membership: {field} is empty")))
+            Err(refusal::user(format!("cannot change membership: {field} is empty")))
         } else {
             Ok(text)
         }
     };
-    let missing = || refusal::user("change membership: nothing to change was named");
+    let missing = || refusal::user("cannot change membership: nothing to change was named");
     Ok(match change.change.ok_or_else(missing)? {
         Change::Add(address) => MembershipChange::Add(given(address, "the address to add")?),
         Change::Remove(member) => MembershipChange::Remove(given(member, "the member to remove")?),

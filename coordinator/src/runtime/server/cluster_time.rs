@@ -60,7 +60,7 @@ impl Replica {
             // Either the other has refused this coordinator's certificate, or this coordinator the other's.
             side = Some(if refusal.code() == tonic::Code::Unauthenticated { "ahead of" } else { "behind" });
         }
-        let remedy = "so their certificates do not fit together; set it, and see that NTP runs there";
+        let remedy = "so they reject each other's certificates; correct the clock, and check NTP there";
         side.map(|side| format!("the clock of {name} is over a day {side} the other coordinators', {remedy}"))
     }
 }
@@ -97,7 +97,9 @@ fn judge(name: &str, wall: Timestamp, time: Timestamp) -> Option<String> {
         let remark = "; if it is right, a leader's clock was ahead, and the cluster's time waits for the others";
         (span(behind), "behind", remark)
     };
-    Some(format!("the clock of {name} is {far} {side} the cluster's time; set it, and see that NTP runs there{remark}"))
+    Some(format!(
+        "the clock of {name} is {far} {side} the cluster's time; correct the clock, and check NTP there{remark}"
+    ))
 }
 
 fn span(seconds: u64) -> String {

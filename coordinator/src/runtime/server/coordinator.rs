@@ -42,7 +42,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A port is in use or not permitted.
-    #[error("listen on {address} for {purpose}: {source}; choose another port or stop the process using it")]
+    #[error("cannot listen on {address} for {purpose}: {source}; choose another port or stop the process using it")]
     Listen {
         /// `host:port`.
         address: String,
@@ -152,7 +152,7 @@ impl Coordinator {
         tokio::select! {
             reason = self.log_failed() => format!("the replicated log has stopped: {reason}"),
             reason = service => reason,
-            name = vital_task_panicked() => format!("its task {name:?} has panicked; see its log, and start it again"),
+            name = vital_task_panicked() => format!("the coordinator's task {name:?} panicked; see the log, and restart the coordinator"),
         }
     }
 
@@ -219,11 +219,11 @@ impl Services {
         let ended = self.ended.clone();
         spawn(name, async move {
             let end = match spawn(name, service).await {
-                Ok(()) => "ended by itself".to_owned(),
+                Ok(()) => "ended unexpectedly".to_owned(),
                 Err(error) => error.to_string(),
             };
             if !*stopping.borrow() {
-                ended.send_replace(Some(format!("its service {name} is over: {end}")));
+                ended.send_replace(Some(format!("the coordinator's service {name} stopped: {end}")));
             }
         })
     }

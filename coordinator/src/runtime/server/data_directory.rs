@@ -14,22 +14,24 @@ use crate::runtime::codec;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(
-        "lock {}: another process uses this data directory; stop it, or give this coordinator a directory of its own",
+        "cannot lock {}: another process uses this data directory; stop it, or give this coordinator a directory of \
+         its own",
         path.display()
     )]
     InUse {
         /// The lock file.
         path: PathBuf,
     },
-    #[error("{action} {}: {source}; check the path, its permissions and the disk", path.display())]
+    #[error("cannot {action} {}: {source}; check the path, its permissions and the disk", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     /// The identity is damaged.
-    #[error("read {}: {source}; empty the whole directory, start the coordinator again and give it its place by `tidemill cluster replace`", path.display())]
+    #[error("cannot read {}: {source}; empty the whole directory, start the coordinator again and run `tidemill cluster \
+         replace`", path.display())]
     Damaged { path: PathBuf, source: codec::Error },
     /// The directory already belongs to another node or cluster.
     #[error(
-        "adopt directory: it is node {} of cluster {} already and cannot become node {} of cluster {}; give that \
-         cluster an empty directory", found.1, found.0, wanted.1, wanted.0
+        "cannot join: this directory is already node {} of cluster {}, not node {} of cluster {}; use an empty \
+         directory", found.1, found.0, wanted.1, wanted.0
     )]
     Belongs { found: (ClusterId, NodeId), wanted: (ClusterId, NodeId) },
 }

@@ -45,11 +45,11 @@ pub(super) async fn watch_room(
         if !low || !replica.log.leads() {
             pause = INTERVAL;
         } else if let Some(successor) = with_room(&replica, &channels).await {
-            tracing::warn!(node_id = %successor, "hand leadership over to a coordinator with more room on its disk");
+            tracing::warn!(node_id = %successor, "transferring leadership to a coordinator with more free disk space");
             pause = match replica.log.transfer_leadership_to(Some(successor)).await {
                 Ok(_) => INTERVAL,
                 Err(error) => {
-                    tracing::warn!(%error, "leadership stays where there is little room");
+                    tracing::warn!(%error, "cannot transfer leadership away from a nearly full disk");
                     PAUSE_MAX.min(pause * 2)
                 }
             };
@@ -61,7 +61,7 @@ pub(super) async fn watch_room(
 fn judge(name: &str, dir: &Path, free: u64) -> Option<String> {
     (free < LOW_BYTES).then(|| {
         format!(
-            "{name} has {} MiB left on the disk of {}: soon it can store no program of a job; make room",
+            "{name} has {} MiB left on the disk of {}, and will soon be unable to store programs; free some space",
             free >> 20,
             dir.display()
         )

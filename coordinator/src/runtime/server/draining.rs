@@ -39,10 +39,10 @@ fn remembered(named: &str, replica: &Replica) -> Option<(TaskManagerId, TaskMana
 
 fn unknown(named: &str) -> Status {
     if named.trim().is_empty() {
-        return refusal::user("drain task manager: none was named");
+        return refusal::user("cannot drain task manager: the name is missing");
     }
     let message = format!(
-        "drain task manager {named}: the leader knows none of this id or name; `tidemill taskmanager list` names them"
+        "cannot drain task manager {named}: no task manager has this id or name; see `tidemill taskmanager list`"
     );
     convert::status(pb::ErrorKind::NotFound, message, None)
 }

@@ -60,9 +60,9 @@ async fn ready(State(node): State<Arc<Node>>) -> (StatusCode, String) {
 
 fn readiness(node: &Node) -> Result<(), String> {
     let Some(replica) = node.replica() else {
-        let waiting = "waiting to be adopted: for an existing cluster, run `tidemill cluster add` or `replace`, with a token \
-                       from `tidemill security join-token coordinator` in security.join-file if it is secured; only a new \
-                       cluster needs `tidemill cluster init`";
+        let waiting = "waiting to join a cluster: for an existing cluster, run `tidemill cluster add` or `replace`, with a \
+             token from `tidemill security join-token coordinator` in security.join-file if it is secured; only a new \
+             cluster needs `tidemill cluster init`";
         return Err(waiting.to_owned());
     };
     if let Some(failure) = replica.log.failure().borrow().clone() {

@@ -50,7 +50,7 @@ impl LogReaders {
             readers.get(&task_manager).cloned()
         };
         let Ok(Some(reader)) = tokio::time::timeout(ARRIVAL_TIMEOUT, reader).await else {
-            return Err("it does not serve logs; is it of an earlier release?".to_owned());
+            return Err("the task manager serves no logs; upgrade it".to_owned());
         };
         let (reply, answer) = oneshot::channel();
         let answered = async {
@@ -58,8 +58,8 @@ impl LogReaders {
             answer.await.ok()
         };
         match tokio::time::timeout(ANSWER_TIMEOUT, answered).await {
-            Err(_) => Err(format!("it has not answered within {ANSWER_TIMEOUT:?}")),
-            Ok(None) => Err("it has left".to_owned()),
+            Err(_) => Err(format!("no answer within {ANSWER_TIMEOUT:?}")),
+            Ok(None) => Err("the task manager disconnected".to_owned()),
             Ok(Some(pb::LogAnswer { failure: Some(failure), .. })) => Err(failure),
             Ok(Some(answer)) => Ok(answer),
         }

@@ -31,9 +31,10 @@ pub(super) async fn serve(
 ) -> Result<ReceiverStream<Result<pb::LogQuestion, Status>>, Status> {
     let (_, handle) = node.leading()?;
     let first = tokio::time::timeout(HELLO_TIMEOUT, answers.message()).await;
-    let first = first.map_err(|_| refusal::user("serve logs: the task manager did not send its id in time"))??;
+    let first =
+        first.map_err(|_| refusal::user("cannot serve logs: the task manager did not send its id in time"))??;
     let Some(Message::TaskManagerId(id)) = first.and_then(|first| first.message) else {
-        return Err(refusal::user("serve logs: the first message does not say who serves them"));
+        return Err(refusal::user("cannot serve logs: the first message lacks the task manager's id"));
     };
     let id = convert::task_manager_id(&id, "LogMessage.task_manager_id")?;
     if call.task_manager().is_some()
@@ -99,7 +100,7 @@ pub(super) async fn list(
     task_managers.extend(missing.map(|name| pb::TaskManagerLogs {
         task_manager: name.0,
         logs: Vec::new(),
-        unavailable: Some("it is not here; what it has kept can be read when it is back".to_owned()),
+        unavailable: Some("the task manager is not connected; retry when it is back".to_owned()),
     }));
     Ok(pb::ListLogsResponse { task_managers })
 }
@@ -119,12 +120,12 @@ pub(super) async fn read(
 ) -> Result<pb::LogPiece, Status> {
     let pb::ReadLogRequest { job_id, task_manager: name, place } = request;
     let refuse = |reason: &str| {
-        let message = format!("read a log of task manager {name}: {reason}");
+        let message = format!("cannot read a log of task manager {name}: {reason}");
         convert::status(pb::ErrorKind::NotFound, message, None)
     };
     let place = place.ok_or(convert::Error::Missing { field: "ReadLogRequest.place" })?;
     let here = handle.task_managers().await.into_iter().find(|known| known.location.name.0 == name);
-    let id = here.ok_or_else(|| refuse("it is not here"))?.location.id;
+    let id = here.ok_or_else(|| refuse("the task manager is not connected"))?.location.id;
     let answer = node.log_readers().ask(id, pb::LogQuestion { job: job_id, place: Some(place) }).await;
-    answer.map_err(|reason| refuse(&reason))?.piece.ok_or_else(|| refuse("it has answered another question"))
+    answer.map_err(|reason| refuse(&reason))?.piece.ok_or_else(|| refuse("the task manager sent an unexpected answer"))
 }

@@ -60,7 +60,7 @@ impl Node {
             let changed = carry_out(&node, &replica, change).await;
             match &changed {
                 Ok(changed) => tracing::info!(node_id = %changed.node, name = changed.name, "membership changed"),
-                Err(error) => tracing::warn!(%error, "membership did not change"),
+                Err(error) => tracing::warn!(%error, "cannot change membership"),
             }
             changed
         });
@@ -238,7 +238,7 @@ pub(super) async fn settle_regularly(replica: Replica) {
     let mut leader = replica.leader.clone();
     while leader.wait_for(Option::is_some).await.is_ok() {
         if let Err(error) = replica.log.settle_membership().await {
-            tracing::warn!(%error, "a change of membership that an earlier leader began is not finished");
+            tracing::warn!(%error, "cannot finish an earlier leader's membership change");
         }
         if leader.wait_for(Option::is_none).await.is_err() {
             return;

@@ -35,10 +35,10 @@ pub(super) async fn render(node: &Node) -> String {
         .expiries()
         .into_iter()
         .map(|it| (vec![("certificate", it.name.to_owned())], it.ends.as_secs()));
-    page.gauges("certificate_expiry_timestamp_seconds", "When a certificate in use expires", expiries);
+    page.gauges("certificate_expiry_timestamp_seconds", "Expiry time of a certificate in use", expiries);
     page.gauge("member", "1 when this directory is part of a cluster", u64::from(node.replica().is_some()));
     if let Some(free) = free_bytes(&node.settings().dir) {
-        page.gauge("disk_free_bytes", "Room on the disk of coordinator.dir", free);
+        page.gauge("disk_free_bytes", "Free bytes on the disk of coordinator.dir", free);
     }
     if let Some(replica) = node.replica() {
         register_log(&mut page, &replica);
@@ -60,18 +60,22 @@ fn register_log(page: &mut Page, replica: &Replica) {
     page.gauge("raft_term", "Newest Raft term", status.term);
     page.gauge("raft_leader_node", "Node id of the leader, 0 when unknown", status.leader.map_or(0, |id| id.0));
     page.gauge("raft_is_leader", "1 when this coordinator leads with a quorum", u64::from(leads));
-    page.gauge("raft_last_log_index", "End of the log", status.last_log_index);
-    page.gauge("raft_committed_index", "Committed up to here", status.committed_index);
-    page.gauge("raft_applied_index", "Applied up to here", status.applied_index);
-    page.gauge("raft_snapshot_index", "Newest snapshot", status.snapshot_index);
+    page.gauge("raft_last_log_index", "Index of the last log entry", status.last_log_index);
+    page.gauge("raft_committed_index", "Index of the last committed log entry", status.committed_index);
+    page.gauge("raft_applied_index", "Index of the last applied log entry", status.applied_index);
+    page.gauge("raft_snapshot_index", "Log index of the newest snapshot", status.snapshot_index);
     if let Some(since) = status.since_quorum_ack {
-        page.fraction("raft_quorum_ack_age_seconds", "Since a quorum last answered this leader", since.as_secs_f64());
+        page.fraction(
+            "raft_quorum_ack_age_seconds",
+            "Time since a quorum last answered this leader",
+            since.as_secs_f64(),
+        );
         page.gauge("raft_quorum_ack_age_ms", "Deprecated: use raft_quorum_ack_age_seconds", millis(since));
     }
-    page.metric("raft_sync_duration_seconds", "How long syncs of the Raft log take", replica.log.sync_times());
+    page.metric("raft_sync_duration_seconds", "Duration of syncs of the Raft log", replica.log.sync_times());
     page.metric("proposals_total", "Commands proposed here since the start", Total::from(status.proposals));
     page.gauge("proposals", "Deprecated: use proposals_total", status.proposals);
-    page.metric("proposals_stale_total", "Of them, refused at apply as stale", Total::from(status.stale));
+    page.metric("proposals_stale_total", "Proposed commands that were rejected as stale", Total::from(status.stale));
     page.gauge("proposals_refused_stale", "Deprecated: use proposals_stale_total", status.stale);
 }
 
@@ -79,13 +83,13 @@ fn register_health(page: &mut Page, replica: &Replica) {
     let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
     let failure = replica.log.failure().borrow().clone();
     let full = matches!(failure, Some(Failure::DiskFull { .. }));
-    page.gauge("alarms", "What a person must look at here; /raft has the words", count(replica.log.alarms().len()));
-    page.gauge("replica_stopped", "1 when the log has failed for good", u64::from(failure.is_some()));
-    page.gauge("disk_full", "1 when it has stopped for want of room on its disk", u64::from(full));
+    page.gauge("alarms", "Number of active alarms; see /raft", count(replica.log.alarms().len()));
+    page.gauge("replica_stopped", "1 when the log has failed permanently", u64::from(failure.is_some()));
+    page.gauge("disk_full", "1 if the replica stopped because its disk is full", u64::from(full));
     let refusals = count(replica.log.refusals().len());
-    page.gauge("refusing_peers", "Peers that this coordinator and they refuse each other", refusals);
+    page.gauge("refusing_peers", "Peers whose Raft calls are refused, or that refuse this coordinator's", refusals);
     let ahead = replica.log.state().ahead().seconds();
-    page.fraction("clock_ahead_seconds", "Wall clock less the cluster's time; negative when it is behind", ahead);
+    page.fraction("clock_ahead_seconds", "Local clock minus the cluster's time", ahead);
 }
 
 fn register_state(page: &mut Page, replica: &Replica) {
@@ -121,7 +125,7 @@ fn register_members(page: &mut Page, replica: &Replica, leader: &LeaderHandle) {
         silences.push((labels, silence.as_secs_f64()));
     }
     page.gauges("raft_member_lag_entries", "Entries of the log that a coordinator lacks", lags);
-    page.fractions("raft_member_silence_seconds", "Since a coordinator last answered this leader", silences);
+    page.fractions("raft_member_silence_seconds", "Time since a coordinator last answered this leader", silences);
 }
 
 async fn register_task_managers(page: &mut Page, flink: &mut Page, leader: &LeaderHandle) {
@@ -130,10 +134,10 @@ async fn register_task_managers(page: &mut Page, flink: &mut Page, leader: &Lead
     let free: u64 = task_managers.iter().map(|task_manager| u64::from(task_manager.free_slots)).sum();
     let count = u64::try_from(task_managers.len()).unwrap_or(u64::MAX);
     page.gauge("task_managers", "Task managers with a session here", count);
-    page.gauge("task_slots", "Their slots", total);
+    page.gauge("task_slots", "Task slots of the connected task managers", total);
     page.gauge("task_slots_free", "Free task slots", free);
     flink.gauge("numRegisteredTaskManagers", "Task managers with a session", count);
-    flink.gauge("taskSlotsTotal", "Their slots", total);
+    flink.gauge("taskSlotsTotal", "Task slots of the connected task managers", total);
     flink.gauge("taskSlotsAvailable", "Free task slots", free);
 }
 

@@ -51,7 +51,7 @@ pub(super) async fn go_on_from_newest(state: &mut ClusterState, choices: &JobCho
         let from = match found {
             Ok(FoundCheckpoints { complete, highest }) if job.go_on_from(&complete, highest) => {
                 let newest = complete.last().map(|newest| newest.checkpoint).unwrap_or_default();
-                format!("goes on from checkpoint {newest}, the newest in its folder")
+                format!("resumes from checkpoint {newest}, the newest in its folder")
             }
             // A job's end deletes its checkpoints. Running it again would repeat its output.
             Ok(FoundCheckpoints { highest: CheckpointId(0), .. })
@@ -62,14 +62,14 @@ pub(super) async fn go_on_from_newest(state: &mut ClusterState, choices: &JobCho
             }
             Ok(found) => match (known, found.complete.last().map(|newest: &Savepoint| newest.checkpoint)) {
                 (None, _) => "starts from its beginning".to_owned(),
-                (Some(known), Some(newest)) if newest == known => format!("goes on from checkpoint {known}"),
+                (Some(known), Some(newest)) if newest == known => format!("resumes from checkpoint {known}"),
                 (Some(known), _) => {
-                    format!("goes on from checkpoint {known}, if its files are there: none in its folder is complete")
+                    format!("resumes from checkpoint {known} if its files exist; its folder has no complete checkpoint")
                 }
             },
             Err(reason) => {
                 let known = known.map_or_else(|| "its beginning".to_owned(), |known| format!("checkpoint {known}"));
-                format!("starts from {known}, since newer checkpoints cannot be looked for: {reason}")
+                format!("starts from {known}, since newer checkpoints cannot be listed: {reason}")
             }
         };
         told.insert(id, from);

@@ -33,17 +33,17 @@ pub enum Error {
     Security(#[from] tidemill_security::Error),
     /// The peers of an unsecured cluster could not reach a coordinator that requires TLS.
     #[error(
-        "listen on {host}: this coordinator has no keys, so it would refuse its peers; start it with --insecure and run \
-         `tidemill cluster secure`, or give it a security.join-file"
+        "cannot listen on {host}: this coordinator has no keys, so it would refuse its peers; start it with \
+         --insecure and run `tidemill cluster secure`, or give it a security.join-file"
     )]
     Unsecured { host: String },
-    #[error("adopt directory: this coordinator is stopping; start it again, then repeat")]
+    #[error("cannot join the cluster: this coordinator is stopping; start it again, then retry")]
     Stopping,
     /// The adoption task panicked.
-    #[error("adopt directory: {reason}; see this coordinator's log, restart it, then repeat")]
+    #[error("cannot join the cluster: {reason}; see this coordinator's log, restart it, then retry")]
     Interrupted { reason: String },
     /// The request names another directory.
-    #[error("adopt directory {wanted}: this coordinator's directory is {found}; run `tidemill cluster init` again")]
+    #[error("cannot join as {wanted}: this coordinator's directory is {found}; run `tidemill cluster init` again")]
     OtherDirectory { wanted: DirectoryId, found: DirectoryId },
 }
 
@@ -119,7 +119,7 @@ impl Node {
         };
         match identity.member {
             Some((cluster, id)) => node.run(Storage::open(&raft_path, cluster, id)?, cluster, id).await?,
-            None => tracing::info!(directory_id = %identity.directory, "an empty directory waits to be adopted"),
+            None => tracing::info!(directory_id = %identity.directory, "waiting to join a cluster"),
         }
         Ok(Arc::new(node))
     }

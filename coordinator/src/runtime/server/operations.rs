@@ -188,7 +188,10 @@ impl Worker {
         };
         let state = self.stop(job, StopMode::Suspend).await?;
         let Some(taken) = state.suspended_at.and_then(|id| state.checkpoints.completed.get(&id)) else {
-            return Err(Error::Job(format!("cannot stop job {job} at a savepoint: it was {} before", state.status)));
+            return Err(Error::Job(format!(
+                "cannot stop job {job} at a savepoint: the job was {} first",
+                state.status
+            )));
         };
         let (savepoint, source) = (describe(&state, taken), source(&state)?);
         let own = format!("{}/{job}", directory(&state).trim_end_matches('/'));
@@ -229,7 +232,7 @@ impl Worker {
         if matches!(status, JobStatus::Finished(_)) {
             Ok(Outcome::Done)
         } else {
-            Err(Error::Job(format!("cannot drain job {job}: it ended as {status}; see `tidemill status {job}`")))
+            Err(Error::Job(format!("cannot drain job {job}: the job ended as {status}; see `tidemill status {job}`")))
         }
     }
 }

@@ -28,7 +28,7 @@ impl RaftService {
     }
 
     fn replica(&self) -> Result<Replica, Status> {
-        let waiting = "serve Raft call: this coordinator's directory is empty and waits to be adopted";
+        let waiting = "cannot serve Raft call: this coordinator has not joined a cluster";
         self.node.replica().ok_or_else(|| Status::failed_precondition(waiting))
     }
 
@@ -156,7 +156,7 @@ impl pb::raft_server::Raft for RaftService {
         check_cluster(&request, &self.replica()?)?;
         let blob = BlobId::try_from(request.into_inner())?;
         let pieces = self.node.blobs().read(blob)?;
-        let missing = || Status::not_found(format!("read blob {blob}: it is not on this coordinator's disk"));
+        let missing = || Status::not_found(format!("cannot read blob {blob}: this coordinator has no copy"));
         Ok(Response::new(chunks(blob, pieces.ok_or_else(missing)?).boxed()))
     }
 }

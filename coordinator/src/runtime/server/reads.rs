@@ -29,7 +29,11 @@ pub(super) struct ReadView {
 impl Node {
     /// Waits until the local state satisfies `consistency`.
     pub(super) async fn read(&self, consistency: i32, default: pb::ReadConsistency) -> Result<ReadView, Status> {
-        let unknown = || refusal::user(format!("read: consistency {consistency} is not known to this release"));
+        let unknown = || {
+            refusal::user(format!(
+                "cannot read with consistency {consistency}: this release does not support that level"
+            ))
+        };
         let consistency = match pb::ReadConsistency::try_from(consistency).map_err(|_| unknown())? {
             pb::ReadConsistency::Unspecified => default,
             named @ (pb::ReadConsistency::Linearizable | pb::ReadConsistency::Lease | pb::ReadConsistency::Stale) => {
@@ -89,7 +93,9 @@ impl Node {
             let Some(retained) = checkpoints.completed.get(&id) else {
                 let retained: Vec<String> = checkpoints.completed.keys().map(ToString::to_string).collect();
                 let retained = if retained.is_empty() { "none".to_owned() } else { retained.join(", ") };
-                let reason = format!("read checkpoint {id} of job {job}: it is not retained; choose from: {retained}");
+                let reason = format!(
+                    "cannot read checkpoint {id} of job {job}: the checkpoint is not retained; choose from: {retained}"
+                );
                 return Err(refusal::user(reason));
             };
             Ok(savepoint(job, state, Some(retained)))

@@ -44,22 +44,23 @@ pub enum Error {
     Blobs(#[from] blob_store::Error),
     #[error(transparent)]
     Security(#[from] tidemill_security::Error),
-    #[error("recover {}: this directory is not a member of a cluster; name the data directory of a survivor", dir.display())]
+    #[error("cannot recover {}: this directory is not a member of a cluster; name the data directory of a survivor", dir.display())]
     NoMember { dir: PathBuf },
     /// Restoring would overwrite a member's data.
-    #[error("restore into {}: this directory is a member of cluster {cluster} already; name an empty one", dir.display())]
+    #[error("cannot restore into {}: this directory is a member of cluster {cluster} already; name an empty one", dir.display())]
     NotEmpty { dir: PathBuf, cluster: ClusterId },
-    #[error(
-        "cannot decide about job {job}: it is not among the unfinished jobs; run the command without it to list them"
-    )]
+    #[error("cannot decide about job {job}: no unfinished job has this id; omit the id to list them")]
     UnknownJob { job: JobId },
     /// The administrator did not enter the confirmation phrase.
-    #[error("begin a new cluster: not confirmed; nothing was changed. To go on, type or pass --confirm {phrase:?}")]
+    #[error(
+        "cannot begin a new cluster without confirmation; nothing was changed. To continue, type or pass --confirm \
+         {phrase:?}"
+    )]
     NotConfirmed { phrase: String },
-    #[error("move {} to {}: {source}; check the permissions and the disk", from.display(), to.display())]
+    #[error("cannot move {} to {}: {source}; check the permissions and the disk", from.display(), to.display())]
     Move { from: PathBuf, to: PathBuf, source: io::Error },
     /// An interrupted recovery's folder cannot be removed.
-    #[error("remove {}: {source}; check the permissions and the disk", folder.display())]
+    #[error("cannot remove {}: {source}; check the permissions and the disk", folder.display())]
     Remove { folder: PathBuf, source: io::Error },
 }
 

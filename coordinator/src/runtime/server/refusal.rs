@@ -33,10 +33,10 @@ impl Node {
         self.replica().filter(|replica| !replica.log.members().is_empty()).ok_or_else(|| {
             // Behind one address, a client would take this coordinator for the whole cluster.
             if self.is_joining() {
-                return convert::status(ErrorKind::NoLeader, "it is still joining its cluster; see its log", None);
+                return convert::status(ErrorKind::NoLeader, "this coordinator is still joining its cluster; see its log", None);
             }
-            let message = "ask coordinator: it is not part of a cluster yet; run `tidemill cluster init` once to make one, \
-                           or `tidemill cluster add` at the coordinators of one";
+            let message = "cannot serve the request: this coordinator has not joined a cluster; run `tidemill cluster init` \
+                 once for a new cluster, or `tidemill cluster add` for an existing one";
             convert::status(ErrorKind::NotInitialized, message, None)
         })
     }
@@ -61,11 +61,11 @@ impl Node {
         let address = leader.and_then(|leader| replica.log.members().remove(&leader));
         match address.map(|member| member.client_address) {
             Some(address) => {
-                let message = format!("ask coordinator: it does not lead; ask {address}");
+                let message = format!("cannot serve the request: this coordinator is not the leader; use {address}");
                 convert::status(ErrorKind::NotLeader, message, Some(address))
             }
             None => {
-                let message = "ask coordinator: the cluster has no leader at the moment; try again";
+                let message = "cannot serve the request: the cluster has no leader; try again";
                 convert::status(ErrorKind::NoLeader, message, None)
             }
         }

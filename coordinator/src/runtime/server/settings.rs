@@ -16,8 +16,8 @@ pub enum Error {
     Security(#[from] tidemill_security::Error),
     /// The bind address is a wildcard, and no advertised host is set.
     #[error(
-        "advertise {host}: it is the address of every interface and no place to dial; set coordinator.host to the \
-         name or address under which others reach this coordinator"
+        "cannot advertise {host}: a wildcard address cannot be dialled; set coordinator.host to the name or address \
+         under which others reach this coordinator"
     )]
     Unspecified {
         /// `coordinator.bind-host`.

@@ -59,7 +59,7 @@ impl TaskManagerService {
             let message = match TaskManagerMessage::try_from(message) {
                 Ok(message) => message,
                 Err(error) => {
-                    tracing::warn!(%error, "a task manager sent what it must not");
+                    tracing::warn!(%error, "a task manager sent an invalid message");
                     return Some(error.into());
                 }
             };
@@ -82,13 +82,13 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
         let (replica, handle) = self.node.leading()?;
         let call = Call::of(&request)?;
         if request.metadata().contains_key(CAN_ENROLL_METADATA) && self.node.issues_certificates() {
-            return Err(Status::unauthenticated("open session: the cluster is secured; enroll first"));
+            return Err(Status::unauthenticated("cannot open session: the cluster is secured; enroll first"));
         }
         let mut inbound = request.into_inner();
         let first = tokio::time::timeout(HELLO_TIMEOUT, inbound.message()).await;
-        let first = first.map_err(|_| refusal::user("open session: no hello came in time"))??;
+        let first = first.map_err(|_| refusal::user("cannot open session: no hello came in time"))??;
         let Some(pb::task_manager_message::Message::Hello(hello)) = first.and_then(|first| first.message) else {
-            return Err(refusal::user("open session: the first message is not a hello"));
+            return Err(refusal::user("cannot open session: the first message is not a hello"));
         };
         check_version(hello.protocol_version, || format!("task manager {}", hello.name))?;
         let name = hello.name.clone();
@@ -96,7 +96,7 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
         let (cluster, hello) = convert::hello_from_pb(hello)?;
         if let Some(expected) = cluster.filter(|cluster| *cluster != replica.cluster) {
             let message = format!(
-                "open session: the task manager belongs to cluster {expected}, this is cluster {}; correct its \
+                "cannot open session: the task manager belongs to cluster {expected}, this is cluster {}; correct its \
                  coordinator.addresses, or empty its directory",
                 replica.cluster
             );

@@ -36,12 +36,12 @@ fn judge(node: NodeId, known: &Member, own: &Member, answer: Answer) -> Option<S
         Answer::Itself => None,
         Answer::Absent if there == here => None,
         Answer::Another => Some(format!(
-            "{place}, with a copy of the data directory that another process has there: it neither votes nor leads; stop it, \
-             and empty its data directory before it is started again"
+            "{place}, with a copy of the data directory that another process has there: this coordinator neither \
+             votes nor leads; stop it, and empty its data directory before it is started again"
         )),
         Answer::Absent => Some(format!(
-            "{place}: it neither votes nor leads; if it has moved, run `tidemill cluster add {here}`, and if it is a copy of \
-             another machine, stop it and empty its data directory"
+            "{place}: this coordinator neither votes nor leads; if it has moved, run `tidemill cluster add {here}`, \
+             and if it is a copy of another machine, stop it and empty its data directory"
         )),
     }
 }
@@ -73,8 +73,8 @@ async fn look(own: &Member, replica: &Replica) -> bool {
         let wrong = moved || known.client_address != own.client_address;
         if log.leads() && wrong {
             match log.move_member(replica.node, own.clone()).await {
-                Ok(()) => tracing::info!(address = own.raft_address, "the only voter has written down where it is"),
-                Err(error) => tracing::warn!(%error, "the only voter does not write down where it is"),
+                Ok(()) => tracing::info!(address = own.raft_address, "the only voter has recorded its new address"),
+                Err(error) => tracing::warn!(%error, "cannot record the only voter's new address"),
             }
         }
         return wrong;

@@ -18,7 +18,7 @@ impl<'de> Reader<'de> {
             Token::Variant(name) => (name, Content::Value),
             Token::Map if self.key()? => match self.token()? {
                 Token::Text(name) | Token::Word(name) => (name, Content::Value),
-                _ => return Err(Error::custom("the name of a variant is no text")),
+                _ => return Err(Error::custom("the name of a variant is not text")),
             },
             _ => return Err(unexpected(token, into)),
         };

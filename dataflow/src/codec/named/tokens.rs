@@ -44,7 +44,7 @@ impl<'de> Reader<'de> {
 
     /// Checks that all bytes were consumed.
     pub(super) fn end(&self) -> Result<(), Error> {
-        if self.left.is_empty() { Ok(()) } else { Err(Error::custom("there are bytes behind the value")) }
+        if self.left.is_empty() { Ok(()) } else { Err(Error::custom("unexpected bytes follow the value")) }
     }
 
     fn take<T: Deserialize<'de>>(&mut self) -> Result<T, Error> {

@@ -180,22 +180,13 @@ mod tests {
     #[test]
     fn senseless_windows_are_refused_with_what_is_allowed() {
         let table = [
-            (Assigner::tumbling(0, 0), "set the size of a window: 0 is not allowed, it must be positive"),
-            (Assigner::tumbling(-1, 0), "set the size of a window: -1 is not allowed, it must be positive"),
-            (Assigner::sliding(5, 0, 0), "set the slide of a window: 0 is not allowed, it must be positive"),
-            (
-                Assigner::sliding(i64::MIN, 1, 0),
-                "set the size of a window: -9223372036854775808 is not allowed, it must be positive",
-            ),
-            (Assigner::session(0), "set the gap of a window: 0 is not allowed, it must be positive"),
-            (
-                Assigner::tumbling(10, 10),
-                "set the offset of a window: 10 is not allowed, it must lie between -10 and 10, both excluded",
-            ),
-            (
-                Assigner::sliding(10, 5, -5),
-                "set the offset of a window: -5 is not allowed, it must lie between -5 and 5, both excluded",
-            ),
+            (Assigner::tumbling(0, 0), "invalid size of a window: 0; use a positive value"),
+            (Assigner::tumbling(-1, 0), "invalid size of a window: -1; use a positive value"),
+            (Assigner::sliding(5, 0, 0), "invalid slide of a window: 0; use a positive value"),
+            (Assigner::sliding(i64::MIN, 1, 0), "invalid size of a window: -9223372036854775808; use a positive value"),
+            (Assigner::session(0), "invalid gap of a window: 0; use a positive value"),
+            (Assigner::tumbling(10, 10), "invalid offset of a window: 10; use a value strictly between -10 and 10"),
+            (Assigner::sliding(10, 5, -5), "invalid offset of a window: -5; use a value strictly between -5 and 5"),
         ];
         for (result, message) in table {
             assert_eq!(result.unwrap_err().to_string(), message);

@@ -52,7 +52,7 @@ pub use windowing::{CustomWindows, Sharing, Windowing};
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum Error {
     /// A length, a gap, an interval or a count that is zero or negative.
-    #[error("set the {what} of a window: {value} is not allowed, it must be positive")]
+    #[error("invalid {what} of a window: {value}; use a positive value")]
     NotPositive {
         /// Name of the setting.
         what: &'static str,
@@ -60,9 +60,7 @@ pub enum Error {
         value: i64,
     },
     /// An offset that moves windows by a whole window or more.
-    #[error(
-        "set the offset of a window: {offset} is not allowed, it must lie between -{limit} and {limit}, both excluded"
-    )]
+    #[error("invalid offset of a window: {offset}; use a value strictly between -{limit} and {limit}")]
     OffsetTooLarge {
         /// The offset in milliseconds.
         offset: i64,
@@ -70,25 +68,25 @@ pub enum Error {
         limit: i64,
     },
     /// The allowed lateness is negative.
-    #[error("set the allowed lateness: {lateness} is not allowed, it must be zero or more")]
+    #[error("invalid allowed lateness: {lateness}; use zero or more")]
     NegativeLateness {
         /// The lateness in milliseconds.
         lateness: i64,
     },
     /// The threshold is NaN.
-    #[error("set the threshold of a delta: {threshold} is not allowed, it must be a number")]
+    #[error("invalid threshold of a delta: {threshold}; use a number")]
     ThresholdNotANumber {
         /// The threshold.
         threshold: f64,
     },
     /// Session windows with a trigger that cannot merge.
-    #[error("use a {trigger} trigger on session windows: it cannot merge, use one that can")]
+    #[error("cannot use a {trigger} trigger on session windows: that trigger cannot merge; choose another")]
     TriggerCannotMerge {
         /// Name of the trigger.
         trigger: &'static str,
     },
     /// Session windows with contents that cannot be merged.
-    #[error("fold records of session windows: sessions may become one; use fold_merging, or reduce or aggregate")]
+    #[error("cannot fold records of session windows: sessions can merge; use fold_merging, or reduce or aggregate")]
     ContentsCannotMerge,
 }
 

@@ -70,7 +70,7 @@ impl<'a> Fields<'a> {
         let shown: String = value.chars().take(SHOWN_CHARS).collect();
         let rest = if shown.len() < value.len() { "..." } else { "" };
         let hint = if !self.values.decimal_comma && is_number_with_comma(value) {
-            "; for a decimal comma there is decimal_comma(true)"
+            "; for a decimal comma, call decimal_comma(true)"
         } else {
             ""
         };
@@ -85,7 +85,7 @@ impl<'a> Fields<'a> {
         }
         let mut error = self.bad(&error.reason);
         if is_time(type_name.strip_prefix("core::option::Option<").unwrap_or(type_name)) {
-            error.reason += "; for dates in another form there is date_format()";
+            error.reason += "; for another form of dates, call date_format()";
         }
         error
     }
@@ -138,7 +138,7 @@ macro_rules! floats {
             let text = self.values.number(self.take()?);
             let number: $type = text.parse().map_err(|error| self.bad(&error))?;
             if number.is_infinite() && has_digits(&text) {
-                return Err(self.bad(&concat!("it is too large for ", stringify!($type))));
+                return Err(self.bad(&concat!("the number is too large for ", stringify!($type))));
             }
             visitor.$visit(number)
         })*
@@ -171,7 +171,8 @@ impl<'de> Deserializer<'de> for &mut Fields<'de> {
         let field = self.take()?;
         if DecimalText::is_rust_decimal::<V::Value>() {
             let number = self.values.number(field);
-            DecimalText::check_rust_decimal(&number).map_err(|_| self.bad(&"it has more digits than a Decimal"))?;
+            DecimalText::check_rust_decimal(&number)
+                .map_err(|_| self.bad(&"the number has more digits than a Decimal"))?;
             return visitor.visit_str(&number);
         }
         // Without a target type, a padded number stays a string unless decimal commas are enabled.
@@ -191,7 +192,7 @@ impl<'de> Deserializer<'de> for &mut Fields<'de> {
         } else if number.len() > 15 && DecimalText::parse(&number).is_some() && DecimalText::float(&number).is_none() {
             // A float would round it, and a flattened `Decimal` or `String` takes the text.
             DecimalText::check_rust_decimal(&number)
-                .map_err(|_| self.bad(&"it has too many digits for a field without a known type"))?;
+                .map_err(|_| self.bad(&"the number has too many digits for a field without a known type"))?;
             visitor.visit_str(&number)
         } else if let Some(number) = number.parse().ok().filter(|float: &f64| float.is_finite() || !has_digits(&number))
         {
@@ -210,7 +211,7 @@ impl<'de> Deserializer<'de> for &mut Fields<'de> {
     fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         let mut characters = self.take()?.chars();
         let (Some(character), None) = (characters.next(), characters.next()) else {
-            return Err(self.bad(&"it is not one character"));
+            return Err(self.bad(&"the field is not one character"));
         };
         visitor.visit_char(character)
     }

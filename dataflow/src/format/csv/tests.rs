@@ -113,13 +113,13 @@ fn numbers_dates_and_truths_are_read_as_people_of_the_place_write_them() {
 #[test]
 fn a_wrong_value_is_shown_with_its_column_and_the_option_that_may_help() {
     let error = read::<Order>(&headed(), "item,price\ntea,\"1,5\"").unwrap_err();
-    assert_eq!(error, "\"price\": invalid float literal: \"1,5\"; for a decimal comma there is decimal_comma(true)");
+    assert_eq!(error, "\"price\": invalid float literal: \"1,5\"; for a decimal comma, call decimal_comma(true)");
     let error = read::<Order>(&headed(), "item,paid\ntea,18.12.2026").unwrap_err();
     assert!(error.starts_with("\"paid\": ") && error.contains(": \"18.12.2026\"; for dates"), "{error}");
     let error = read::<Order>(&CsvLines { delimiter: 'x', ..headed() }, "item;price").unwrap_err();
     assert!(error.contains("is the delimiter ';'?"), "{error}");
     let format = CsvLines { values: Values { date_format: Some("%d".into()), ..Values::default() }, ..headed() };
-    assert!(read::<Order>(&format, "").unwrap_err().contains("needs a day, a month and a year"));
+    assert!(read::<Order>(&format, "").unwrap_err().contains("a day, a month and a year"));
 }
 
 /// Decodes with the `csv` crate, the reference for compatibility.

@@ -67,14 +67,20 @@ pub(super) fn check_date_format(format: &str) -> Result<(), String> {
                 Some('d' | 'm' | 'Y' | 'y' | 'H' | 'M' | 'S' | '%') => {}
                 other => {
                     let sign = other.map(String::from).unwrap_or_default();
-                    return Err(format!("date format {format:?}: %{sign} is not known; use %d %m %Y %y %H %M %S"));
+                    return Err(format!(
+                        "invalid date format {format:?}: %{sign} is unknown; use %d %m %Y %y %H %M %S"
+                    ));
                 }
             }
         }
     }
     let has = |sign: &str| format.contains(sign);
     let is_whole = has("%d") && has("%m") && (has("%Y") || has("%y"));
-    if is_whole { Ok(()) } else { Err(format!("date format {format:?}: it needs a day, a month and a year")) }
+    if is_whole {
+        Ok(())
+    } else {
+        Err(format!("invalid date format {format:?}: a day, a month and a year are required"))
+    }
 }
 
 /// Converts a date, and its time if the format has one, to ISO 8601.

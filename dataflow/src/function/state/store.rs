@@ -53,13 +53,13 @@ enum Owner {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The operator already has a state with this name.
-    #[error("register state {name:?}: this operator has a state of that name already; give it another")]
+    #[error("cannot register state {name:?}: this operator already uses that name; choose another")]
     DuplicateName {
         /// The duplicate name.
         name: String,
     },
     /// Values of this type could not be restored from a checkpoint.
-    #[error("register state: {0}")]
+    #[error("cannot register state: {0}")]
     Type(#[from] record::Error),
 }
 

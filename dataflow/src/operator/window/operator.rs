@@ -136,16 +136,15 @@ where
             Added::Late(record) => self.on_late(record, time),
             Added::NoTimestamp(_) => Err(self.refuse_untimed()),
             Added::BadGap(_) => Err(self.refuse(
-                "put a record into a session: the gap that was computed from it is shorter than a millisecond; make it \
-                 longer",
+                "cannot put a record into a session: the computed gap is under a millisecond; return a longer gap",
             )),
             Added::BadWindow(_) => Err(self.refuse(&format!(
-                "put a record into a window: the window that was computed for the time {time} does not contain it; times \
-                 are milliseconds, and a \
-                 window includes its start, and excludes its end"
+                "cannot put a record into a window: the computed window does not contain the record's time {time}; \
+                 times are milliseconds, and a window includes its start, and excludes its end"
             ))),
             Added::Foreign(_) => {
-                Err(self.refuse("put a record into a window: the key's state was made by windows of another kind"))
+                Err(self
+                    .refuse("cannot put a record into a window: the key's state was made by windows of another kind"))
             }
         }
     }
@@ -164,8 +163,8 @@ where
     #[cold]
     pub(super) fn refuse_untimed(&self) -> Stopped {
         self.refuse(
-            "put a record into a window of event time: it has no event time; call \
-             assign_timestamps_and_watermarks before, or use windows in processing time",
+            "cannot put a record into a window of event time: the record has no event time; call \
+             assign_timestamps_and_watermarks first, or use windows in processing time",
         )
     }
 

@@ -157,8 +157,8 @@ impl<K: Key, A: Data> WindowState<K, A> {
         let failed = |reason| task.restore_failure(&Error::Content { state: StateName(state.clone()), reason });
         gone_on.map_err(|()| {
             failed(format!(
-                "the savepoint does not say of which windows it is, and it is of none of these: {}; start the program with \
-                 the windows of before, take a savepoint of it, and change them then",
+                "the savepoint does not name its windows, and they match none of: {}; start the program with the \
+                 previous windows, take a savepoint, and then change them",
                 layout
             ))
         })?;

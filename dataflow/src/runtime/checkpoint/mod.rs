@@ -56,55 +56,55 @@ pub(crate) enum Error {
     Index(#[from] crate::engine::snapshot::Error),
     #[error("{state}: {source}")]
     Record { state: StateName, source: crate::record::Error },
-    #[error("restore {state}: {reason}")]
+    #[error("cannot restore {state}: {reason}")]
     Content { state: StateName, reason: String },
     #[error(
-        "restore {state}: the checkpoint has it of {old:?}, the program wants {new:?}; give the new state another name, or \
-         start from a savepoint, in which types may have grown"
+        "cannot restore {state}: the checkpoint has the type {old:?}, but the program has {new:?}; rename the state, \
+         or start from a savepoint, which allows added fields"
     )]
     Types { state: StateName, old: Vec<String>, new: Vec<String> },
     #[error(
-        "restore {state}: it was kept as {old:?} and cannot be read as {new:?}: {source}; give fields that are new a \
-         #[serde(default)], or the new state another name"
+        "cannot restore {state}: the stored type {old:?} cannot be read as {new:?}: {source}; add #[serde(default)] \
+         to new fields, or rename the state"
     )]
     Evolution { state: StateName, old: Vec<String>, new: Vec<String>, source: Box<crate::record::Error> },
     #[error(
-        "restore {state}: it was kept as {old}, the program wants {new}, and one cannot become the other; give the new state \
-         another name, or the operator another uid"
+        "cannot restore {state}: the stored {old} cannot be converted to {new}; rename the state, or change the \
+         operator's uid"
     )]
     Shape { state: StateName, old: Box<StateShape>, new: Box<StateShape> },
     #[error(
-        "restore vertex of operator {operator:?}: the savepoint distributes keys among {old} key groups, the program among \
-         {new}; leave pipeline.max-parallelism out, and give the operator at most {old} sub-tasks"
+        "cannot restore vertex of operator {operator:?}: the savepoint distributes keys among {old} key groups, the \
+         program among {new}; unset pipeline.max-parallelism, and give the operator at most {old} sub-tasks"
     )]
     KeyGroups { operator: String, old: u32, new: u32 },
     #[error(
-        "restore {state}: {reason}; an unaligned checkpoint is restored by the program that took it, with the same \
-         parallelism: take the savepoint from an aligned one"
+        "cannot restore {state}: {reason}; an unaligned checkpoint is restored by the program that took it, with the \
+         same parallelism: take the savepoint from an aligned one"
     )]
     InFlight { state: StateName, reason: String },
     #[error(
-        "restore {state}: the checkpoint has it in the files of RocksDB; set state.backend.type to rocksdb; to change the \
-         back-end, then take a savepoint of that running job, which any back-end reads"
+        "cannot restore {state}: the checkpoint holds RocksDB files; set state.backend.type to rocksdb, then take a \
+         savepoint if you want to change the back-end"
     )]
     OtherBackend { state: StateName },
-    #[error("encode the sub-task's state: the program panicked: {0}")]
+    #[error("cannot encode the sub-task's state: the program panicked: {0}")]
     Panicked(String),
-    #[error("keep checkpoints: {0}")]
+    #[error("cannot keep checkpoints: {0}")]
     Start(std::io::Error),
-    #[error("read or write a file of the sub-task's store: {0}")]
+    #[error("cannot read or write a file of the sub-task's store: {0}")]
     StoreFile(std::io::Error),
-    #[error("keep the sub-task's store: {0}")]
+    #[error("cannot keep the sub-task's store: {0}")]
     Store(String),
-    #[error("keep the first {length} bytes of {path}: {source}")]
+    #[error("cannot keep the first {length} bytes of {path}: {source}")]
     Text { path: PathBuf, length: u64, source: std::io::Error },
-    #[error("read staged records from the local disk: {0}")]
+    #[error("cannot read staged records from the local disk: {0}")]
     Piece(std::io::Error),
-    #[error("copy staged file: cancelled")]
+    #[error("cannot copy staged file: cancelled")]
     GivenUp,
     #[error(
-        "use state.backend.type = rocksdb: this program was built without it; build it with the feature `rocksdb` of the \
-         crate `tidemill`, or set state.backend.type to heap"
+        "cannot use state.backend.type = rocksdb: this program was built without RocksDB; enable the feature \
+         `rocksdb` of the crate `tidemill`, or set state.backend.type to heap"
     )]
     #[cfg(not(feature = "rocksdb"))]
     NoRocksDb,

@@ -380,7 +380,7 @@ fn beyond(id: &StateId) -> Error {
 }
 
 fn other_kind(id: &StateId, found: &str, wanted: &str) -> Error {
-    let reason = format!("the checkpoint has {found}, the program wants {wanted}; give the new state another name");
+    let reason = format!("the checkpoint has {found}, but the program expects {wanted}; rename the state");
     Error::Content { state: StateName(id.clone()), reason }
 }
 

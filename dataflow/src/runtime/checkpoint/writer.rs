@@ -148,7 +148,7 @@ fn yield_to_tasks() {
     let lowered = rustix::process::getpriority_process(Some(thread))
         .and_then(|priority| rustix::process::setpriority_process(Some(thread), priority + NICER));
     if let Err(error) = lowered {
-        tracing::debug!(%error, "the writer of snapshots keeps the priority of tasks");
+        tracing::debug!(%error, "cannot lower the snapshot writer's priority");
     }
 }
 

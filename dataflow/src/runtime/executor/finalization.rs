@@ -145,8 +145,8 @@ fn call_user(uid: &str, step: &str, commit: impl FnOnce() -> Result<(), UserErro
 
 fn unnamed(path: &Path, named: usize, subtasks: usize) -> Failure {
     let message = format!(
-        "publish {}: the leader named attempts of {named} of its {subtasks} sub-tasks; coordinators and task managers \
-         must be of releases that fit",
+        "cannot publish {}: the leader named attempts of {named} of its {subtasks} sub-tasks; coordinators and task \
+         managers need compatible releases",
         path.display()
     );
     Failure { kind: FailureKind::InvalidInput, vertex: None, operator: None, message }

@@ -42,7 +42,7 @@ pub(super) fn run_subtask(flow: &Flow, environment: TaskEnvironment, resources: 
             if let Some(record) = blamed.as_ref().and_then(|blamed| blamed.record.as_ref()) {
                 message = format!("{message}; record: {record}");
             } else if let Some(place) = place() {
-                message = format!("{message}; what comes behind the record: {place}");
+                message = format!("{message}; the input continues at: {place}");
             }
             let operator = blamed.as_ref().map(|blamed| blamed.operator.as_ref());
             TerminalState::Failed(context.failure(FailureKind::Panic, operator, message))

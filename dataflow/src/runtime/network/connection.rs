@@ -20,9 +20,9 @@ const FRAMES_PER_WRITE: usize = 64;
 pub(super) enum Error {
     #[error("the peer closed the connection")]
     Closed,
-    #[error("read from the data connection: {0}")]
+    #[error("cannot read from the data connection: {0}")]
     Read(#[source] io::Error),
-    #[error("write to the data connection: {0}")]
+    #[error("cannot write to the data connection: {0}")]
     Write(#[source] io::Error),
     /// A frame is malformed.
     #[error(transparent)]

@@ -33,13 +33,16 @@ pub struct Handshake {
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
     /// The message is malformed.
-    #[error("decode data handshake: {0}")]
+    #[error("cannot decode data handshake: {0}")]
     Decode(#[from] prost::DecodeError),
     /// A field is invalid.
     #[error(transparent)]
     Field(#[from] convert::Error),
     /// The protocol versions differ.
-    #[error("check data handshake: protocol version {found}, this executor speaks {PROTOCOL_VERSION}")]
+    #[error(
+        "cannot accept data connection: the peer has protocol version {found}, but this executor has \
+         {PROTOCOL_VERSION}"
+    )]
     Version {
         /// The dialler's version.
         found: u32,

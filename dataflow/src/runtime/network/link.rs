@@ -23,13 +23,13 @@ pub(super) enum Error {
     #[error(transparent)]
     Account(#[from] credit::Error),
     /// The job has no such channel in this direction between these two executors.
-    #[error("accept frame: the job has no channel {channel} between these task managers in this direction")]
+    #[error("cannot accept frame: the job has no channel {channel} between these task managers in this direction")]
     UnknownChannel { channel: ChannelId },
     /// `Open` was repeated, or was not the first frame.
-    #[error("accept frame: the connection must be opened once, before anything else")]
+    #[error("cannot accept frame: the connection must be opened once, before anything else")]
     Open,
     /// The connection was replaced or closed.
-    #[error("accept frame: the connection was replaced or closed")]
+    #[error("cannot accept frame: the connection was replaced or closed")]
     Superseded,
 }
 

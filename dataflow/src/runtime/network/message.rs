@@ -7,17 +7,17 @@ use prost::Message;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     /// The stream failed or ended within a message.
-    #[error("exchange message: {0}")]
+    #[error("cannot exchange message: {0}")]
     Io(#[from] io::Error),
     /// The message exceeds the stream's size limit.
-    #[error("exchange message: {length} bytes, at most {limit} are allowed")]
+    #[error("cannot exchange message: {length} bytes, at most {limit} are allowed")]
     TooLarge {
         /// Length in bytes.
         length: usize,
         limit: usize,
     },
     /// The bytes do not decode as the expected message type.
-    #[error("decode message: {0}")]
+    #[error("cannot decode message: {0}")]
     Decode(#[from] prost::DecodeError),
 }
 

@@ -29,7 +29,7 @@ pub use crate::engine::frame::{ChannelId, WireElement};
 
 /// The error for a channel that ended without [`WireElement::EndOfInput`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{} {peer}: {reason}", if *.is_unreachable { CANNOT_REACH } else { "exchange records with task manager" })]
+#[error("{} {peer}: {reason}", if *.is_unreachable { CANNOT_REACH } else { "cannot exchange records with task manager" })]
 pub struct ConnectionLost {
     /// The other task manager: its name and data address.
     pub peer: String,

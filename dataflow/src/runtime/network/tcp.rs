@@ -80,7 +80,7 @@ impl TcpNetwork {
     pub fn accept(&self, handshake: Handshake, stream: TcpStream) {
         if let Err(error) = self.try_accept(handshake, stream) {
             // The dialler notices and dials again.
-            tracing::warn!(task_manager_id = %handshake.from, "accept data connection: {error}");
+            tracing::warn!(task_manager_id = %handshake.from, "cannot accept data connection: {error}");
         }
     }
 
@@ -132,7 +132,7 @@ impl TcpNetwork {
             let name = format!("exchange {}", link.peer().name);
             if let Err(error) = spawn(TaskKind::Connection, &name, move || serve_dialled(&dialling, identity, timeout))
             {
-                link.lose(format!("start thread: {error}"));
+                link.lose(format!("cannot start thread: {error}"));
             }
         }
         Ok(link)
@@ -164,7 +164,7 @@ impl Drop for TcpNetwork {
 /// A connection setup error.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    #[error("set up the data connection: {0}")]
+    #[error("cannot set up the data connection: {0}")]
     Io(#[from] io::Error),
     #[error(transparent)]
     Message(#[from] super::message::Error),
@@ -259,7 +259,7 @@ pub(super) fn dial(link: &Link, identity: Identity, peer_timeout: Duration) -> R
             Err(error @ (Error::Refused(_) | Error::GaveUp { .. })) => return Err(error),
             Err(error @ (Error::Io(_) | Error::Message(_) | Error::Link(_) | Error::NotYet(_))) => error,
         };
-        tracing::debug!(task_manager_id = %link.peer().id, "dial again in {pause:?}: {error}");
+        tracing::debug!(task_manager_id = %link.peer().id, "retrying the connection in {pause:?}: {error}");
         let is_slow = matches!(&error, Error::Message(error) if error.is_time_out());
         if is_slow {
             unreached = Stopwatch::start();

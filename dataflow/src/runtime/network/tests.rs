@@ -245,7 +245,7 @@ fn sending_without_a_credit_is_refused_and_harms_nothing() {
         send(&mut sender, batch(number));
     }
     let error = sender.send(batch(99)).expect_err("no credit");
-    assert_eq!(error.reason, "check channel e0[0->1]: an element was sent without a credit");
+    assert_eq!(error.reason, "invalid element on channel e0[0->1]: the sender had no credit");
     for number in 0..CREDITS_PER_CHANNEL {
         assert_eq!(receive(&receiver), batch(number));
     }

@@ -23,7 +23,7 @@ pub(super) fn yield_to_servers() -> Result<(), Error> {
     rustix::process::nice(NICENESS).map_err(|error| Error::set_up("lower the priority")(error.into()))?;
     if let Err(error) = std::fs::write("/proc/self/oom_score_adj", OUT_OF_MEMORY_SCORE) {
         // Some containers mount this file read-only. The job can run without the setting.
-        tracing::warn!("raise the out-of-memory score: {error}");
+        tracing::warn!("cannot raise the out-of-memory score: {error}");
     }
     Ok(())
 }

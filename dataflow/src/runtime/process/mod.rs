@@ -39,10 +39,10 @@ const EXIT_FAILURE: i32 = 70;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// This process has already taken the role.
-    #[error("detect executor role: it was taken before; create one Environment and keep it for the whole program")]
+    #[error("cannot create a second Environment in an executor; keep the first for the whole program")]
     Taken,
     /// Setting up a descriptor, limit, thread or fail point failed.
-    #[error("set up executor: {action}: {source}")]
+    #[error("cannot set up executor: failed to {action}: {source}")]
     SetUp {
         /// The failed operation.
         action: &'static str,
@@ -50,7 +50,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The agent violated the protocol or closed the socket mid-message.
-    #[error("read command of the task manager: {reason}")]
+    #[error("cannot read command of the task manager: {reason}")]
     Protocol {
         /// Description of the violation.
         reason: String,
@@ -177,8 +177,8 @@ fn lost_files(spec: &JobSpec, flow: &Flow) -> Option<Failure> {
     let path = flow.relative_path()?;
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let message = format!(
-        "open {}: the folder {}, in which the program was started, is not on the machine {:?}; give an absolute path on a \
-         file system that all task managers share",
+        "cannot open {}: the folder {}, in which the program was started, is not on the machine {:?}; give an \
+         absolute path on a file system that all task managers share",
         path.display(),
         folder.display(),
         machine.trim_end(),

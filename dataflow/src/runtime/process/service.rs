@@ -49,7 +49,7 @@ pub(super) fn serve(role: ExecutorRole, flow: Arc<Flow>) -> Result<(), Error> {
         .map_err(Error::set_up("start a thread"))?;
     spawn(TaskKind::Control, "executor events", move || {
         if let Err(error) = forward_events(&forwarding, &telling, &reports) {
-            tracing::debug!("tell the task manager: {error}");
+            tracing::debug!("cannot report to the task manager: {error}");
             telling.shut_down();
         }
     })
@@ -236,7 +236,7 @@ fn accept_connections(service: &Service, connections: &OwnedFd) {
             Ok(None) => return,
             Err(error) => {
                 // Peers retry and eventually report the failure. Tasks without remote channels continue.
-                tracing::error!("receive data connections: {error}");
+                tracing::error!("cannot receive data connections: {error}");
                 return;
             }
         }

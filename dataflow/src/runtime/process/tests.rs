@@ -281,12 +281,12 @@ fn commands_that_are_for_another_executor_end_it() {
     assert!(error(vec![Command::Deploy(mixed.into())]).contains("a deployment of several attempt numbers"));
     assert_eq!(
         error(vec![Command::Deploy(good.into()), Command::Deploy(next.into())]),
-        "read command of the task manager: a deployment of attempt 3 in a process of attempt 2"
+        "cannot read command of the task manager: a deployment of attempt 3 in a process of attempt 2"
     );
     let start = pb::ExecutorStart::default();
     assert_eq!(
         error(vec![Command::Start(start)]),
-        "read command of the task manager: decode ExecutorCommand.command: start occurs twice"
+        "cannot read command of the task manager: decode ExecutorCommand.command: start occurs twice"
     );
 }
 
@@ -303,7 +303,7 @@ fn damaged_control_messages_are_errors() {
     assert!(error(&[2, 0, 0, 0, 1]).contains("unexpected end of file"));
     assert!(error(&[0xff; 5]).contains("4294967295 bytes, at most 134217728 are allowed"));
     assert!(error(&[1, 0, 0, 0, 0xff]).contains("decode message"));
-    assert!(error(&[0, 0, 0, 0]).contains("ExecutorCommand.command: it is missing"));
+    assert!(error(&[0, 0, 0, 0]).contains("ExecutorCommand.command: the sender omitted"));
 }
 
 #[test]

@@ -25,13 +25,13 @@ const LENGTH_BYTES: usize = 4;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The bytes end within a batch.
-    #[error("read collected records: {left} bytes are left over, the result is damaged")]
+    #[error("cannot read collected records: {left} bytes are left over, the result is damaged")]
     Truncated {
         /// Number of bytes left over.
         left: usize,
     },
     /// A batch cannot be decoded.
-    #[error("read collected records: {0}")]
+    #[error("cannot read collected records: {0}")]
     Record(#[from] crate::record::Error),
 }
 
@@ -104,8 +104,8 @@ impl<T: Data> CollectWriter<T> {
         let length = u32::try_from(encoded.len()).unwrap_or(u32::MAX);
         if self.bytes.len() + LENGTH_BYTES + encoded.len() > COLLECTED_BYTES_MAX {
             return Err(self.fail(format!(
-                "collect records: a sub-task has more than {COLLECTED_BYTES_MAX} bytes of them; write them to a file instead, \
-                 with write_as_csv() or write_as_text()"
+                "cannot collect records: a sub-task has more than {COLLECTED_BYTES_MAX} bytes of them; write them to \
+                 a file instead, with write_as_csv() or write_as_text()"
             )));
         }
         self.bytes.put_u32_le(length);

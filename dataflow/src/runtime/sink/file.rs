@@ -256,7 +256,7 @@ impl<T: Data, F: Format<T>> FileWriter<T, F> {
     fn begin(&mut self, first: Option<&T>) -> Result<(), Stopped> {
         self.has_begun = true;
         let heading = self.format.heading(first).map_err(|reason| {
-            self.fail(FailureKind::InvalidInput, format!("write {}: {reason}", self.files.path().display()))
+            self.fail(FailureKind::InvalidInput, format!("cannot write {}: {reason}", self.files.path().display()))
         })?;
         let begun = self.files.begin(heading);
         self.check(begun)
@@ -272,7 +272,7 @@ impl<T: Data, F: Format<T>> Push<T> for FileWriter<T, F> {
         let format = &mut self.format;
         let text = &mut self.text;
         blame_on(&self.operator, &record, || format.write(&record, text)).map_err(|reason| {
-            self.fail(FailureKind::InvalidInput, format!("write {}: {reason}", self.files.path().display()))
+            self.fail(FailureKind::InvalidInput, format!("cannot write {}: {reason}", self.files.path().display()))
         })?;
         self.context.count_out(1);
         if self.text.len() >= self.text_bytes { self.write_out() } else { Ok(()) }

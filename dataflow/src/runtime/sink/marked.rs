@@ -80,8 +80,8 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkSink<F> {
         let failed = |error: UserError| failure(context, &operator, &error);
         if context.plan().is_endless && !context.takes_checkpoints() {
             return Err(failed(permanent(
-                "write exactly once: the job neither ends nor takes checkpoints, so the sink would never write; set \
-                 execution.checkpointing.interval and execution.checkpointing.dir",
+                "cannot write exactly once: the job neither ends nor takes checkpoints, so the sink would never \
+                 write; set execution.checkpointing.interval and execution.checkpointing.dir",
             )));
         }
         // No checkpoint completes before every sub-task has opened. Old records therefore precede new records with the

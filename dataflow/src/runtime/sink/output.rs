@@ -60,10 +60,10 @@ impl FileOutput {
         let failure = |kind, message| Failure { kind, vertex: None, operator: None, message };
         let values = restored
             .values(state, &[std::any::type_name::<PartsState>()])
-            .map_err(|error| failure(error.kind(), format!("publish {}: {error}", output.folder.display())))?;
+            .map_err(|error| failure(error.kind(), format!("cannot publish {}: {error}", output.folder.display())))?;
         for value in values {
             let parts: PartsState = value.decode().map_err(|error| {
-                failure(FailureKind::InvalidInput, format!("publish {}: {error}", output.folder.display()))
+                failure(FailureKind::InvalidInput, format!("cannot publish {}: {error}", output.folder.display()))
             })?;
             for prepared in parts.prepared.into_committed() {
                 let published = output.publish(job, &prepared, Occasion::End);

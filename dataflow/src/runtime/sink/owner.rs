@@ -46,7 +46,7 @@ impl Claim {
     /// remain if this process is killed.
     pub(super) fn new(hidden: &impl Hidden, job: JobId) -> Option<Self> {
         let claimed = Self::take(hidden, job);
-        claimed.inspect_err(|error| tracing::debug!(job_id = %job, %error, "an output is not claimed")).ok()
+        claimed.inspect_err(|error| tracing::debug!(job_id = %job, %error, "cannot claim an output")).ok()
     }
 
     fn take(hidden: &impl Hidden, job: JobId) -> io::Result<Self> {

@@ -18,7 +18,7 @@ use crate::runtime::task::{TaskContext, TaskSetup};
 const TEXT_BYTES: usize = 32 * 1024;
 
 /// The failure message when a reader, such as `head`, closes standard output. The user expects this failure.
-pub const OUTPUT_CLOSED: &str = "print to standard output: its reader has closed it";
+pub const OUTPUT_CLOSED: &str = "cannot print to standard output: its reader has closed it";
 
 /// Prints records in `Debug` form. With several sub-tasks, each line starts with `i> `, counting sub-tasks from 1.
 pub struct PrintSink<T> {
@@ -76,10 +76,11 @@ impl PrintWriter {
 /// its task manager, so there a restart can help.
 fn failure(error: &io::Error, is_executor: bool) -> (FailureKind, String) {
     if is_executor {
-        return (FailureKind::Io, format!("print to standard output: {error}"));
+        return (FailureKind::Io, format!("cannot print to standard output: {error}"));
     }
     let is_closed = error.kind() == io::ErrorKind::BrokenPipe;
-    let message = if is_closed { OUTPUT_CLOSED.to_owned() } else { format!("print to standard output: {error}") };
+    let message =
+        if is_closed { OUTPUT_CLOSED.to_owned() } else { format!("cannot print to standard output: {error}") };
     (FailureKind::InvalidInput, message)
 }
 
@@ -112,7 +113,7 @@ mod tests {
         assert_eq!(told(io::ErrorKind::BrokenPipe, false), (FailureKind::InvalidInput, OUTPUT_CLOSED.to_owned()));
         let (kind, message) = told(io::ErrorKind::StorageFull, false);
         assert_eq!(kind, FailureKind::InvalidInput);
-        assert!(message.starts_with("print to standard output: no storage space"), "{message}");
+        assert!(message.starts_with("cannot print to standard output: no storage space"), "{message}");
         assert_eq!(told(io::ErrorKind::BrokenPipe, true).0, FailureKind::Io);
     }
 }

@@ -247,7 +247,7 @@ fn gather(job: JobId, places: &Places, assembly: &Path, attempts: &[AttemptNumbe
 /// Tags an output with the job's id. Without extended attributes, only the check on repeated commits is lost.
 fn name_job(path: &Path, job: JobId) {
     if let Err(error) = setxattr(path, JOB_ATTRIBUTE, job.to_string().as_bytes(), XattrFlags::empty()) {
-        tracing::debug!(path = %path.display(), %error, "output carries no job id");
+        tracing::debug!(path = %path.display(), %error, "cannot mark the output with the job's id");
     }
 }
 

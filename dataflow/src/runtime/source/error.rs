@@ -12,7 +12,7 @@ use crate::user_error::{UserError, failure_kind};
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Split discovery failed.
-    #[error("discover splits of {source_name:?}: {reason}")]
+    #[error("cannot discover splits of {source_name:?}: {reason}")]
     Discover {
         /// The source's name.
         source_name: String,
@@ -20,7 +20,7 @@ pub enum Error {
         reason: UserError,
     },
     /// A split cannot be opened.
-    #[error("open split {split} of {source_name:?}: {reason}")]
+    #[error("cannot open split {split} of {source_name:?}: {reason}")]
     Open {
         /// The source's name.
         source_name: String,
@@ -30,7 +30,7 @@ pub enum Error {
         reason: UserError,
     },
     /// Reading a split failed.
-    #[error("read split {split} of {source_name:?}: {reason}")]
+    #[error("cannot read split {split} of {source_name:?}: {reason}")]
     Read {
         /// The source's name.
         source_name: String,

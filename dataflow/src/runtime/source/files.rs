@@ -141,7 +141,7 @@ impl FileEnumerator {
             }
             Err(error) if self.seen.asked && error.source.kind() != std::io::ErrorKind::InvalidInput => {
                 if !std::mem::replace(&mut self.is_away, true) {
-                    tracing::warn!(%error, "a watched folder cannot be read: it is tried again until it can");
+                    tracing::warn!(%error, "cannot read a watched folder; retrying");
                 }
                 Ok(None)
             }

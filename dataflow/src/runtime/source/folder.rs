@@ -38,7 +38,7 @@ fn is_hidden(name: &OsStr, is_folder: impl FnOnce() -> bool) -> bool {
 /// Returns the error for a folder that holds a table of the given format.
 #[must_use]
 pub fn table_refusal(format: &str) -> io::Error {
-    let reason = format!("it belongs to a table of {format}, which only its log describes; use a plain folder");
+    let reason = format!("the folder belongs to a table of {format}, which only its log describes; use a plain folder");
     io::Error::new(io::ErrorKind::InvalidInput, reason)
 }
 

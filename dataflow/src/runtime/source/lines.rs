@@ -294,7 +294,8 @@ impl Lines {
             return Ok(Line::End);
         }
         let message = format!(
-            "it ends at byte {position}, and had {} or more when the job found it: it was cut off or replaced while it was read",
+            "the file ends at byte {position}, but had at least {} bytes when it was listed, so it was truncated or \
+             replaced",
             self.end
         );
         Err(io::Error::new(io::ErrorKind::InvalidData, message))

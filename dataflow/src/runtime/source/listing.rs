@@ -10,7 +10,7 @@ use super::folder::{Listing, UploadNotices, retain_one_name};
 use super::named_files::{FoundFile, Mark};
 
 #[derive(Debug, thiserror::Error)]
-#[error("list {}: {source}", path.display())]
+#[error("cannot list {}: {source}", path.display())]
 pub(super) struct ListError {
     pub(super) path: PathBuf,
     pub(super) source: io::Error,
@@ -91,7 +91,7 @@ impl List {
         }
         Err(with_path(io::Error::new(
             io::ErrorKind::NotFound,
-            "No such file or directory, and none has a name of this pattern",
+            "No such file or directory, and no name matches this pattern",
         )))
     }
 }

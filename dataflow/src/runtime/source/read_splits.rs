@@ -374,7 +374,8 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
 
     #[cold]
     fn refuse_time(&self) -> Stopped {
-        let message = "assign event time: i64::MIN stands for \"no time\"; give the record a later one".to_owned();
+        let message =
+            "cannot assign event time: i64::MIN stands for \"no time\"; give the record a later one".to_owned();
         self.context.fail(self.context.failure(FailureKind::InvalidInput, Some(&self.operator), message))
     }
 

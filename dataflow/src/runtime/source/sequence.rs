@@ -49,8 +49,8 @@ pub(super) fn share(range: Range<u64>, begin: Begin<Share>, context: &TaskContex
             let known = former.len();
             Share::of_former(former, range.end, subtask, parallelism).ok_or_else(|| {
             let message = format!(
-                "restore source: the positions of only {} of its former sub-tasks are known; give it the parallelism of \
-                 before",
+                "cannot restore source: the positions of only {} of its former sub-tasks are known; use the previous \
+                 parallelism",
                 known
             );
             context.failure(FailureKind::Restore, None, message)

@@ -95,7 +95,7 @@ impl PlainSource for SocketTextSource {
 impl SocketReader {
     #[cold]
     fn fail(&self, kind: FailureKind, action: &str, reason: &str, context: &TaskContext) -> Stopped {
-        let message = format!("{action} {}:{}: {reason}", self.source.host, self.source.port);
+        let message = format!("cannot {action} {}:{}: {reason}", self.source.host, self.source.port);
         context.fail(context.failure(kind, Some(&self.operator), message))
     }
 

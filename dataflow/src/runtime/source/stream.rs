@@ -23,7 +23,7 @@ impl TextInput {
     /// The encoding is unknown.
     pub fn new(name: String, bytes: impl Read + Send + 'static, encoding: Option<&str>) -> Result<Self, UserError> {
         let find = |label: &str| {
-            let unknown = || permanent(format!("{label:?} is no encoding; use a name such as latin1 or shift_jis"));
+            let unknown = || permanent(format!("{label:?} is not an encoding; use a name such as latin1 or shift_jis"));
             super::encoding(label).ok_or_else(unknown)
         };
         Ok(Self { name, bytes: Box::new(bytes), encoding: encoding.map(find).transpose()? })

@@ -204,7 +204,7 @@ fn a_snapshot_beside_another_shows_what_was_changed_in_between() {
 }
 
 #[test]
-#[should_panic(expected = "a key of type u64 has changed on its way")]
+#[should_panic(expected = "a key of type u64 has a different hash after")]
 fn a_key_of_another_sub_task_is_said_to_be_one() {
     let foreign = (0u64..).find(|key| !range().contains(KeyGroup::of(key.key_hash(), MAX_PARALLELISM))).unwrap();
     groups().table(foreign.key_hash());

@@ -27,9 +27,9 @@ pub(super) const FAMILY: &str = "default";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("{action} state folder {folder:?}: {source}")]
+    #[error("cannot {action} state folder {folder:?}: {source}")]
     Folder { action: &'static str, folder: PathBuf, source: std::io::Error },
-    #[error("{action} state in RocksDB: {source}")]
+    #[error("cannot {action} state in RocksDB: {source}")]
     Database { action: &'static str, source: rocksdb::Error },
     /// Writing a barrier's dirty entries failed, on either the task thread or the snapshot writer.
     #[error("{0}")]
@@ -84,7 +84,7 @@ impl Drop for StoreFolder {
             emptied = Ok(());
         }
         if let Err(error) = emptied {
-            tracing::warn!(%error, folder = %self.0.display(), "state is left until the executor ends");
+            tracing::warn!(%error, folder = %self.0.display(), "cannot delete state before the executor ends");
         } else if in_use {
             tracing::debug!(folder = %self.0.display(), "files of a snapshot are still being written");
         }

@@ -168,8 +168,8 @@ async fn a_file_is_missing_only_where_other_checkpoints_are() {
     write(&storage, "8/process", &[b"content"]).await;
     let error = worker.read(&handle).await.unwrap_err();
     let told = error.to_string();
-    assert!(error.is_transient() && told.contains("w1 has another folder at file:///"), "{told}");
-    assert!(told.ends_with("is it mounted there?"), "{told}");
+    assert!(error.is_transient() && told.contains("w1 sees a different folder at file:///"), "{told}");
+    assert!(told.ends_with("mount the shared file system there"), "{told}");
     write(&storage, "6/_metadata", &[b"it describes itself"]).await;
     assert!(matches!(worker.read(&handle).await, Err(Error::Missing { .. })));
     fs::remove_dir_all(&path).unwrap();

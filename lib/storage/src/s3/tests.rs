@@ -126,7 +126,7 @@ async fn a_folder_that_a_console_has_marked_is_listed_and_emptied() {
 fn variables_that_only_the_tools_know_are_named() {
     assert_eq!(unused_settings(|_| false), None);
     let told = unused_settings(|name| name == "AWS_PROFILE").unwrap();
-    assert!(told.starts_with("AWS_PROFILE: set, and not used here"), "{told}");
+    assert!(told.starts_with("ignoring AWS_PROFILE"), "{told}");
 }
 
 #[tokio::test]

@@ -26,7 +26,7 @@ impl Schema {
         let mut parser = Parser::default();
         for text in references.iter().map(String::as_str).chain([text]) {
             let json =
-                serde_json::from_str(text).map_err(|error| Error::new(format!("the schema is no JSON: {error}")))?;
+                serde_json::from_str(text).map_err(|error| Error::new(format!("the schema is not JSON: {error}")))?;
             parser.schema.root = parser.parse(&json, "")?;
         }
         parser.name_twins();

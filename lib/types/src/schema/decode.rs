@@ -51,7 +51,7 @@ pub fn read_bytes<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], Error> {
 }
 
 fn read_text<'a>(bytes: &mut &'a [u8]) -> Result<&'a str, Error> {
-    str::from_utf8(read_bytes(bytes)?).map_err(|error| Error::new(format!("byte {} is no UTF-8", error.valid_up_to())))
+    str::from_utf8(read_bytes(bytes)?).map_err(|error| Error::new(format!("byte {} is not UTF-8", error.valid_up_to())))
 }
 
 /// Converts a number in two's complement.
@@ -91,7 +91,7 @@ impl<'a> Decoder<'a, '_> {
             Type::Null => Value::Null,
             Type::Bool => match array(bytes)? {
                 [flag @ (0 | 1)] => Value::Bool(flag == 1),
-                [other] => return Err(Error::new(format!("the byte {other} is no boolean"))),
+                [other] => return Err(Error::new(format!("the byte {other} is not a boolean"))),
             },
             Type::Int { .. } => Value::Int(read_int(bytes)?),
             Type::Float => Value::Float(f32::from_le_bytes(array(bytes)?)),

@@ -226,7 +226,7 @@ impl Encoder<'_> {
                 (Some((_, Value::Skipped)) | None, Some(default)) => {
                     self.schema.default(default, field.of).and_then(|value| self.default(&value, field.of, depth))
                 }
-                (Some((_, Value::Skipped)) | None, None) => Err(Error::new("the record lacks it")),
+                (Some((_, Value::Skipped)) | None, None) => Err(Error::new("the record lacks this field")),
                 (Some((_, value)), _) => self.value(value, field.of, depth),
             };
             written.map_err(|error| error.within(names.name(index)))?;

@@ -149,6 +149,6 @@ async fn a_restore_keeps_the_ca_and_secrets_only_with_the_cluster_key() -> Resul
     site.run("admin", "login token")?;
     site.write("taskmanager", site.run("admin", "security join-token taskmanager")?)?;
     site.start("w1", &[REMOTE, "-Dsecurity.join-file=taskmanager"]).await?;
-    assert!(site.run("admin", "run JOB -- secret db")?.contains("has none of this name"));
+    assert!(site.run("admin", "run JOB -- secret db")?.contains("has no secret with this name"));
     Ok(())
 }

@@ -41,7 +41,7 @@ async fn removals_name_their_jobs_and_end_streams_and_executors() -> Result<()> 
     let on_w2 = attempts.iter().find(|attempt| attempt.task_manager.as_ref().is_some_and(|name| name.0 == "w2"));
     let executor = on_w2.and_then(|attempt| attempt.process_id).context("an executor")?;
     site.run("admin", "security revoke w2")?;
-    site.until_logged("w2", "the cluster refuses it: its key was revoked").await?;
+    site.until_logged("w2", "the cluster refuses this task manager: its key was revoked").await?;
     assert!(!is_alive(executor) && site.run("admin", "security status")?.contains("revoked  w2"));
     site.kill("w2");
     site.finish_orders(job).await?;

@@ -175,7 +175,7 @@ impl Site {
 
     /// Runs a membership change once the leader has finished its previous change. A joiner votes before that.
     pub(crate) async fn change_members(&self, user: &str, words: &str) -> Result<()> {
-        let is_busy = |error: &anyhow::Error| format!("{error:#}").contains("another change is under way");
+        let is_busy = |error: &anyhow::Error| format!("{error:#}").contains("another change is in progress");
         let decided = || async { Some(self.run(user, words)).filter(|outcome| !outcome.as_ref().is_err_and(is_busy)) };
         until("the leader takes a change", decided).await?.map(drop)
     }

@@ -64,7 +64,7 @@ async fn the_processes_of_the_first_release_are_replaced_and_secured_during_a_jo
     site.run("admin", "cluster secure")?;
     site.refused("admin", "cluster secure --close", "tidemill login")?;
     site.add_user("admin", "admin")?;
-    site.refused("admin", "cluster secure --close", "w2: it has no certificate")?;
+    site.refused("admin", "cluster secure --close", "w2 has no certificate")?;
     assert_eq!(site.until_checkpoint(job).await?.restarts, 0, "coordinators restart no job");
 
     for name in ["w1", "w2"] {

@@ -48,7 +48,7 @@ async fn each_role_has_its_rights_and_every_coordinator_records_the_same_command
 
     site.run("ann", &format!("savepoint {job} {}", site.path("saved").display()))?;
     site.run("ann", &format!("job give {job} bob"))?;
-    site.refused("ann", &format!("cancel {job}"), "not theirs")?;
+    site.refused("ann", &format!("cancel {job}"), "belongs to another user")?;
     site.run("bob", &format!("cancel {job}"))?;
     site.run("admin", "user remove eve")?;
     site.refused("eve", "security status", "token is not accepted")?;

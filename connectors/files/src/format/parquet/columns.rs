@@ -26,12 +26,11 @@ pub(super) fn schema(
     let mut columns = Columns { schema: Schema::default(), choices: choices.to_vec(), conversion };
     columns.schema.root = columns.add(&conversion.shape, Some(first), "")?;
     if !matches!(columns.schema.types[columns.schema.root], Type::Record(..)) {
-        return Err(Error::new("the record is no struct"));
+        return Err(Error::new("the record is not a struct"));
     }
-    columns
-        .choices
-        .first()
-        .map_or(Ok(columns.schema), |(name, _)| Err(Error::new(format!("an option names {name:?}, which is no field"))))
+    columns.choices.first().map_or(Ok(columns.schema), |(name, _)| {
+        Err(Error::new(format!("an option names {name:?}, which is not a field")))
+    })
 }
 
 impl Columns<'_> {
@@ -60,7 +59,7 @@ impl Columns<'_> {
                 return Err(Error::new("its type has no fixed columns; use a struct without flatten, or a String"));
             }
             Shape::Enum(_, variants) if variants.iter().any(|(_, data)| *data != Shape::Unit) => {
-                return Err(Error::new("it is an enum with data, which Parquet lacks"));
+                return Err(Error::new("Parquet has no column for an enum with data"));
             }
             Shape::Enum(..) | Shape::Text => self.chosen(shape, Type::Text, path)?,
             Shape::Bool => Type::Bool,

@@ -29,7 +29,7 @@ impl<'a> ColumnText<'a> {
 
     fn parse<N: std::str::FromStr>(&self) -> Result<N, Error> {
         let text = self.text()?;
-        text.parse().map_err(|_| Error::custom(format!("{text:.40} is no {}", type_name::<N>())))
+        text.parse().map_err(|_| Error::custom(format!("{text:.40} is not a valid {}", type_name::<N>())))
     }
 
     /// Parses a float that prints as the same number.

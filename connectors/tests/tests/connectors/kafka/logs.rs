@@ -163,7 +163,7 @@ fn a_damaged_message_fails_its_checksum_or_is_a_bad_record() {
     segment.write_all_at(b"\xff", at as u64).unwrap();
     assert_fails(read(source), &["a checksum is wrong"]);
     let source = KafkaSource::new(Brokers::new(&BROKER.address).option("check.crcs", "false"), ["headers"]).bounded();
-    assert_fails(crate::read(source.messages(Json::<u8>::new())), &["offset 0", "no UTF-8", "skip_bad_records"]);
+    assert_fails(crate::read(source.messages(Json::<u8>::new())), &["offset 0", "not UTF-8", "skip_bad_records"]);
 }
 
 #[test]

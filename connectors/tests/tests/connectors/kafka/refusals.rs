@@ -41,7 +41,7 @@ fn a_refused_record_fails_the_job_or_is_skipped_or_diverted() {
     let sink = sink.key_bytes(|text| text.split_once(':').map(|(key, _)| key.as_bytes()));
     let texts = |texts: &[&str]| Vec::from_iter(texts.iter().map(|text| (*text).to_owned()));
     assert_fails(write(sink.clone(), texts(&["a:1", "2"])), &["needs a key", "skip_refused"]);
-    assert_fails(write(sink.clone().divert_refused("compacted"), texts(&[])), &["it is compacted"]);
+    assert_fails(write(sink.clone().divert_refused("compacted"), texts(&[])), &["the topic is compacted"]);
     let env = embedded(1);
     env.from_collection(texts(&["b:1", "2", "c:3"])).sink_with_marks(sink.clone().skip_refused(env.counter("refused")));
     assert_eq!(env.execute("write").unwrap().counter("refused"), Some(1));

@@ -107,7 +107,7 @@ fn a_mirror_begins_empty_and_cascades_no_delete() {
     start.is_endless = true;
     assert_fails(sink.clone().changes().start(start), &["a foreign key passes deletes on", "as_replica"]);
     let mut replica = sink.as_replica().changes();
-    assert_fails(replica.start(start), &["it has rows", "allow_existing_rows"]);
+    assert_fails(replica.start(start), &["the table has rows", "allow_existing_rows"]);
     replica.clone().allow_existing_rows().start(start).unwrap();
     start.is_restored = true;
     replica.start(start).unwrap();

@@ -112,7 +112,7 @@ impl JobMaster {
     fn last_described(&mut self, id: CheckpointId, outcome: Result<(), String>, actions: &mut Vec<JobMasterAction>) {
         let job = self.job.spec.id;
         if let Err(reason) = outcome {
-            tracing::warn!(job_id = %job, checkpoint_id = %id, reason, "the final checkpoint does not describe itself");
+            tracing::warn!(job_id = %job, checkpoint_id = %id, reason, "cannot write the final checkpoint's description");
         }
         let wanted = self.job.status == JobStatus::Running && self.job.all_finished() && !self.deciding;
         if let Some(checkpoints) = &mut self.checkpoints {
@@ -286,7 +286,7 @@ impl JobMaster {
         }
         for vertex in self.job.spec.graph.execution_vertices() {
             let kind = FailureKind::Checkpoint;
-            let message = format!("{message}: execution.checkpointing.tolerable-failed-checkpoints allows no more");
+            let message = format!("{message}, which exceeds execution.checkpointing.tolerable-failed-checkpoints");
             self.attempts.failing().note(vertex, Failure { kind, vertex: None, operator: None, message });
         }
     }

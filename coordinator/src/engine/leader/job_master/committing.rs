@@ -79,13 +79,13 @@ impl JobMaster {
             RestartDecision::After(pause) => pause,
             RestartDecision::GiveUp(_) if self.committing.tries_failed < TRIES_MIN => PAUSE,
             RestartDecision::GiveUp(reason) => {
-                let message = format!("{}; it is not tried again: {reason}", failure.message);
+                let message = format!("{}; no further retry: {reason}", failure.message);
                 return Some(Failure { message, ..failure.clone() });
             }
         };
         self.committing.paused_until = Some(now + pause);
         tracing::warn!(
-            job_id = %self.job.spec.id, task_manager_id = %task_manager, %failure, ?pause, "output not published"
+            job_id = %self.job.spec.id, task_manager_id = %task_manager, %failure, ?pause, "cannot publish output"
         );
         None
     }
@@ -104,7 +104,7 @@ impl JobMaster {
         let no_task_manager = || {
             // Task managers may still be reconnecting to a new leader.
             let waited = now.since(began.unwrap_or(now)) >= self.settings.reconcile_timeout;
-            let message = "no task manager is there to publish the output".to_owned();
+            let message = "no task manager is available to publish the output".to_owned();
             waited.then_some(Failure { kind: FailureKind::TaskManagerLost, vertex: None, operator: None, message })
         };
         let cause = last_failure.clone().or_else(no_task_manager)?;
@@ -122,9 +122,9 @@ impl JobMaster {
             return None;
         }
         if self.hosts.registered().next().is_none() {
-            return Some("needs a task manager that publishes its output, and none is there".to_owned());
+            return Some("needs a task manager to publish its output, but none is available".to_owned());
         }
         let failure = self.committing.last_failure.as_ref()?;
-        Some(format!("its output could not be published, which is repeated: {failure}"))
+        Some(format!("retrying to publish the output after: {failure}"))
     }
 }

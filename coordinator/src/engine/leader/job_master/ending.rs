@@ -127,7 +127,7 @@ impl JobMaster {
                     // The cause may be local to one machine, such as an artifact that it cannot run.
                     FinalizationKind::Abort => {
                         tracing::warn!(
-                            job_id = %self.job.spec.id, task_manager_id = %task_manager, %failure, "staged output not removed"
+                            job_id = %self.job.spec.id, task_manager_id = %task_manager, %failure, "cannot remove staged output"
                         );
                         let everywhere =
                             self.hosts.registered().all(|id| self.teardown.finalizing.failed_on.contains_key(id));
@@ -157,7 +157,7 @@ impl JobMaster {
         if self.teardown.finalizing.running_on.is_none() {
             let give_up_at = *self.teardown.finalizing.give_up_at.get_or_insert(now + self.settings.reconcile_timeout);
             if now >= give_up_at {
-                let message = "no task manager is left to do it".to_owned();
+                let message = "no task manager is available".to_owned();
                 let failure = Failure { kind: FailureKind::TaskManagerLost, vertex: None, operator: None, message };
                 self.end_unfinalized(ending, failure, actions);
             }

@@ -58,8 +58,8 @@ impl ResourceManager {
             .chain(holders.filter(|other| !self.pool.jobs_on(other.id).is_empty()))
             .next()?;
         Some(format!(
-            "register task manager: the one at {} has the name {}, too, and came later than this one at {}; give each its \
-             own taskmanager.resource-id",
+            "cannot register task manager: the newer one at {} also has the name {}, like this one at {}; give each \
+             its own taskmanager.resource-id",
             newer.data_address, location.name, location.data_address
         ))
     }

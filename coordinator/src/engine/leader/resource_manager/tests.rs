@@ -177,7 +177,7 @@ fn another_incarnation_at_the_same_place_means_the_former_is_lost_at_once() {
             Action::Close { session: SessionId(1) },
             Action::Lost {
                 task_manager: task_manager(1).id,
-                reason: "task manager tm-1 is lost: another incarnation of it has started".into()
+                reason: "task manager tm-1 is lost: a new process with its name has registered".into()
             },
             send(2, 11, TaskManagerCommand::Welcome)
         ]
@@ -195,8 +195,7 @@ fn of_two_with_one_name_the_newer_one_stays_and_the_other_one_may_come_when_it_h
     manager.step(at(0), hello(1, 1));
     assert_eq!(manager.refusal(&greeting(11, 2)), None, "a task manager that is started again is a new one");
     manager.step(at(1), hello(11, 2));
-    let refusal = "register task manager: the one at 127.0.0.1:7011 has the name tm-1, too, and came later than this one \
-                   at 127.0.0.1:7001; give each its own taskmanager.resource-id";
+    let refusal = "cannot register task manager: the newer one at 127.0.0.1:7011 has the name tm-1, like this one at 127.0.0.1:7001; give each its own taskmanager.resource-id";
     assert_eq!(manager.refusal(&greeting(1, 3)).as_deref(), Some(refusal));
     assert_eq!(manager.refusal(&greeting(11, 3)), None);
     manager.step(at(2), hello(21, 3));

@@ -69,7 +69,7 @@ fn a_task_manager_that_could_not_run_a_job_gives_it_slots_only_when_no_other_can
     pool.learn(tm(1), &report(attempt, failed(FailureKind::ExecutorLost)));
     pool.learn(tm(2), &report(attempt, failed(FailureKind::Io)));
     assert_eq!(pool.avoided(tm(1)), None);
-    assert_eq!(pool.avoided(tm(2)), Some(format!("it could not run job {job}: broken")));
+    assert_eq!(pool.avoided(tm(2)), Some(format!("the task manager could not run job {job}: broken")));
     let mut slots_of = |request, count| {
         pool.request(job, SlotRequestId(request), slots(count), vec![Some(tm(2)); 3]);
         pool.grant(|_| false).remove(0).slots

@@ -146,7 +146,7 @@ async fn an_overloaded_job_master_does_not_end_the_leadership() {
 
     assert_eq!(first.task_managers().await.len(), 1, "the resource manager lives");
     let waits = async |job| first.observe_job(job).await.and_then(|job| job.waiting_reason).unwrap_or_default();
-    assert!(waits(loud.id).await.starts_with("its master on the leading coordinator did not keep up"));
+    assert!(waits(loud.id).await.starts_with("the job master fell behind"));
     assert!(waits(other.id).await.starts_with("needs 2 slots"));
 }
 

@@ -13,42 +13,45 @@ pub(super) const STALLED: Duration = Duration::from_secs(60);
 /// A refused or partly completed membership change.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("add coordinator {name}: its release cannot read a secured cluster's log; upgrade it first")]
+    #[error("cannot add coordinator {name}: its release cannot read a secured cluster's log; upgrade it first")]
     OldRelease { name: String },
-    #[error("change membership: this coordinator does not lead")]
+    #[error("cannot change membership: this coordinator is not the leader")]
     NotLeading,
-    #[error("change membership: another change is under way on this leader; wait for its end, then repeat")]
+    #[error("cannot change membership: another change is in progress; wait for it, then retry")]
     Busy,
     /// Unknown member name or node id.
     #[error(
-        "change membership: no coordinator is called {name:?}; `tidemill cluster members` lists names and node ids"
+        "cannot change membership: no coordinator is called {name:?}; `tidemill cluster members` lists names and node \
+         ids"
     )]
     Unknown { name: String },
     #[error(
-        "add coordinator: {0}, then repeat; a new one needs an empty data directory, and in a secured cluster a token from `tidemill security join-token coordinator`"
+        "cannot add coordinator: {0}, then retry; a new one needs an empty data directory, and in a secured cluster a \
+         token from `tidemill security join-token coordinator`"
     )]
     Unidentified(#[from] Unidentified),
     /// The new coordinator's directory belongs to another cluster.
     #[error(
-        "add coordinator {name}: its data directory is node {node} of cluster {theirs}, this is cluster {ours}; give \
-         it an empty directory"
+        "cannot add coordinator {name}: its data directory is node {node} of cluster {theirs}, this is cluster \
+         {ours}; give it an empty directory"
     )]
     OtherCluster { name: String, node: NodeId, theirs: ClusterId, ours: ClusterId },
     /// Names must be unique, because administrators refer to coordinators by name.
     #[error(
-        "add coordinator: node {node} is called {name:?} already; give the new one its own coordinator.name, or use `replace {name}`"
+        "cannot add coordinator: node {node} is called {name:?} already; give the new one its own coordinator.name, \
+         or use `replace {name}`"
     )]
     SameName { name: String, node: NodeId },
     /// Most likely a member whose data directory was wiped.
     #[error(
-        "add coordinator: node {node} ({name}) of this cluster has the address {address}, and the directory there is \
-         empty: it has forgotten that member's votes and must not take its number; use `replace {name} {address}`"
+        "cannot add coordinator: node {node} ({name}) of this cluster has the address {address}, and the empty \
+         directory there has forgotten that member's votes; use `replace {name} {address}`"
     )]
     SameAddress { node: NodeId, name: String, address: String },
     /// Two processes would share a node id.
     #[error(
-        "add coordinator {name}: node {node} runs at {address}, so the one at {copy} has a copy of its data directory; stop \
-         that one and empty the copy"
+        "cannot add coordinator {name}: node {node} runs at {address}, so the one at {copy} has a copy of its data \
+         directory; stop that one and empty the copy"
     )]
     Copy {
         name: String,
@@ -59,13 +62,13 @@ pub enum Error {
         copy: String,
     },
     /// The replacement is the member that it should replace.
-    #[error("replace coordinator {member}: the one at {address} is that member itself; give an empty directory")]
+    #[error("cannot replace coordinator {member}: the one at {address} is that member itself; give an empty directory")]
     Itself { member: NodeId, address: String },
     #[error(transparent)]
     Adoption(#[from] bootstrap::Error),
     #[error(
-        "add coordinator {name}: it has made no progress for {STALLED:?} ({lacks}); it stays a learner, node {node}: see \
-         its log, then repeat, or remove it"
+        "cannot add coordinator {name}: no progress for {STALLED:?} ({lacks}); node {node} remains a learner, so see \
+         its log, then retry or remove it"
     )]
     Stalled {
         name: String,
@@ -73,12 +76,12 @@ pub enum Error {
         /// Description of the missing entries or blobs.
         lacks: String,
     },
-    #[error("remove coordinator {name}: it is the last voter; add another one first, or stop the cluster")]
+    #[error("cannot remove coordinator {name}, the last voter; add another first, or stop the cluster")]
     LastVoter { name: String },
     /// The remaining voters would have no quorum.
     #[error(
-        "remove coordinator {name}: of the {voters} voters that stay only {alive} answer, fewer than their majority: \
-         the cluster would stop; start the others or remove one of those first"
+        "cannot remove coordinator {name}: only {alive} of the remaining {voters} voters answer, which is no \
+         majority; start or remove the silent ones first"
     )]
     NoQuorumLeft {
         name: String,
@@ -88,12 +91,11 @@ pub enum Error {
         alive: usize,
     },
     /// A learner cannot lead.
-    #[error("hand leadership over: {name} is a learner; `tidemill cluster add` makes it a voter")]
+    #[error("cannot transfer leadership: {name} is a learner; `tidemill cluster add` makes it a voter")]
     Learner { name: String },
     /// The successor is down. A transfer would leave the cluster leaderless until the next election.
     #[error(
-        "hand leadership over: {name} does not answer at {address}, so this leader stays; start it, then repeat, or name \
-         another one"
+        "cannot transfer leadership: {name} does not answer at {address}; start it and retry, or name another voter"
     )]
     Absent { name: String, address: String },
     #[error(transparent)]

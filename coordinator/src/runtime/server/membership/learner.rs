@@ -30,12 +30,12 @@ pub(super) async fn catch_up(node: &Node, replica: &Replica, id: NodeId, member:
             match ask_to_sync(replica, id, member).await {
                 Ok(missing) if missing.is_empty() => return Ok(()),
                 Ok(missing) => {
-                    (format!("it lacks {} blobs: {}", missing.len(), missing.join("; ")), Some(missing.len()))
+                    (format!("the learner lacks {} blobs: {}", missing.len(), missing.join("; ")), Some(missing.len()))
                 }
-                Err(status) => (format!("it does not say which blobs it has: {}", status.message()), Some(usize::MAX)),
+                Err(status) => (format!("the learner does not list its blobs: {}", status.message()), Some(usize::MAX)),
             }
         } else {
-            (format!("it lacks {lag} log entries of {end}"), None)
+            (format!("the learner lacks {lag} log entries of {end}"), None)
         };
         if progress.goes_on(matched, missing) {
             since = clock.now();

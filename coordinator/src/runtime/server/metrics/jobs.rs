@@ -85,11 +85,11 @@ pub(super) fn register(page: &mut Page, flink: &mut Page, replica: &Replica, lea
     };
     page.gauges(
         "job_status",
-        "1 for the status that a job has; one that has failed stays an hour",
+        "1 for a job's current status; a failed job remains for an hour",
         jobs.iter().map(status),
     );
     let restarts = jobs.iter().map(|job| (job.labels(), job.restarts));
-    page.totals("job_restarts_total", "How often a job, or a part of it, was started again", restarts);
+    page.totals("job_restarts_total", "Restarts of the job or a part of it", restarts);
     register_checkpoints(page, &jobs);
     register_deprecated(page, &jobs);
     register_flink(flink, &jobs);
@@ -120,16 +120,16 @@ fn register_checkpoints(page: &mut Page, jobs: &[Job]) {
     let completed = taking().map(|(labels, checkpoints)| (labels, checkpoints.completed));
     page.totals("job_checkpoints_completed_total", "Completed checkpoints", completed);
     let failed = taking().map(|(labels, checkpoints)| (labels, checkpoints.failed));
-    page.totals("job_checkpoints_failed_total", "Checkpoints that came to nothing", failed);
+    page.totals("job_checkpoints_failed_total", "Failed or aborted checkpoints", failed);
     let interval = taking().map(|(labels, checkpoints)| (labels, checkpoints.interval.as_secs_f64()));
-    page.fractions("job_checkpoint_interval_seconds", "How often a checkpoint is wanted", interval);
+    page.fractions("job_checkpoint_interval_seconds", "Configured checkpoint interval", interval);
     let age = taking().filter_map(|(labels, checkpoints)| Some((labels, checkpoints.age?.as_secs_f64())));
-    let help = "Since the newest checkpoint was completed, or the job began to run when there is none";
+    let help = "Time since the newest completed checkpoint, or else since the job started";
     page.fractions("job_checkpoint_age_seconds", help, age);
     let took = newest().map(|(labels, newest)| (labels, newest.took.as_secs_f64()));
-    page.fractions("job_checkpoint_duration_seconds", "How long the newest checkpoint took", took);
+    page.fractions("job_checkpoint_duration_seconds", "Duration of the newest checkpoint", took);
     let size = newest().map(|(labels, newest)| (labels, newest.size_bytes));
-    page.gauges("job_checkpoint_size_bytes", "State that the newest checkpoint stands for", size);
+    page.gauges("job_checkpoint_size_bytes", "Size of the newest checkpoint's whole state", size);
 }
 
 /// Adds the deprecated metrics, which lack the job name, use milliseconds, and export totals as gauges.

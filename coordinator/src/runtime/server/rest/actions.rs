@@ -132,7 +132,7 @@ fn check(context: &Context<'_>, job: JobId, kind: &OperationKind) -> Result<(), 
     }
     if !has_checkpoints && *kind != OperationKind::Drain(job) {
         return Err(user(format!(
-            "cannot save job {job}: it takes no checkpoints; run it with execution.checkpointing.interval"
+            "cannot save job {job}: checkpoints are disabled; run it with execution.checkpointing.interval"
         )));
     }
     let (OperationKind::Savepoint(_, folder) | OperationKind::Suspend(_, Some(folder))) = kind else { return Ok(()) };
@@ -140,7 +140,7 @@ fn check(context: &Context<'_>, job: JobId, kind: &OperationKind) -> Result<(), 
     let own = std::path::absolute(&context.node.settings().dir).unwrap_or_default();
     if CheckpointStorage::is_within(folder, &own.to_string_lossy()) {
         return Err(user(format!(
-            "cannot write a savepoint to {folder}: it lies in coordinator.dir; name another folder"
+            "cannot write a savepoint to {folder}: the folder is inside coordinator.dir; name another folder"
         )));
     }
     let directories: BTreeSet<String> = context.replica.log.state().read(|state| {

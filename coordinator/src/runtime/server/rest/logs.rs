@@ -48,7 +48,8 @@ pub(super) async fn list(context: &Context<'_>, job: JobId) -> Result<LogList, S
     let answer = logs::list(context.node, (context.replica.clone(), context.handle.clone()), request).await?;
     let mut list = LogList::default();
     for pb::TaskManagerLogs { task_manager, logs, unavailable } in answer.task_managers {
-        list.unavailable.extend(unavailable.map(|reason| format!("no logs of task manager {task_manager}: {reason}")));
+        list.unavailable
+            .extend(unavailable.map(|reason| format!("cannot read logs of task manager {task_manager}: {reason}")));
         for log in logs {
             let log = JobLog::try_from(log)?;
             let (attempt, stream, task_manager) = (log.attempt.0, log.stream.to_string(), task_manager.clone());

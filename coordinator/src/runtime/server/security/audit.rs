@@ -76,7 +76,7 @@ impl Node {
         let since = Timestamp(self.clock().wall().0.saturating_sub(request.since_ms));
         let trail = self.audit().clone();
         let own = tokio::task::spawn_blocking(move || trail.read(since)).await.map_err(failed)?;
-        lines.extend(own.map_err(|error| failed(format!("read audit trail: {error}")))?);
+        lines.extend(own.map_err(|error| failed(format!("cannot read audit trail: {error}")))?);
         let kept = newest(&lines);
         if kept.len() < lines.len() {
             gaps.insert("older lines are left out; read audit.jsonl and refusals.jsonl in coordinator.dir".to_owned());

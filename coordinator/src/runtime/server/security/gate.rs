@@ -51,7 +51,11 @@ pub(crate) struct Call {
 
 impl Call {
     pub(crate) fn of<T>(request: &tonic::Request<T>) -> Result<Self, Status> {
-        request.extensions().get().cloned().ok_or_else(|| refusal::internal("serve call: it has bypassed the gate"))
+        request
+            .extensions()
+            .get()
+            .cloned()
+            .ok_or_else(|| refusal::internal("cannot serve call: the access check was bypassed"))
     }
 
     /// Tells whether the original caller is the server's own user.

@@ -48,7 +48,7 @@ impl JoinService {
         request: &pb::EnrollRequest,
     ) -> Result<PublicKey, Status> {
         let node = &self.node;
-        let key = call.key.clone().ok_or_else(|| node.forbid(call, "it has shown no P-256 key; use TLS"))?;
+        let key = call.key.clone().ok_or_else(|| node.forbid(call, "the caller sent no P-256 key; use TLS"))?;
         let known = node.secured(|state| state.enrolled.get(&key.digest()).cloned()).flatten();
         let known = known.filter(|known| known.name == request.name);
         let guard = &node.keys().guard;
@@ -85,7 +85,12 @@ impl JoinService {
 #[tonic::async_trait]
 impl pb::join_server::Join for JoinService {
     async fn get_trust(&self, _request: Request<pb::Nothing>) -> Result<Response<pb::Trust>, Status> {
-        let tls = self.node.keys().guard.tls().ok_or_else(|| Status::unavailable("it has no certificate yet"))?;
+        let tls = self
+            .node
+            .keys()
+            .guard
+            .tls()
+            .ok_or_else(|| Status::unavailable("this coordinator has no certificate yet"))?;
         Ok(Response::new(tls.trust().clone().into()))
     }
 

@@ -81,7 +81,7 @@ impl Node {
             self.channels().ask(coordinators, call).await?;
         }
         let path = self.joining_file();
-        std::fs::remove_file(&path).map_err(|error| internal(format!("remove {}: {error}", path.display())))
+        std::fs::remove_file(&path).map_err(|error| internal(format!("cannot remove {}: {error}", path.display())))
     }
 
     /// Tells whether this coordinator was told to join an existing cluster and has not done so yet.

@@ -27,7 +27,7 @@ impl Node {
     /// Returns the keyring, brought up to the replicated state.
     pub(super) fn current_keyring(&self) -> Result<Arc<Keyring>, Status> {
         let unsecured =
-            || user("use keys, users or secrets: the cluster is not secured; run `tidemill cluster secure`");
+            || user("cannot use keys, users or secrets: the cluster is not secured; run `tidemill cluster secure`");
         let keys = self.replicated_keys().ok_or_else(unsecured)?;
         self.keys().follow(keys.clone()).map_err(failed)?;
         let missing = || not_yet(format!("{} has not received the cluster's keys yet; try again", self.own().name));
@@ -60,16 +60,18 @@ impl Node {
     pub(crate) fn before_init(&self) -> Result<(), Status> {
         let store = self.keys();
         if self.is_joining() {
-            return Err(user("make cluster: this coordinator has a join token for an existing cluster; see its log"));
+            return Err(user(
+                "cannot initialize cluster: this coordinator has a join token for an existing cluster; see its log",
+            ));
         }
         if !store.guard.settings().requires_tls() || store.guard.tls().is_some() {
             return Ok(());
         }
         if self.settings().join.len() > 1 {
             return Err(user(
-                "make cluster: the coordinators of coordinator.join have no keys to recognize each other; leave \
-                 coordinator.join out and let the others join with the token that this command prints, or give all of \
-                 them a security.join-file from `tidemill security prepare`",
+                "cannot initialize cluster: the coordinators of coordinator.join have no keys to recognize each \
+                 other; leave coordinator.join out and let the others join with the token that this command prints, \
+                 or give all of them a security.join-file from `tidemill security prepare`",
             ));
         }
         store.adopt(store.generate().map_err(failed)?).map_err(failed)
@@ -79,7 +81,7 @@ impl Node {
     pub(crate) async fn after_init(&self) -> Result<(), Status> {
         let waits = || self.keys().guard.settings().requires_tls() && self.secured(|_| ()).is_none();
         let secured = async { while waits() && self.rest(TICK / 4).await {} };
-        let late = |_| not_yet("make cluster: it exists, but has no keys yet; see the leader's log".to_owned());
+        let late = |_| not_yet("the cluster is initialized, but has no keys yet; see the leader's log".to_owned());
         tokio::time::timeout(SPREAD_TIMEOUT, secured).await.map_err(late)
     }
 
@@ -94,7 +96,8 @@ impl Node {
         let old = survey.coordinators_without(|answer| answer.format_version >= codec::SECURED.into());
         if !old.is_empty() {
             return Err(user(format!(
-                "secure cluster: no answer of this release came from {}; upgrade and start every coordinator first",
+                "cannot secure cluster: no answer of this release came from {}; upgrade and start every coordinator \
+                 first",
                 old.join(", ")
             )));
         }
@@ -122,7 +125,7 @@ impl Node {
             if self.clock().now().since(began) > SPREAD_TIMEOUT {
                 let names = lacking.join(", ");
                 return Err(user(format!(
-                    "secure cluster: the keys have not reached {names}; see the logs, then repeat"
+                    "cannot secure cluster: the keys have not reached {names}; see the logs, then retry"
                 )));
             }
             tokio::time::sleep(TICK).await;
@@ -137,7 +140,7 @@ impl Node {
         let plain = self.survey().await?.plain_uses();
         if !force && !plain.is_empty() {
             return Err(user(format!(
-                "close cluster: plain connections remain; move them to TLS, or end them with --force\n  {}",
+                "cannot close cluster: plain connections remain; move them to TLS, or end them with --force\n  {}",
                 plain.join("\n  ")
             )));
         }

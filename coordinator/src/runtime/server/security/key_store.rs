@@ -168,7 +168,7 @@ pub(super) struct Complaint(Option<String>);
 impl Complaint {
     pub(super) fn note(&mut self, action: &str, failure: Option<String>) {
         if let Some(reason) = failure.as_ref().filter(|_| failure != self.0) {
-            tracing::warn!("{action}: {reason}");
+            tracing::warn!("cannot {action}: {reason}");
         }
         self.0 = failure;
     }

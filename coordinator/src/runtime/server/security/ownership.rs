@@ -61,7 +61,7 @@ impl Node {
         if !self.initialized()?.log.state().read(|state| state.jobs.contains_key(&job)) {
             return Err(self.refused_by_leader(&leader::Error::UnknownJob(job)));
         }
-        Err(self.forbid(call, format!("job {job} is not theirs; its owner can run `tidemill job give`")))
+        Err(self.forbid(call, format!("job {job} belongs to another user; its owner can run `tidemill job give`")))
     }
 
     /// Limits a submitter to the results of own jobs. Viewers see the ids of all results.
@@ -78,7 +78,7 @@ impl Node {
         if is_own {
             Ok(())
         } else {
-            Err(self.forbid(call, format!("blob {blob} is no result of their jobs; ask its owner")))
+            Err(self.forbid(call, format!("blob {blob} belongs to another user's job; ask its owner")))
         }
     }
 

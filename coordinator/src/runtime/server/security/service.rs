@@ -60,7 +60,9 @@ impl SecurityService {
 
     fn check_issuer(&self, action: &str) -> Result<(), Status> {
         if self.node.keys().has_own_certificate() {
-            return Err(user(format!("{action}: this cluster uses security.certificate; replace those files instead")));
+            return Err(user(format!(
+                "cannot {action}: this cluster uses security.certificate; replace those files instead"
+            )));
         }
         Ok(())
     }
@@ -184,7 +186,7 @@ impl pb::security_server::Security for SecurityService {
     async fn put_user(&self, request: Request<pb::PutUserRequest>) -> Answer {
         let pb::PutUserRequest { name, role, token_digest, replace } = request.get_ref().clone();
         let action = if replace { "reset user" } else { "add user" };
-        let refuse = |reason: String| user(format!("{action} {name:?}: {reason}"));
+        let refuse = |reason: String| user(format!("cannot {action} {name:?}: {reason}"));
         check_name(&name).map_err(refuse)?;
         if [LOCAL, ANONYMOUS].iter().any(|reserved| reserved.eq_ignore_ascii_case(&name)) {
             return Err(refuse("the name is reserved; choose another".to_owned()));
@@ -205,8 +207,9 @@ impl pb::security_server::Security for SecurityService {
         let pb::RemoveUserRequest { name, force } = request.get_ref().clone();
         if let Some(jobs) = self.jobs_with_secrets_of(&name).filter(|_| !force) {
             return Err(user(format!(
-                "remove user {name}: at their next restart, these jobs would lack that user's secrets: {jobs}; run \
-                 `tidemill job give JOB USER` for each, or add --force; `tidemill user reset {name}` locks the user out now"
+                "cannot remove user {name}: at their next restart, these jobs would lack that user's secrets: {jobs}; \
+                 run `tidemill job give JOB USER` for each, or add --force; `tidemill user reset {name}` locks the \
+                 user out now"
             )));
         }
         let is_last = self.node.secured(|state| {
@@ -234,7 +237,7 @@ impl pb::security_server::Security for SecurityService {
         self.node.leading()?;
         let job = self.node.own_job(&request, &request.get_ref().job_id)?;
         let name = request.get_ref().user.clone();
-        check_name(&name).map_err(|rule| user(format!("give job to {name:?}: {rule}")))?;
+        check_name(&name).map_err(|rule| user(format!("cannot give job to {name:?}: {rule}")))?;
         let with_secrets = Call::of(&request)?.limited_to().is_none();
         let lost = self.node.secured(|state| {
             let held = state.secrets.get(state.secret_holders.get(&job).filter(|_| with_secrets)?)?.keys();
@@ -255,9 +258,11 @@ impl pb::security_server::Security for SecurityService {
         let keyring = self.node.current_keyring()?;
         let holder = self.identified(&request)?.caller.to_string();
         let pb::PutSecretRequest { name, value } = request.get_ref().clone();
-        check_name(&name).map_err(|rule| user(format!("set secret {name:?}: {rule}")))?;
+        check_name(&name).map_err(|rule| user(format!("cannot set secret {name:?}: {rule}")))?;
         if value.len() > SECRET_BYTES_MAX {
-            return Err(user(format!("set secret {name}: it exceeds {SECRET_BYTES_MAX} bytes; use `Secret::file`")));
+            return Err(user(format!(
+                "cannot set secret {name}: the value exceeds {SECRET_BYTES_MAX} bytes; use `Secret::file`"
+            )));
         }
         let value = keyring.cluster_key.seal(&purpose(&holder, &name), &value);
         self.change(&request, "set secret", SecurityCommand::SetSecret { user: holder, name, value }).await
@@ -265,7 +270,7 @@ impl pb::security_server::Security for SecurityService {
 
     async fn remove_secret(&self, request: Request<pb::Named>) -> Answer<pb::Warnings> {
         let name = request.get_ref().name.clone();
-        check_name(&name).map_err(|rule| user(format!("remove secret {name:?}: {rule}")))?;
+        check_name(&name).map_err(|rule| user(format!("cannot remove secret {name:?}: {rule}")))?;
         let holder = Call::of(&request)?.caller.to_string();
         let jobs = self.jobs_with_secrets_of(&holder);
         self.change(&request, "remove secret", SecurityCommand::RemoveSecret { user: holder, name }).await?;

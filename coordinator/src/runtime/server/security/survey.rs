@@ -73,7 +73,7 @@ impl Survey {
         for (name, report) in &self.task_managers {
             match report {
                 Some(report) => found.extend(report.plain_uses.iter().map(|text| format!("{name}: {text}"))),
-                None => found.push(format!("{name}: it has no certificate; drain and restart it")),
+                None => found.push(format!("{name} has no certificate; drain and restart it")),
             }
         }
         found

@@ -233,18 +233,15 @@ fn senseless_triggers_are_refused() {
         |assigner, trigger| Windowing::new(assigner, Some(trigger), 0, Sharing::Panes).unwrap_err().to_string();
     let global = Assigner::global();
     let table = [
-        (
-            refusal(global, AnyTrigger::Count(0)),
-            "set the trigger count of a window: 0 is not allowed, it must be positive",
-        ),
+        (refusal(global, AnyTrigger::Count(0)), "invalid trigger count of a window: 0; use a positive value"),
         (
             refusal(global, AnyTrigger::ContinuousEventTime(-5).purging()),
-            "set the trigger interval of a window: -5 is not allowed, it must be positive",
+            "invalid trigger interval of a window: -5; use a positive value",
         ),
-        (refusal(global, delta(f64::NAN)), "set the threshold of a delta: NaN is not allowed, it must be a number"),
+        (refusal(global, delta(f64::NAN)), "invalid threshold of a delta: NaN; use a number"),
         (
             refusal(Assigner::session(1).unwrap(), delta(1.0).purging()),
-            "use a delta trigger on session windows: it cannot merge, use one that can",
+            "cannot use a delta trigger on session windows: that trigger cannot merge; choose another",
         ),
     ];
     for (found, expected) in table {

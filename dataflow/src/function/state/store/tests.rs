@@ -94,7 +94,7 @@ fn a_name_is_taken_once_and_its_schema_is_recorded() {
     let mut registry = StateRegistry::new(&mut store);
     registry.map::<u8, String>(descriptor(Some(ten()))).unwrap();
     let error = registry.value::<u8>("state").unwrap_err();
-    assert!(error.to_string().starts_with("register state \"state\": this operator has"), "{error}");
+    assert!(error.to_string().starts_with("cannot register state \"state\": this operator already uses"), "{error}");
     let schema = store.states[0].schema.clone();
     assert_eq!((schema.name.as_str(), schema.kind), ("state", StateKind::Map));
     assert_eq!((schema.types, store.states[0].expiry.is_some()), (vec!["u8", "alloc::string::String"], true));

@@ -65,8 +65,7 @@ fn a_state_is_not_taken_for_what_it_never_was() {
         assert_eq!(open(list.clone(), &["list", "u8", "Sale"], StateKind::List), Ok(()));
         assert_eq!(
             open(list, &["map", "u8", "u8", "Sale"], StateKind::Map).unwrap_err(),
-            "restore state \"state\" of operator \"totals\": it was kept as list, the program wants map, and one cannot \
-             become the other; give the new state another name, or the operator another uid"
+            "restore state \"state\" of operator \"totals\": the stored list cannot be converted to map; rename the state, or change the operator's uid"
         );
         // An earlier release's format, which has no shape.
         let value = || kept(None, &["value with time to live", "u8", "Sale"], form);

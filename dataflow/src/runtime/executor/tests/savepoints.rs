@@ -250,5 +250,5 @@ fn a_sub_task_that_restarts_where_the_staged_files_are_not_mounted_may_be_tried_
     executor.deploy(&deployment);
     let Failure { kind, message, .. } = failure(&events);
     assert!(kind.recoverable(), "{kind}: {message}");
-    assert!(message.contains("/1: it is not here"), "{message}");
+    assert!(message.contains("/1: the file is missing on this machine"), "{message}");
 }

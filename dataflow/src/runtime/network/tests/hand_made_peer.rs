@@ -135,32 +135,32 @@ fn frames_that_break_the_rules_end_the_connection_and_say_why() {
     };
     assert_eq!(
         reason(&[open.clone(), of_version(2)]),
-        "decode frame: version 2, this executor speaks 1; run the same release everywhere"
+        "cannot decode frame: version 2, this executor speaks 1; run the same release everywhere"
     );
     let first = bytes(&element(0, batch(0)));
     let mut damaged = first.clone();
     damaged[34] ^= 1;
-    assert!(reason(&[open.clone(), damaged]).starts_with("decode frame: checksum"));
+    assert!(reason(&[open.clone(), damaged]).starts_with("cannot decode frame: checksum"));
     assert_eq!(
         reason(&[open.clone(), first.clone(), bytes(&element(2, batch(2)))]),
-        "check channel e0[0->1]: sequence number 2 follows, expected 1"
+        "invalid sequence number on channel e0[0->1]: found 2, expected 1"
     );
     assert_eq!(
         reason(&[open.clone(), bytes(&Frame::Element { channel: channel(1, 1), sequence: 0, element: batch(0) })]),
-        "accept frame: the job has no channel e0[1->1] between these task managers in this direction"
+        "cannot accept frame: the job has no channel e0[1->1] between these task managers in this direction"
     );
     assert_eq!(
         reason(&[open.clone(), bytes(&Frame::Credit { channel: channel(1, 0), sequence: 0, count: 1 })]),
-        "accept frame: the job has no channel e0[1->0] between these task managers in this direction"
+        "cannot accept frame: the job has no channel e0[1->0] between these task managers in this direction"
     );
     let too_many = (0..9).map(|sequence| bytes(&element(sequence, batch(0)))).collect::<Vec<_>>();
     let too_many = reason(&[vec![open.clone()], too_many].concat());
-    assert_eq!(too_many, "check channel e0[0->1]: an element was sent without a credit");
+    assert_eq!(too_many, "invalid element on channel e0[0->1]: the sender had no credit");
     let opened_twice = reason(&[open.clone(), open.clone()]);
-    assert_eq!(opened_twice, "accept frame: the connection must be opened once, before anything else");
+    assert_eq!(opened_twice, "cannot accept frame: the connection must be opened once, before anything else");
     assert_eq!(
         reason(&[open, vec![0xff; 40]]),
-        "decode frame: a payload of 4294967267 bytes, at most 67108864 are allowed"
+        "cannot decode frame: a payload of 4294967267 bytes, at most 67108864 are allowed"
     );
 }
 
@@ -173,5 +173,5 @@ fn a_frame_that_is_cut_off_ends_the_connection_and_says_what_is_missing() {
     assert_eq!(answer(&stream).0, Answer::Accepted);
     stream.write_all(&whole[..whole.len() - 3]).expect("sent");
     stream.shutdown(std::net::Shutdown::Write).expect("connected");
-    assert_eq!(loss(&receiver).reason, "decode frame: the stream ended within a frame, 3 bytes before its end");
+    assert_eq!(loss(&receiver).reason, "cannot decode frame: the stream ended within a frame, 3 bytes before its end");
 }

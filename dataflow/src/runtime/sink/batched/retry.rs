@@ -69,7 +69,7 @@ impl Retry {
             if left.is_zero() {
                 let (items, time) = (part.len(), self.retry_for);
                 let advice = "check the destination, or raise BatchOptions::retry_for";
-                return Err(format!("send {items} items, repeated for {time:?}: {reason}; {advice}").into());
+                return Err(format!("cannot send {items} items after retrying for {time:?}: {reason}; {advice}").into());
             }
             self.outage.set(Some(format!("{}: {reason}; the request is repeated", self.operator)));
             tokio::time::sleep(wanted.min(left)).await;
@@ -87,7 +87,7 @@ impl Retry {
         if answers.len() != batch.len() {
             let (items, answers) = (batch.len(), answers.len());
             return Err(permanent(format!(
-                "send {items} items: the sink gave {answers} answers; answer for each item"
+                "cannot send {items} items: the sink gave {answers} answers; answer for each item"
             )));
         }
         let (mut repeated_keys, mut first_reason) = (BTreeSet::new(), None);

@@ -143,7 +143,7 @@ impl Quoted<'_> {
         if let Some(columns) = &mut self.columns {
             columns.check_field()?;
         }
-        let field = std::str::from_utf8(field).map_err(|error| Error(format!("a field is no UTF-8: {error}")))?;
+        let field = std::str::from_utf8(field).map_err(|error| Error(format!("a field is not UTF-8: {error}")))?;
         self.field(field, is_text);
         Ok(())
     }

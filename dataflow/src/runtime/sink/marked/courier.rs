@@ -50,7 +50,7 @@ impl Courier {
         let shared = Arc::<Shared>::default();
         let courier = Self(Arc::clone(&shared));
         spawn(TaskKind::Subtask, "marked sink", move || shared.run(write, &waker))
-            .map_err(|error| format!("start the sink's thread: {error}"))?;
+            .map_err(|error| format!("cannot start the sink's thread: {error}"))?;
         Ok(courier)
     }
 
@@ -106,8 +106,9 @@ impl Shared {
 
 /// Writes pieces in one transaction, and returns its mark and bookmark.
 fn deliver(write: &mut WriteMarked, pieces: &[Piece]) -> Result<(u64, Option<u64>), UserError> {
-    let read =
-        |piece: &Piece| piece.read().map_err(|error| format!("read staged records from the local disk: {error}"));
+    let read = |piece: &Piece| {
+        piece.read().map_err(|error| format!("cannot read staged records from the local disk: {error}"))
+    };
     let staged = if let [only] = pieces {
         read(only)?
     } else {

@@ -27,7 +27,7 @@ impl Overflow {
     pub(super) fn write(&mut self, staged: &[u8]) -> Result<PieceBytes, String> {
         self.append(staged).map_err(|error| {
             let folder = self.folder.display();
-            format!("stage records in {folder}: {error}; make room there, or take checkpoints more often")
+            format!("cannot stage records in {folder}: {error}; make room there, or take checkpoints more often")
         })
     }
 

@@ -10,14 +10,14 @@ use tidemill_model::execution::FailureKind;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The output path already exists.
-    #[error("write {path}: it exists already; remove it, choose another path, or ask for overwrite()")]
+    #[error("cannot write {path}: the path already exists; remove it, choose another path, or call overwrite()")]
     Exists {
         /// The output path.
         path: PathBuf,
     },
     /// Overwriting would delete files that no sink wrote.
     #[error(
-        "overwrite {path}: it holds {entry:?}, which is no part of an earlier output; remove it yourself if you mean it"
+        "cannot overwrite {path}: {entry:?} in that folder is not earlier output; remove it, or choose another path"
     )]
     ForeignContent {
         /// The output path.
@@ -26,16 +26,15 @@ pub enum Error {
         entry: String,
     },
     /// The path names no file.
-    #[error("write {path:?}: the path has no file name")]
+    #[error("cannot write {path:?}: the path has no file name")]
     NoFileName {
         /// The path.
         path: PathBuf,
     },
     /// A file that a checkpoint names no longer exists.
     #[error(
-        "restore {path}: it is gone, and the checkpoint has only its name; staged files go with their job, and must be on a \
-         file system that all task managers share: start from a savepoint that was taken while the job ran, or give the sink \
-         another uid to begin its output anew"
+        "cannot restore {path}: the staged file was deleted with its job, or is not on a shared file system; start \
+         from a savepoint that was taken while the job ran, or change the sink's uid to begin new output"
     )]
     GonePart {
         /// An earlier attempt's file.
@@ -43,17 +42,15 @@ pub enum Error {
     },
     /// A file that the job's own checkpoint names is not visible here. Such files exist for as long as the job does.
     #[error(
-        "restore {path}: it is not here; staged files must be on a file system that all task managers share, and that is \
-         mounted on each"
+        "cannot restore {path}: the file is missing on this machine; staged files must be on a file system that all \
+         task managers share, and that is mounted on each"
     )]
     AbsentPart {
         /// An earlier attempt's file.
         path: PathBuf,
     },
     /// A file is shorter than its checkpointed length.
-    #[error(
-        "restore {path}: it is shorter than the {length} bytes that the checkpoint has of it; it was damaged since"
-    )]
+    #[error("cannot restore {path}: the file is shorter than the checkpoint's {length} bytes, so it was damaged")]
     ShortPart {
         /// An earlier attempt's file.
         path: PathBuf,
@@ -62,8 +59,8 @@ pub enum Error {
     },
     /// The restored text does not start with the program's current header.
     #[error(
-        "restore {path}: it has another header than the program gives it now, or none; start the program with the fields and \
-         header() that it had, or give the sink another uid to begin its output anew"
+        "cannot restore {path}: the file's header differs from the program's; restore the previous fields and \
+         header(), or change the sink's uid to begin new output"
     )]
     OtherHeading {
         /// The part.
@@ -71,8 +68,8 @@ pub enum Error {
     },
     /// A part was written to a different folder than this machine has at that path.
     #[error(
-        "publish {path}: this is not the folder that the part was written to, or that folder was removed; it must be \
-         on a file system that all task managers share, and that is mounted on each"
+        "cannot publish {path}: this is not the folder that the part was written to, or that folder was removed; it \
+         must be on a file system that all task managers share, and that is mounted on each"
     )]
     OtherFolder {
         /// The part's intended path.
@@ -80,7 +77,8 @@ pub enum Error {
     },
     /// Some parts are not visible on this machine.
     #[error(
-        "publish {path}: {found} of {wanted} parts are here; the path must be on a file system that all task managers share"
+        "cannot publish {path}: {found} of {wanted} parts are here; the path must be on a file system that all task \
+         managers share"
     )]
     MissingParts {
         /// The output path.
@@ -91,7 +89,7 @@ pub enum Error {
         wanted: u32,
     },
     /// A file system operation failed.
-    #[error("{action} {path}: {source}{}", advice(source))]
+    #[error("cannot {action} {path}: {source}{}", advice(source))]
     Io {
         /// The operation.
         action: &'static str,
@@ -138,7 +136,7 @@ impl Error {
         match (is_full, takes_checkpoints) {
             (false, _) => (self.kind(), self.to_string()),
             (true, true) => {
-                (FailureKind::Io, format!("{self}; make room: the job tries again from its newest checkpoint"))
+                (FailureKind::Io, format!("{self}; free some space, and the job retries from its newest checkpoint"))
             }
             (true, false) => {
                 let advice = "make room, or choose another place, and start the job again";
@@ -162,7 +160,7 @@ fn advice(error: &io::Error) -> &'static str {
     } else if is(io::ErrorKind::FileTooLarge) {
         "; write with a larger parallelism, or rolling(), to have more and smaller files"
     } else if is_loop(error) {
-        "; a link leads to itself: mend it, or choose another path"
+        "; a symbolic link forms a loop: correct it, or choose another path"
     } else {
         ""
     }

@@ -59,7 +59,7 @@ impl Permissions {
         let mode = if is_of_group || chown(path, None, Some(self.group)).is_ok() { mode } else { mode & !OF_GROUP };
         if let Err(error) = fs::set_permissions(path, fs::Permissions::from_mode(mode)) {
             // Some file systems, such as FAT, have no per-file permissions.
-            tracing::debug!(path = %path.display(), %error, "output keeps the permissions of a new one");
+            tracing::debug!(path = %path.display(), %error, "cannot copy the previous output's permissions");
         }
         // Only the superuser can change the owner. Otherwise the job's user owns the output, as with new output.
         let _ = chown(path, Some(self.owner), None);

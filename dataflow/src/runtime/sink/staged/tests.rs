@@ -295,7 +295,7 @@ fn a_full_disk_is_tried_again_only_from_a_checkpoint() {
     assert!(message.contains("No space left on device") && message.ends_with("start the job again"), "{message}");
     let (kind, message) = full().into_failure(true);
     assert_eq!(kind, FailureKind::Io);
-    assert!(message.ends_with("tries again from its newest checkpoint"), "{message}");
+    assert!(message.ends_with("retries from its newest checkpoint"), "{message}");
 }
 
 #[test]
@@ -303,7 +303,7 @@ fn a_link_that_leads_to_itself_is_not_written_to_again_and_again() {
     let folder = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink("out", folder.path().join("out")).unwrap();
     let error = output(folder.path(), true).open_part((job(1), FIRST, SubtaskIndex(0))).unwrap_err();
-    assert!(error.to_string().contains("a link leads to itself"), "{error}");
+    assert!(error.to_string().contains("a symbolic link forms a loop"), "{error}");
     assert_eq!(error.kind(), FailureKind::InvalidInput);
 }
 

@@ -49,7 +49,7 @@ impl Plan {
                 splits.pop_front();
             }
             let Some(first) = splits.front_mut() else {
-                let message = format!("{} is gone, of which a part was read", path.display());
+                let message = format!("{} was deleted before it was read completely", path.display());
                 return Err(io::Error::new(io::ErrorKind::NotFound, message));
             };
             first.range.start = byte;

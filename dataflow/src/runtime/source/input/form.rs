@@ -34,7 +34,7 @@ const REFUSED: [(&[u8], &str); 8] = [
     (b"Rar!\x1a\x07", "a RAR archive: unpack it"),
     (b"\x04\x22\x4d\x18", "compressed with lz4: unpack it, or compress it with zstd"),
     (b"\x1f\x9d", "compressed with compress: unpack it, or compress it with gzip"),
-    (b"PAR1\x15", "a Parquet file: convert it to CSV or JSON lines"),
+    (b"PAR1\x15", "a Parquet file: read it with the crate tidemill-files"),
     (b"SQLite format 3\0", "an SQLite database: export its tables as CSV"),
 ];
 
@@ -50,7 +50,7 @@ impl Form {
         let refusal = REFUSED.iter().find(|(mark, _)| head.starts_with(mark)).map(|(_, what)| *what);
         let is_tar = head.get(TAR.0..).is_some_and(|mark| mark.starts_with(TAR.1)) && head.contains(&0);
         if let Some(what) = refusal.or_else(|| is_tar.then_some("a tar archive: unpack it")) {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("it is no text, but {what}")));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("the file is not text, but {what}")));
         }
         let found = FORMS.iter().find(|(mark, _)| head.starts_with(mark)).map(|(_, form)| *form);
         Ok(match found {

@@ -108,7 +108,7 @@ pub(super) fn decode(
     Ok(match (form, encoding) {
         (Form::Plain, None) => bytes,
         (Form::Packed(_), _) => {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "it was compressed twice: unpack it once"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is compressed twice; unpack it once"));
         }
         // A byte order mark overrides the configured encoding.
         (Form::Plain | Form::Utf16, encoding) => Box::new(Transcoder::new(bytes, encoding.unwrap_or(UTF_8))),

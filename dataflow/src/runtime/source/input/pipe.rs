@@ -17,8 +17,7 @@ const PIECE_BYTES: usize = 64 * 1024;
 const PIECES_MAX: usize = 4;
 
 /// The error message for reopening a partly consumed pipe.
-pub(super) const GONE: &str =
-    "it is a pipe, and what was read of it is gone: start the program again, or give it a file";
+pub(super) const GONE: &str = "the input is a pipe, which cannot be read again; restart the program, or give it a file";
 
 /// Device and inode of each opened pipe. After a failure, a second reader would mistake the remainder for the whole
 /// input.
@@ -35,7 +34,7 @@ pub(super) struct Pipe {
 pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>) -> io::Result<Pipe> {
     let metadata = fs::metadata(path)?;
     if metadata.is_dir() {
-        return Err(io::Error::new(io::ErrorKind::IsADirectory, "it is a folder"));
+        return Err(io::Error::new(io::ErrorKind::IsADirectory, "the path is a folder"));
     }
     // Devices such as terminals give each reader new input, so they may be reopened.
     let is_once = metadata.file_type().is_fifo() || metadata.file_type().is_socket();
@@ -84,7 +83,7 @@ impl Read for Pipe {
                     self.piece = io::Cursor::new(piece);
                 }
                 Err(TryRecvError::Empty) => return Err(io::ErrorKind::WouldBlock.into()),
-                Err(TryRecvError::Disconnected) => return Err(io::Error::other("the thread that reads it has died")),
+                Err(TryRecvError::Disconnected) => return Err(io::Error::other("the reading thread has died")),
             }
         }
     }

@@ -75,7 +75,7 @@ fn a_pipe_is_read_to_its_end_and_only_once() {
         std::thread::yield_now();
     }
     assert_eq!(read, TEXT.as_bytes());
-    assert!(open(&path, None, 0).err().unwrap().to_string().contains("what was read of it is gone"));
+    assert!(open(&path, None, 0).err().unwrap().to_string().contains("cannot be read again; restart"));
 }
 
 #[test]

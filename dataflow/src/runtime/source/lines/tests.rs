@@ -82,5 +82,5 @@ fn a_file_that_got_shorter_is_an_error() {
     fs::write(&path, "one\n").unwrap();
     let mut lines = Lines::open(&path, 0..100, PLAIN).unwrap();
     lines.next_line().unwrap();
-    assert!(lines.next_line().unwrap_err().to_string().contains("it ends at byte 4"));
+    assert!(lines.next_line().unwrap_err().to_string().contains("the file ends at byte 4"));
 }

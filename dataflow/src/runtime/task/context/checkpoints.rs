@@ -208,7 +208,7 @@ impl TaskContext {
         let Some(checkpoints) = self.checkpoints() else { return };
         let message = Message::Snapshot { attempt: self.attempt(), checkpoint: CheckpointId(checkpoint), parts };
         if checkpoints.writer.tell(message).is_err() {
-            self.decline(checkpoint, "the writer of snapshots is far behind; take checkpoints less often".to_owned());
+            self.decline(checkpoint, "the snapshot writer's queue is full; take checkpoints less often".to_owned());
         }
     }
 
@@ -229,7 +229,7 @@ impl TaskContext {
         self.keep_counters();
         let parts = self.inner.checkpoints.parts.take();
         let state = checkpoints.writer.write_last(self.attempt(), parts, || self.poll().is_ok());
-        state.map_err(|error| self.fail(self.failure(error.kind(), None, format!("leave the last snapshot: {error}"))))
+        state.map_err(|error| self.fail(self.failure(error.kind(), None, format!("write the final snapshot: {error}"))))
     }
 
     /// Tells the writer that the sub-task failed or was cancelled.
@@ -265,7 +265,7 @@ impl TaskContext {
 
     #[cold]
     pub(crate) fn restore_failure(&self, error: &Error) -> Failure {
-        self.failure(error.kind(), None, format!("restore from checkpoint: {error}"))
+        self.failure(error.kind(), None, format!("cannot restore from checkpoint: {error}"))
     }
 }
 

@@ -53,6 +53,6 @@ impl TaskSetup {
         let state = self.context.in_flight_state(edge);
         let reason = format!("the producer has no sub-task {from} any more");
         let error = Error::InFlight { state: StateName(state), reason };
-        self.context.failure(FailureKind::InvalidInput, None, format!("restore from checkpoint: {error}"))
+        self.context.failure(FailureKind::InvalidInput, None, format!("cannot restore from checkpoint: {error}"))
     }
 }

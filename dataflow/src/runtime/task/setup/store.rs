@@ -84,6 +84,6 @@ impl TaskSetup {
     #[cfg(feature = "rocksdb")]
     #[cold]
     fn store_failure(&self, action: &str, error: &dyn std::fmt::Display) -> Failure {
-        self.context.failure(FailureKind::Io, None, format!("{action} state: {error}"))
+        self.context.failure(FailureKind::Io, None, format!("cannot {action} state: {error}"))
     }
 }

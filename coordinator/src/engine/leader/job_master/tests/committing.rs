@@ -51,10 +51,7 @@ fn a_commit_that_fails_is_repeated_with_the_pauses_of_the_restart_strategy() {
         assert_eq!(harness.tick_after(Duration::from_millis(1)), format!("tm-{next} <- commit #0\n"));
     }
     let waits = harness.master.waiting_reason();
-    assert_eq!(
-        waits.as_deref(),
-        Some("its output could not be published, which is repeated: input/output error: broken")
-    );
+    assert_eq!(waits.as_deref(), Some("retrying to publish the output after: input/output error: broken"));
     harness.finalized(2, COMMIT, None);
     assert_eq!((harness.status(), harness.master.waiting_reason()), ("FINISHED", None));
 }
@@ -68,7 +65,7 @@ fn a_commit_is_given_up_where_a_restart_would_be_and_not_before_five_tries() {
         harness.tick_after(PAUSE);
     }
     let given_up = harness.finalized(1, COMMIT, Some(FailureKind::Io));
-    let reason = "it is not tried again: after 3 restarts (restart-strategy.fixed-delay.attempts)";
+    let reason = "no further retry: after 3 restarts (restart-strategy.fixed-delay.attempts)";
     assert!(given_up.starts_with(&format!("propose fail: input/output error: broken; {reason}\n")), "{given_up}");
     assert!(!given_up.contains("abort"), "what it has staged is named by its final checkpoint: {given_up}");
     assert!(given_up.ends_with("release slots\nlist files\n"), "{given_up}");

@@ -21,5 +21,5 @@ fn a_checkpoint_that_takes_too_long_fails_a_job_that_stands_still_and_not_one_th
         assert_eq!(harness.status(), "RUNNING");
     }
     let failed = harness.tick_after(SECOND * 5) + &harness.tick_after(SECOND);
-    assert!(failed.contains("propose failover") && failed.contains("allows no more"), "{failed}");
+    assert!(failed.contains("propose failover") && failed.contains("tolerable-failed-checkpoints"), "{failed}");
 }
