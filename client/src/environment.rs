@@ -307,7 +307,7 @@ impl Environment {
         self.state().ignores_watermarks = true;
     }
 
-    /// Returns a counter for use in the program's closures. The job's result contains the total over all sub-tasks.
+    /// Returns a counter for use in the program's closures. The job's result contains the total over all subtasks.
     ///
     /// After a failure, counters are restored from the checkpoint like state, so replayed records count once.
     ///

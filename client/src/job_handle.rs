@@ -62,7 +62,7 @@ pub struct JobHandle {
 
 enum Place {
     Embedded(EmbeddedJob),
-    /// The coordinators, and the time-out of a call.
+    /// The coordinators, and the timeout of a call.
     Cluster(Vec<String>, Duration),
     Earlier(Outcome),
 }

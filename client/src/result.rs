@@ -133,7 +133,7 @@ impl JobExecutionResult {
         self.accumulators().get(name).copied()
     }
 
-    /// Returns the records of a `collect()` sink, ordered by sub-task.
+    /// Returns the records of a `collect()` sink, ordered by subtask.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

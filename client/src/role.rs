@@ -1,4 +1,4 @@
-//! Process roles: running jobs embedded, submitting jobs, executing sub-tasks or printing a plan.
+//! Process roles: running jobs embedded, submitting jobs, executing subtasks or printing a plan.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -24,7 +24,7 @@ pub(crate) enum Role {
     Embedded,
     /// Submits its jobs.
     Client { coordinators: Vec<String>, timeout: Duration, detached: bool },
-    /// Runs sub-tasks for a task manager. `None` after reporting that the flow could not be built.
+    /// Runs subtasks for a task manager. `None` after reporting that the flow could not be built.
     Executor(Option<Box<ExecutorRole>>),
     /// Prints the job graph.
     Plan,

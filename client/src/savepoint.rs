@@ -48,13 +48,13 @@ pub enum Error {
     State {
         /// Savepoint path.
         path: String,
-        /// Failure that the job would report when its sub-tasks start.
+        /// Failure that the job would report when its subtasks start.
         failure: Failure,
     },
     /// An operator's number of key groups has changed.
     #[error(
         "cannot start from savepoint {path}: operator {operator:?} had {old} key groups and has {new} now; that \
-         number is fixed, so unset pipeline.max-parallelism, and give the operator at most {old} sub-tasks"
+         number is fixed, so unset pipeline.max-parallelism, and give the operator at most {old} subtasks"
     )]
     KeyGroups {
         /// Savepoint path.

@@ -103,7 +103,7 @@ export function badge(tone, text) {
   return h(`span.badge.${tone}`, {}, text);
 }
 
-/** @param {string} status A job's or a sub-task's status. */
+/** @param {string} status A job's or a subtask's status. */
 export function statusBadge(status) {
   const tones = /** @type {Record<string, "good" | "bad" | "quiet">} */ ({
     RUNNING: "good",

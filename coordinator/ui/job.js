@@ -13,7 +13,7 @@ import { subtasksTab } from "./subtasks.js";
 /** @typedef {import("./api.js").Schemas} Schemas */
 /** @typedef {import("./dom.js").Child} Child */
 
-const TABS = { "": "Graph", history: "History", subtasks: "Sub-tasks", logs: "Logs" };
+const TABS = { "": "Graph", history: "History", subtasks: "Subtasks", logs: "Logs" };
 
 /** The executors measure for this long before a cause can be found. */
 const WARM_UP_MS = 6000;

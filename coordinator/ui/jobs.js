@@ -62,7 +62,7 @@ export async function jobsPage(parameters) {
     "#Records/s",
     "#Checkpoint",
     "#Restarts",
-    "#Sub-tasks",
+    "#Subtasks",
   ];
   const none = notice(
     "quiet",

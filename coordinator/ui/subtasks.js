@@ -1,4 +1,4 @@
-// A job's sub-tasks: which one is it?
+// A job's subtasks: which one is it?
 
 import { call } from "./api.js";
 import { h, pager, statusBadge, table, tiles } from "./dom.js";
@@ -74,7 +74,7 @@ export async function subtasksTab(job, parameters) {
     watermark(it),
   ]);
   const headings = [
-    "Sub-task",
+    "Subtask",
     "Status",
     "Task manager",
     "Busy",
@@ -97,7 +97,7 @@ export async function subtasksTab(job, parameters) {
         ["Back-pressured", spread(chosen.back_pressured_ms_per_second)],
         ["Idle", spread(chosen.idle_ms_per_second)],
       ]),
-    table("Sub-tasks", headings, rows),
+    table("Subtasks", headings, rows),
     pager(page, PAGE_SIZE, (offset) => link({ offset: String(offset) })),
   ];
 }

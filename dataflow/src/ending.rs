@@ -3,7 +3,7 @@
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Timestamp};
 
-/// One of two chain ends, chosen when a sub-task opens. With one type for both, the preceding chain is compiled only
+/// One of two chain ends, chosen when a subtask opens. With one type for both, the preceding chain is compiled only
 /// once.
 pub(crate) enum Ending<A, B> {
     Usual(A),

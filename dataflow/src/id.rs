@@ -17,11 +17,11 @@ impl OutputPort {
     pub const MAIN: Self = Self(0);
 }
 
-/// One of an operator's parallel sub-tasks.
+/// One of an operator's parallel subtasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Subtask {
-    /// Index of the sub-task, from 0.
+    /// Index of the subtask, from 0.
     pub index: u32,
-    /// Number of sub-tasks.
+    /// Number of subtasks.
     pub parallelism: u32,
 }

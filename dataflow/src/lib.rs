@@ -1,6 +1,6 @@
 //! The data plane of a Tidemill job: records, fused operators, tasks, exchanges, sources and sinks.
 //!
-//! An operator chain is one typed value ([`pipe::Pipe`]). Each sub-task fuses it into one push-based loop
+//! An operator chain is one typed value ([`pipe::Pipe`]). Each subtask fuses it into one push-based loop
 //! ([`push::Push`]). Dynamic dispatch happens once per batch, at the chain's boundary.
 
 #![deny(missing_docs)]

@@ -1,4 +1,4 @@
-//! An operator's name in a running sub-task, with a mark that tells whether its code runs.
+//! An operator's name in a running subtask, with a mark that tells whether its code runs.
 
 use std::fmt;
 use std::ops::Deref;

@@ -10,7 +10,7 @@ use crate::record::Data;
 use crate::runtime::exchange::gate::{ChainIntake, InputGate, InputTask};
 use crate::runtime::task::{Task, TaskSetup};
 
-/// Describes the prefix of a chain. Each sub-task fuses a copy into one loop.
+/// Describes the prefix of a chain. Each subtask fuses a copy into one loop.
 pub trait Pipe: Send + Sync + Sized + 'static {
     /// The output record type.
     type Out: Data;

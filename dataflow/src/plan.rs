@@ -1,4 +1,4 @@
-//! The flow as plain data, for lookups by running sub-tasks.
+//! The flow as plain data, for lookups by running subtasks.
 
 mod output;
 
@@ -48,11 +48,11 @@ pub(crate) struct EdgePlan {
     pub(crate) ignores_time: bool,
     /// Whether the edge leads from an enumerator to its readers.
     pub(crate) carries_splits: bool,
-    /// Whether records go from sub-task i to sub-task i, while control elements go to all consumers.
+    /// Whether records go from subtask i to subtask i, while control elements go to all consumers.
     pub(crate) shares_watermarks: bool,
 }
 
-/// Which records reach the same sub-task of a sink, in their order. Sub-tasks write in any order, so a sink must
+/// Which records reach the same subtask of a sink, in their order. Subtasks write in any order, so a sink must
 /// refuse records that depend on each other and may have been parted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Spread {
@@ -108,7 +108,7 @@ impl Plan {
         self.edges[usize::try_from(index).expect("a u32 fits")].port
     }
 
-    /// Returns whether the edge forwards its records, although it connects all sub-tasks.
+    /// Returns whether the edge forwards its records, although it connects all subtasks.
     pub(crate) fn shares_watermarks(&self, index: u32) -> bool {
         self.edges[usize::try_from(index).expect("a u32 fits")].shares_watermarks
     }
@@ -122,13 +122,13 @@ impl Plan {
         (0u32..).zip(&self.graph.edges).filter(move |(_, edge)| edge.target == vertex).map(|(index, _)| index)
     }
 
-    /// Returns the sub-tasks that producer `from` sends to on this edge.
+    /// Returns the subtasks that producer `from` sends to on this edge.
     pub(crate) fn consumers(&self, index: u32, from: SubtaskIndex) -> Range<u32> {
         let edge = self.edge(index);
         edge.partitioning.consumers(from, self.parallelism(edge.source), self.parallelism(edge.target))
     }
 
-    /// Returns the sub-tasks that consumer `to` receives from on this edge.
+    /// Returns the subtasks that consumer `to` receives from on this edge.
     pub(crate) fn producers(&self, index: u32, to: SubtaskIndex) -> Range<u32> {
         let edge = self.edge(index);
         edge.partitioning.producers(to, self.parallelism(edge.source), self.parallelism(edge.target))

@@ -96,7 +96,7 @@ pub struct LoadLook {
 /// Record counts of the streaming job's sinks, for each non-empty 100 ms bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Output {
-    /// Counts by writer (sub-task and process), then by bucket.
+    /// Counts by writer (subtask and process), then by bucket.
     pub buckets: BTreeMap<String, BTreeMap<u64, u64>>,
 }
 

@@ -68,7 +68,7 @@ pub fn carry_out(setup: Setup, schedule: &Schedule, run: &mut Run) -> anyhow::Re
     cluster.boot_task_managers()?;
     let job = cluster.submit_stream(STREAM_RATE)?;
     let slots = usize::from(schedule.task_managers) * SLOTS as usize;
-    cluster.until("records come out of every sub-task", |_| {
+    cluster.until("records come out of every subtask", |_| {
         let output = read_output(&folders.output)?;
         Ok((output.buckets.values().filter(|buckets| buckets.len() > 2).count() >= slots).then_some(()))
     })?;

@@ -91,7 +91,7 @@ pub enum Work {
 pub enum Form {
     /// The job consumes all its input.
     Finished,
-    /// The job stops at a savepoint. A second job resumes with more sub-tasks and finishes.
+    /// The job stops at a savepoint. A second job resumes with more subtasks and finishes.
     Suspended,
     /// The job is cancelled partway.
     Canceled,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId};
 use crate::time::Timestamp;
 
-/// The location of one piece of a sub-task's state.
+/// The location of one piece of a subtask's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StateHandle {
     /// Small state, stored in the checkpoint's metadata.
@@ -46,7 +46,7 @@ impl StateHandle {
     }
 }
 
-/// A sub-task's snapshot, in an order that only the sub-task interprets. Empty for a stateless sub-task.
+/// A subtask's snapshot, in an order that only the subtask interprets. Empty for a stateless subtask.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SubtaskState(pub Vec<StateHandle>);
 
@@ -62,11 +62,11 @@ pub enum CheckpointKind {
     /// Taken for recovery after a failure.
     #[default]
     Periodic,
-    /// Taken for copying or for stopping the job, in the format that every state back-end reads.
+    /// Taken for copying or for stopping the job, in the format that every state backend reads.
     Savepoint,
 }
 
-/// A checkpoint that every sub-task has acknowledged *and* Raft has committed. A restore may use it.
+/// A checkpoint that every subtask has acknowledged *and* Raft has committed. A restore may use it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompletedCheckpoint {
     pub id: CheckpointId,
@@ -74,7 +74,7 @@ pub struct CompletedCheckpoint {
     pub triggered: Timestamp,
     /// Time of the commit.
     pub completed: Timestamp,
-    /// Invariant: one entry for each sub-task of the job's graph.
+    /// Invariant: one entry for each subtask of the job's graph.
     pub states: BTreeMap<ExecutionVertexId, SubtaskState>,
 }
 
@@ -95,7 +95,7 @@ impl CompletedCheckpoint {
 pub struct RestoreFrom {
     /// Guarantee `last-completed`: all attempts that are replaced together restore the same checkpoint.
     pub checkpoint: CheckpointId,
-    /// State of each deployed sub-task.
+    /// State of each deployed subtask.
     pub states: BTreeMap<ExecutionVertexId, SubtaskState>,
 }
 
@@ -227,7 +227,7 @@ pub struct CheckpointSettings {
     pub retained: u32,
     pub mode: CheckpointingMode,
     pub externalized: ExternalizedRetention,
-    /// Time that a sub-task waits for barriers after it learns of a checkpoint. It then takes an unaligned snapshot,
+    /// Time that a subtask waits for barriers after it learns of a checkpoint. It then takes an unaligned snapshot,
     /// which includes in-flight data. `None` waits indefinitely.
     pub unaligned_after: Option<Duration>,
 }
@@ -253,18 +253,18 @@ impl Default for CheckpointSettings {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AbortReason {
-    /// A sub-task could not take its snapshot.
+    /// A subtask could not take its snapshot.
     Declined { vertex: ExecutionVertexId, reason: String },
     /// The checkpoint exceeded `execution.checkpointing.timeout`.
     Expired {
-        /// Sub-tasks that had not acknowledged.
+        /// Subtasks that had not acknowledged.
         missing: Vec<ExecutionVertexId>,
     },
     /// Participating attempts were replaced.
     Superseded,
     /// An earlier leader triggered the checkpoint, and some acknowledgements are missing.
     LeaderChanged,
-    /// A task manager's session broke before the `missing` sub-tasks acknowledged. They may not have received the
+    /// A task manager's session broke before the `missing` subtasks acknowledged. They may not have received the
     /// trigger.
     StreamBroken { missing: Vec<ExecutionVertexId> },
     /// A newer checkpoint completed first.

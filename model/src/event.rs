@@ -189,14 +189,14 @@ pub enum Event {
         call: EventCall,
         reason: String,
     },
-    /// A sub-task's thread started.
+    /// A subtask's thread started.
     TaskStart {
         #[serde(flatten)]
         attempt: EventAttempt,
         #[serde(with = "text")]
         task_manager: TaskManagerId,
     },
-    /// A sub-task has ended.
+    /// A subtask has ended.
     TaskStop {
         #[serde(flatten)]
         attempt: EventAttempt,
@@ -212,12 +212,12 @@ pub enum Event {
         id: u64,
         term: LeaderEpoch,
     },
-    /// A sub-task's part of a checkpoint is durable.
+    /// A subtask's part of a checkpoint is durable.
     CkptAck {
         #[serde(flatten)]
         attempt: EventAttempt,
         id: u64,
-        /// Hash of the sub-task's snapshot.
+        /// Hash of the subtask's snapshot.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         state_sha: Option<String>,
     },
@@ -242,7 +242,7 @@ pub enum Event {
         term: LeaderEpoch,
         reason: String,
     },
-    /// A sub-task starts from a checkpoint.
+    /// A subtask starts from a checkpoint.
     Restore {
         #[serde(flatten)]
         attempt: EventAttempt,
@@ -251,7 +251,7 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         state_sha: Option<String>,
     },
-    /// Output was published: a whole sink's at the job's end, or one sub-task's up to a checkpoint.
+    /// Output was published: a whole sink's at the job's end, or one subtask's up to a checkpoint.
     SinkCommit {
         #[serde(with = "text")]
         job: JobId,

@@ -19,7 +19,7 @@ pub const CANNOT_REACH: &str = "cannot reach task manager";
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     pub kind: FailureKind,
-    /// The failed sub-task; `None` if a whole process failed.
+    /// The failed subtask; `None` if a whole process failed.
     pub vertex: Option<ExecutionVertexId>,
     /// Name of the failed operator; `None` if unknown.
     pub operator: Option<String>,
@@ -48,7 +48,7 @@ impl fmt::Display for Failure {
             write!(f, " in operator {operator:?}")?;
         }
         if let Some(vertex) = self.vertex {
-            write!(f, " (vertex {}, sub-task {})", vertex.vertex, vertex.subtask)?;
+            write!(f, " (vertex {}, subtask {})", vertex.vertex, vertex.subtask)?;
         }
         write!(f, ": {}", self.message)
     }
@@ -115,10 +115,10 @@ impl fmt::Display for FailureKind {
     }
 }
 
-/// User counters, summed over all sub-tasks.
+/// User counters, summed over all subtasks.
 pub type Accumulators = BTreeMap<String, i64>;
 
-/// The output of one sub-task of a `collect()` sink, stored as a blob.
+/// The output of one subtask of a `collect()` sink, stored as a blob.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CollectedPart {
     /// Index among the program's `collect()` calls, from 0.
@@ -201,7 +201,7 @@ pub struct AttemptReport {
 pub enum Finalization {
     /// Publish the output that `attempts` staged, and discard the output of other attempts.
     Commit {
-        /// The attempt that finished each sub-task. The numbers may differ, because regions fail over independently.
+        /// The attempt that finished each subtask. The numbers may differ, because regions fail over independently.
         attempts: BTreeMap<ExecutionVertexId, AttemptNumber>,
         /// The job's final checkpoint, including open transactions; `None` if checkpointing is disabled.
         checkpoint: Option<RestoreFrom>,
@@ -238,17 +238,17 @@ pub struct TaskManagerLocation {
     pub data_address: String,
 }
 
-/// A sub-task's current attempt and its slot.
+/// A subtask's current attempt and its slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduledAttempt {
     pub attempt: AttemptNumber,
     pub slot: SlotId,
 }
 
-/// The assignment of each sub-task's attempt to a slot.
+/// The assignment of each subtask's attempt to a slot.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Schedule {
-    /// Every sub-task of the graph.
+    /// Every subtask of the graph.
     pub attempts: BTreeMap<ExecutionVertexId, ScheduledAttempt>,
     /// Invariant: has an entry for each task manager that `attempts` names.
     pub task_managers: BTreeMap<TaskManagerId, TaskManagerLocation>,
@@ -262,13 +262,13 @@ impl Schedule {
         })
     }
 
-    /// Returns the current attempt number of each sub-task.
+    /// Returns the current attempt number of each subtask.
     #[must_use]
     pub fn attempt_numbers(&self) -> BTreeMap<ExecutionVertexId, AttemptNumber> {
         self.attempts.iter().map(|(&vertex, scheduled)| (vertex, scheduled.attempt)).collect()
     }
 
-    /// Returns whether `attempt` is its sub-task's current attempt.
+    /// Returns whether `attempt` is its subtask's current attempt.
     #[must_use]
     pub fn wants(&self, attempt: &ExecutionAttemptId) -> bool {
         self.attempts.get(&attempt.vertex).is_some_and(|scheduled| scheduled.attempt == attempt.attempt)

@@ -127,7 +127,7 @@ impl fmt::Display for JobVertexId {
     }
 }
 
-/// Index among a vertex's parallel sub-tasks, from 0.
+/// Index among a vertex's parallel subtasks, from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SubtaskIndex(pub u32);
 
@@ -172,7 +172,7 @@ impl fmt::Display for CheckpointId {
     }
 }
 
-/// One parallel sub-task of a job: a vertex and an index.
+/// One parallel subtask of a job: a vertex and an index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ExecutionVertexId {
     pub vertex: JobVertexId,
@@ -185,7 +185,7 @@ impl fmt::Display for ExecutionVertexId {
     }
 }
 
-/// One run of a sub-task. Every message about an attempt carries this id.
+/// One run of a subtask. Every message about an attempt carries this id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ExecutionAttemptId {
     pub job: JobId,

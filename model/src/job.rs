@@ -126,7 +126,7 @@ pub struct JobResult {
     pub job: JobId,
     /// Time from the first schedule to the end. It excludes the initial wait for slots.
     pub net_runtime: Duration,
-    /// User counters, summed over all sub-tasks of the last attempts.
+    /// User counters, summed over all subtasks of the last attempts.
     pub accumulators: Accumulators,
     /// The blobs of `collect()`.
     pub collected: Vec<CollectedPart>,

@@ -21,7 +21,7 @@ pub use slot_sharing::{CoLocationGroup, MAX_GROUP_NAME_BYTES, SlotRequirements, 
 /// Maximum number of vertices in a graph. It bounds the work that one submission can cause on a coordinator.
 pub const MAX_VERTICES: usize = 10_000;
 
-/// Maximum number of sub-tasks over all vertices, which take about ten megabytes and milliseconds to expand. A few
+/// Maximum number of subtasks over all vertices, which take about ten megabytes and milliseconds to expand. A few
 /// bytes could otherwise request hundreds of millions, which every replica would expand at each start.
 pub const MAX_SUBTASKS: usize = 100_000;
 
@@ -38,7 +38,7 @@ pub struct OperatorDescriptor {
     pub uid: String,
 }
 
-/// A chain of operators that runs on one thread per sub-task.
+/// A chain of operators that runs on one thread per subtask.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobVertex {
     /// Unique in the graph.
@@ -156,7 +156,7 @@ impl JobGraph {
     }
 
     /// Checks that co-located vertices have the same slot sharing group and parallelism. That suffices, because
-    /// sub-task i of each vertex runs in its group's slot i.
+    /// subtask i of each vertex runs in its group's slot i.
     fn check_co_location(&self) -> Result<(), Error> {
         let mut firsts: BTreeMap<&CoLocationGroup, &JobVertex> = BTreeMap::new();
         for vertex in &self.vertices {
@@ -222,14 +222,14 @@ impl JobGraph {
         self.vertices.iter().map(|vertex| vertex.parallelism as usize).sum()
     }
 
-    /// Returns all sub-tasks, vertex by vertex.
+    /// Returns all subtasks, vertex by vertex.
     pub fn execution_vertices(&self) -> impl Iterator<Item = ExecutionVertexId> + '_ {
         self.vertices.iter().flat_map(|vertex| {
             (0..vertex.parallelism).map(|index| ExecutionVertexId { vertex: vertex.id, subtask: SubtaskIndex(index) })
         })
     }
 
-    /// Returns each slot sharing group's slot count: its largest parallelism, because sub-task i runs in slot i.
+    /// Returns each slot sharing group's slot count: its largest parallelism, because subtask i runs in slot i.
     #[must_use]
     pub fn slot_requirements(&self) -> SlotRequirements {
         let mut requirements = SlotRequirements::default();

@@ -1,6 +1,6 @@
 //! Keys, their canonical bytes and their stable hash.
 //!
-//! The hash assigns keys to sub-tasks. It must never change, because savepoints outlive processes and releases. It is
+//! The hash assigns keys to subtasks. It must never change, because savepoints outlive processes and releases. It is
 //! XXH3-64, whose specification is frozen, over the key's canonical bytes.
 
 mod everyday;

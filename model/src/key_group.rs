@@ -9,7 +9,7 @@ use crate::key::KeyHash;
 /// Default number of key groups.
 pub const DEFAULT_MAX_PARALLELISM: u32 = 128;
 
-/// The largest number of key groups, and so of sub-tasks of one vertex (as in Flink).
+/// The largest number of key groups, and so of subtasks of one vertex (as in Flink).
 pub const MAX_PARALLELISM_LIMIT: u32 = 32_768;
 
 /// Returns a vertex's default number of key groups. Above `DEFAULT_MAX_PARALLELISM`, it leaves room to double the
@@ -42,7 +42,7 @@ impl KeyGroup {
         KeyHash(high << 32)
     }
 
-    /// Returns the sub-task that owns this group.
+    /// Returns the subtask that owns this group.
     #[must_use]
     #[inline]
     pub fn subtask(self, parallelism: u32, max_parallelism: u32) -> SubtaskIndex {
@@ -57,7 +57,7 @@ impl fmt::Display for KeyGroup {
     }
 }
 
-/// The contiguous key groups that one sub-task owns.
+/// The contiguous key groups that one subtask owns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyGroupRange(pub Range<u32>);
 
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn more_sub_tasks_than_there_are_key_groups_by_default_have_room_to_grow() {
         let groups = [1, 128, 129, 20_000, 40_000].map(max_parallelism);
-        assert_eq!(groups, [128, 128, 258, 32_768, 40_000], "too many sub-tasks are refused with the graph");
+        assert_eq!(groups, [128, 128, 258, 32_768, 40_000], "too many subtasks are refused with the graph");
     }
 
     #[test]

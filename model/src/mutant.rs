@@ -57,7 +57,7 @@ mutants! {
     ReportBeforeFence = "report-before-fence",
     /// A new leader restarts the tasks that it finds running.
     RestartsAtTakeover = "restarts-at-takeover",
-    /// A new leader adopts running tasks by sub-task, without comparing attempt numbers.
+    /// A new leader adopts running tasks by subtask, without comparing attempt numbers.
     AdoptsAnyAttempt = "adopts-any-attempt",
     /// Task managers are identified by name instead of incarnation.
     ComparedByName = "compared-by-name",

@@ -12,7 +12,7 @@ use crate::time::Timestamp;
 /// Name of the metadata file of a savepoint or completed checkpoint.
 pub const METADATA: &str = "_metadata";
 
-/// Name of the folder with the final snapshots of finished sub-tasks, inside the job's folder.
+/// Name of the folder with the final snapshots of finished subtasks, inside the job's folder.
 pub const FINAL_SNAPSHOTS: &str = "last";
 
 /// Returns the path of a checkpoint's metadata, relative to the job's folder in the checkpoint storage.
@@ -61,7 +61,7 @@ pub struct SavepointVertex {
     pub operators: Vec<OperatorDescriptor>,
     /// Number of key groups.
     pub max_parallelism: u32,
-    /// The state of each sub-task.
+    /// The state of each subtask.
     pub subtasks: Vec<SubtaskState>,
 }
 
@@ -82,7 +82,7 @@ impl Savepoint {
         Self { job, name: name.to_owned(), checkpoint, completed, vertices }
     }
 
-    /// Returns each sub-task's state, or `None` if `graph` differs from the original graph.
+    /// Returns each subtask's state, or `None` if `graph` differs from the original graph.
     #[must_use]
     pub fn states(&self, graph: &JobGraph) -> Option<BTreeMap<ExecutionVertexId, SubtaskState>> {
         let mut states = BTreeMap::new();

@@ -31,7 +31,7 @@ pub struct SlotOffer {
 impl SlotOffer {
     /// Returns the capacity of each queue between the task manager and the leader. An overflow closes the session.
     ///
-    /// All sub-tasks may start, acknowledge or end at once, with several messages each.
+    /// All subtasks may start, acknowledge or end at once, with several messages each.
     #[must_use]
     pub fn session_capacity(self) -> usize {
         1024 + 256 * self.count.min(1 << 16) as usize

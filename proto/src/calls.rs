@@ -7,5 +7,5 @@ pub const FORWARD_HEADER: &str = "tidemill-forward";
 
 pub const UPLOAD_PATH: &str = "/tidemill.v1.Client/PutBlob";
 
-/// A ping waits behind up to 1 MiB of an upload. This time-out lets that pass at 0.5 Mbit/s.
+/// A ping waits behind up to 1 MiB of an upload. This timeout lets that pass at 0.5 Mbit/s.
 pub const UPLOAD_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);

@@ -10,16 +10,16 @@ use nix::sys::socket::setsockopt;
 use nix::{getsockopt_impl, libc, setsockopt_impl, sockopt_impl};
 use rustix::net::sockopt;
 
-/// The peer time-out where no task manager has given one.
+/// The peer timeout where no task manager has given one.
 pub const PEER_TIMEOUT_DEFAULT: Duration = Duration::from_secs(20);
 
-/// The shortest peer time-out. It lets one keep-alive probe get lost.
+/// The shortest peer timeout. It lets one keep-alive probe get lost.
 pub const PEER_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 
 /// Keep-alive interval for idle connections.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Limit on unanswered probes. The peer time-out takes precedence.
+/// Limit on unanswered probes. The peer timeout takes precedence.
 const PROBES: u32 = 20;
 
 /// The longest pause between two retransmissions.

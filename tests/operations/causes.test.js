@@ -8,8 +8,8 @@ import { Cluster, eventually, output, TIDEMILL } from "./cluster.js";
 
 const CAUSES = {
   slow: /"Look up price" in "[^"]+" is busy \d+ % of the time, at \d+ records\/s; make it faster/,
-  skewed: /"Score" in "[^"]+" is busy \d+ % of the time in sub-task \d.*; key 7 has about \d+ % of them/,
-  stuck: /event time has stood still for \d+ s, because sub-task \d of "Refunds[^"]*" sends no records/,
+  skewed: /"Score" in "[^"]+" is busy \d+ % of the time in subtask \d.*; key 7 has about \d+ % of them/,
+  stuck: /event time has stood still for \d+ s, because subtask \d of "Refunds[^"]*" sends no records/,
   "silent-split": /because split .* has no records; give its watermark strategy with_idleness/,
 };
 

@@ -137,14 +137,14 @@ test("the page moves when its coordinator dies", async (t) => {
   await page.locator("#leader").filter({ hasNotText: killed }).waitFor();
 });
 
-test("1,600 sub-tasks come in pages", async (t) => {
+test("1,600 subtasks come in pages", async (t) => {
   const wide = await cluster.run(["on-call", "wide", "wide"], ["-p", "100", "-Dexecution.checkpointing.interval=1h"]);
   await eventually(async () => assert.ok((await cluster.job(wide)).vertices.every((it) => it.figures)));
   const page = await logIn(t, "viewer", (await cluster.roles()).follower, "/jobs");
   const began = Date.now();
   await page.evaluate((id) => location.assign(`#/jobs/${id}/subtasks`), wide);
   await page.getByText("1–10 of 1,600").waitFor();
-  t.diagnostic(`the sub-tasks were shown after ${Date.now() - began} ms`);
+  t.diagnostic(`the subtasks were shown after ${Date.now() - began} ms`);
   await page.getByRole("link", { name: "Next" }).click();
   await page.getByText("11–20 of 1,600").waitFor();
   assert.equal(await page.getByRole("row").count(), 11);

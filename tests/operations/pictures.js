@@ -1,4 +1,4 @@
-// Takes the README's picture. With a folder, takes every page with one job, fifty jobs and 1,600 sub-tasks as well.
+// Takes the README's picture. With a folder, takes every page with one job, fifty jobs and 1,600 subtasks as well.
 //
 // usage: pictures.js PICTURE [FOLDER]
 

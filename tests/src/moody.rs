@@ -27,7 +27,7 @@ impl<'de> Deserialize<'de> for Moody {
     }
 }
 
-/// Broadcasts `Moody(only)` from every sub-task.
+/// Broadcasts `Moody(only)` from every subtask.
 ///
 /// # Errors
 ///

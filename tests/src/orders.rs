@@ -212,10 +212,10 @@ impl Aggregate<Order> for Sum {
     }
 }
 
-/// Delays that throttle sub-tasks until the job is released.
+/// Delays that throttle subtasks until the job is released.
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
-    /// Delay per line before `FIRST_MS`. A single sub-task reads these lines.
+    /// Delay per line before `FIRST_MS`. A single subtask reads these lines.
     pub first: Duration,
     /// Delay per later line.
     pub others: Duration,

@@ -21,7 +21,7 @@ pub enum Mood {
     Away,
     /// Answers 403 Forbidden.
     Denying,
-    /// Answers 404 Not Found, like a gateway whose back-ends are starting.
+    /// Answers 404 Not Found, like a gateway whose backends are starting.
     Ignorant,
     /// Blocks PUT requests until the mode changes, except for write access checks.
     Holding,

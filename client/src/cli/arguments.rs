@@ -79,7 +79,7 @@ pub(super) enum Command {
     },
     /// List the cluster's jobs, including ended jobs.
     List(ListCommand),
-    /// Show a job: its status, why it is slow or silent, its figures, history and sub-tasks.
+    /// Show a job: its status, why it is slow or silent, its figures, history and subtasks.
     Status(StatusCommand),
     /// Watch the running jobs' figures, and why they are slow or silent.
     Top(TopCommand),
@@ -89,7 +89,7 @@ pub(super) enum Command {
     Logs(LogsCommand),
     /// Take or inspect a savepoint: a folder that another job can start from.
     Savepoint(SavepointCommand),
-    /// Show a job's retained and pending checkpoints, the last failure, and sub-task statistics.
+    /// Show a job's retained and pending checkpoints, the last failure, and subtask statistics.
     Checkpoints(CheckpointsCommand),
     /// Show uncommitted sink output.
     #[command(subcommand, arg_required_else_help = true)]

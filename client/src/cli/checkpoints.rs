@@ -129,7 +129,7 @@ fn activity_text(job: &JobDetails, activity: &CheckpointActivity) -> String {
             vec![operators(job, subtask.vertex), index, duration(subtask.duration), size(subtask.size_bytes)]
         });
         let header = ["OPERATORS", "SUBTASK", "ACKNOWLEDGED AFTER", "SIZE"];
-        text += &format!("\nCheckpoint {newest} by sub-task\n{}", table(&header, subtasks));
+        text += &format!("\nCheckpoint {newest} by subtask\n{}", table(&header, subtasks));
     }
     text
 }

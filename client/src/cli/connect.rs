@@ -17,7 +17,7 @@ pub(super) fn client(coordinators: Vec<String>) -> Result<JobClient, Error> {
     Ok(patient_client(coordinators)?.with_timeout(PATIENCE))
 }
 
-/// Creates a client with the default time-out. It uses the login to these coordinators, if there is one.
+/// Creates a client with the default timeout. It uses the login to these coordinators, if there is one.
 pub(super) fn patient_client(coordinators: Vec<String>) -> Result<JobClient, Error> {
     Ok(match logins::token_for(&coordinators)? {
         Some(token) => JobClient::new(coordinators).with_token(&token),

@@ -77,7 +77,7 @@ fn text(savepoint: &Savepoint, operators: &[Operator]) -> String {
     let Savepoint { job, name, checkpoint, .. } = savepoint;
     let mut text = format!("checkpoint {checkpoint} of job {job} ({name:?})\n");
     for Operator { uid, name, subtasks, key_groups, states } in operators {
-        writeln!(text, "\noperator {uid:?} ({name}), {subtasks} sub-tasks, {key_groups} key groups")
+        writeln!(text, "\noperator {uid:?} ({name}), {subtasks} subtasks, {key_groups} key groups")
             .expect("a String takes all text");
         for State { name, entries, types, kept_as } in states {
             let entries = entries.map_or_else(|| "entries".to_owned(), |entries| format!("{entries} entries"));

@@ -12,7 +12,7 @@ pub(super) enum TaskManagerCommand {
     /// Move all work off a task manager before stopping it.
     #[command(after_help = "\
 It gets nothing new. A job that runs there asks for slots on other task managers and runs on until it has all of them; \
-then what is tied to the sub-tasks there is started anew, from the last completed checkpoint (a job without checkpoints: \
+then what is tied to the subtasks there is started anew, from the last completed checkpoint (a job without checkpoints: \
 from its beginning). That counts as a restart in `status`, and not as a failure for the restart strategy. Where there is \
 no room, `tidemill status JOB` says so.
 

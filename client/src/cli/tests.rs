@@ -305,7 +305,7 @@ fn a_job_reads_well() {
     expect![[r#"
         Job 01900000000070008000000000000001 "word count"
         Status      FAILED
-        Failure     panic in operator "Sum" (vertex v1, sub-task 0): attempt to divide by zero
+        Failure     panic in operator "Sum" (vertex v1, subtask 0): attempt to divide by zero
         Logs        `tidemill logs 01900000000070008000000000000001` shows what its processes wrote
         Submitted   2023-11-14 22:13:20.123 UTC (1 min 14 s ago)
         Restarts    2, from checkpoint 6

@@ -81,7 +81,7 @@ async fn run_cluster(spec: JobSpec, flow: Arc<Flow>, remote: Option<Remote>) -> 
     // Claim no output with checkpointing: another process may need the output that a checkpoint references.
     let claims = if spec.settings.checkpointing.is_none() { flow.claim_outputs(job) } else { Vec::new() };
     let log = Arc::new(MemoryLog::default());
-    // The task manager cannot fail separately. Disable the time-out, so that a slow disk cannot trigger it.
+    // The task manager cannot fail separately. Disable the timeout, so that a slow disk cannot trigger it.
     let heartbeat_timeout = Duration::MAX;
     let late_writes = Duration::ZERO;
     let settings = LeaderSettings { heartbeat_timeout, late_writes, ..LeaderSettings::default() };

@@ -23,7 +23,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const KEEP_ALIVE: Duration = Duration::from_millis(1500);
 /// Bound on the channel cache, because leader hints can keep adding addresses.
 const CHANNELS_MAX: usize = 64;
-/// Fits the largest response: the details of a job with thousands of sub-tasks.
+/// Fits the largest response: the details of a job with thousands of subtasks.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 pub(crate) type Transport = InterceptedService<Channel, Metadata>;

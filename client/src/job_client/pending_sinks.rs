@@ -21,7 +21,7 @@ pub struct PendingSinks {
     pub status: JobStatus,
     /// Newest completed checkpoint; `None` if no checkpoint is retained.
     pub newest: Option<NewestCommit>,
-    /// Pending transactions, by sub-task. Excludes output written after the newest completed checkpoint.
+    /// Pending transactions, by subtask. Excludes output written after the newest completed checkpoint.
     pub transactions: Vec<PendingSink>,
 }
 
@@ -37,7 +37,7 @@ pub struct NewestCommit {
 /// A sink's pending transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingSink {
-    /// Sub-task that owns the transaction.
+    /// Subtask that owns the transaction.
     pub vertex: ExecutionVertexId,
     /// The sink's uid.
     pub operator: String,
@@ -62,14 +62,14 @@ pub enum PendingSinksError {
         /// Underlying error.
         source: Box<tidemill_storage::Error>,
     },
-    /// A sub-task's state cannot be decoded.
+    /// A subtask's state cannot be decoded.
     #[error(
         "cannot list open transactions of {vertex} of job {job}: {reason}; use the release that the job was built with"
     )]
     State {
         /// The job.
         job: JobId,
-        /// The sub-task.
+        /// The subtask.
         vertex: ExecutionVertexId,
         /// Decoding error.
         reason: String,

@@ -1,4 +1,4 @@
-//! `connect_broadcast`: connects a stream to a broadcast stream, from which each sub-task builds broadcast state.
+//! `connect_broadcast`: connects a stream to a broadcast stream, from which each subtask builds broadcast state.
 
 use tidemill_dataflow::flow::UnkeyedPartitioning;
 use tidemill_dataflow::function::{
@@ -91,7 +91,7 @@ pub struct KeyedBroadcastConnectedStreams<P, S, Q> {
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// Connects this stream to `broadcast`, whose records go to every sub-task. This stream keeps its partitioning.
+    /// Connects this stream to `broadcast`, whose records go to every subtask. This stream keeps its partitioning.
     ///
     /// The order between the streams is unspecified: a rule may arrive after a record that it applies to. Event time
     /// advances with both streams, unless `broadcast` is endless and has no watermarks, or is
@@ -111,7 +111,7 @@ impl<P: Pipe> DataStream<P> {
 }
 
 impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
-    /// Connects this keyed stream to `broadcast`, whose records go to every sub-task.
+    /// Connects this keyed stream to `broadcast`, whose records go to every subtask.
     ///
     /// The order between the streams is unspecified, as for [`DataStream::connect_broadcast`].
     ///

@@ -6,7 +6,7 @@ use tidemill_dataflow::pipe::{Chaining, Input, Pipe, Placement};
 use super::DataStream;
 
 impl<P: Pipe> DataStream<P> {
-    /// Sets the number of sub-tasks of the last operator.
+    /// Sets the number of subtasks of the last operator.
     ///
     /// If the input has a different parallelism, records are distributed round robin. Otherwise the operator stays
     /// chained to its input.
@@ -58,7 +58,7 @@ impl<P: Pipe> DataStream<P> {
         self.start_new_chain().exchange(UnkeyedPartitioning::Forward)
     }
 
-    /// Assigns the last operator to a slot sharing group and starts a new chain. Sub-tasks share slots only within
+    /// Assigns the last operator to a slot sharing group and starts a new chain. Subtasks share slots only within
     /// their group. Downstream operators inherit the group until another is set.
     ///
     /// A job needs, for each group, as many slots as the group's largest parallelism.
@@ -77,7 +77,7 @@ impl<P: Pipe> DataStream<P> {
         stream
     }
 
-    /// Places sub-task i of this chain and of `other` in the same slot. `execute` fails unless both have the same
+    /// Places subtask i of this chain and of `other` in the same slot. `execute` fails unless both have the same
     /// parallelism and slot sharing group.
     ///
     /// ```

@@ -26,7 +26,7 @@ pub struct Collected<T> {
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// Collects the records into the job's result. The limit is 64 MiB of encoded records per sub-task.
+    /// Collects the records into the job's result. The limit is 64 MiB of encoded records per subtask.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

@@ -7,7 +7,7 @@ use super::DataStream;
 use crate::environment::Environment;
 
 impl Environment {
-    /// Creates a stream from `records`. Sub-task p of P emits indexes p, p + P, p + 2P and so on.
+    /// Creates a stream from `records`. Subtask p of P emits indexes p, p + P, p + 2P and so on.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

@@ -34,7 +34,7 @@ pub struct ConnectedStreams<P, Q> {
     right: DataStream<Q>,
 }
 
-/// Two keyed streams that are read by one operator. Records with equal keys go to the same sub-task.
+/// Two keyed streams that are read by one operator. Records with equal keys go to the same subtask.
 ///
 /// ```
 /// # fn main() -> Result<(), tidemill::Error> {
@@ -95,7 +95,7 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
 }
 
 impl<P: Pipe, Q: Pipe> ConnectedStreams<P, Q> {
-    /// Keys both streams, so that records with equal keys go to the same sub-task.
+    /// Keys both streams, so that records with equal keys go to the same subtask.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -223,7 +223,7 @@ where
     Q: Pipe,
     U: KeySelector<Q::Out, Key = S::Key>,
 {
-    /// Maps each record of either stream in the sub-task that owns the record's key.
+    /// Maps each record of either stream in the subtask that owns the record's key.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

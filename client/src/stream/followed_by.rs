@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 type State<S> = <<S as Source>::Enumerator as SplitEnumerator>::State;
 type Split<A, B> = Either<<A as Source>::Split, <B as Source>::Split>;
 
-/// The numbers of a sub-task's unfinished splits of each source, in the order of their turns.
+/// The numbers of a subtask's unfinished splits of each source, in the order of their turns.
 #[derive(Default)]
 struct Turns {
     queues: [VecDeque<u64>; 2],
@@ -89,7 +89,7 @@ impl<A: Source, B: Source<Out = A::Out>> Source for Sequence<A, B> {
     fn set_job(&mut self, job: &str) {
         self.first.set_job(job);
         self.second.set_job(job);
-        // Each sub-task calls this on its own clone.
+        // Each subtask calls this on its own clone.
         self.turns = Arc::default();
     }
 
@@ -157,7 +157,7 @@ impl<A: Source, B: Source> SplitEnumerator for SequenceEnumerator<A, B> {
     }
 }
 
-/// Reads a split once the earlier splits of its sub-task allow it.
+/// Reads a split once the earlier splits of its subtask allow it.
 pub struct SequenceReader<A: Source, B: Source> {
     source: Sequence<A, B>,
     queue: usize,
@@ -238,7 +238,7 @@ impl<A: Source> DataStream<FromSplits<A, NoTimes>> {
     /// Reads this bounded source to its end, and then `next`: for example, a history in files and then a topic.
     ///
     /// Both become one source with this one's parallelism. Call `uid` and [`with_watermarks`](Self::with_watermarks)
-    /// behind this call. Each sub-task goes on by itself, so only a parallelism of 1 orders all records.
+    /// behind this call. Each subtask goes on by itself, so only a parallelism of 1 orders all records.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

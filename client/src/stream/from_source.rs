@@ -9,7 +9,7 @@ use crate::environment::Environment;
 impl Environment {
     /// Creates a stream from a user-defined source.
     ///
-    /// An enumerator discovers splits in a hidden sub-task. Each split is assigned to the sub-task with the fewest
+    /// An enumerator discovers splits in a hidden subtask. Each split is assigned to the subtask with the fewest
     /// pending splits. Event times emitted by readers reach the operators that need them. To generate watermarks, use
     /// [`from_source_with_watermarks`](Self::from_source_with_watermarks).
     ///
@@ -104,7 +104,7 @@ impl Environment {
 
     /// Creates a stream from a source, with event times and per-split watermarks.
     ///
-    /// A sub-task's watermark is the minimum over the splits it is reading, excluding idle splits. The watermark does
+    /// A subtask's watermark is the minimum over the splits it is reading, excluding idle splits. The watermark does
     /// not advance while discovered splits are pending. Use
     /// [`with_alignment`](crate::WatermarkStrategy::with_alignment) to pause sources and splits that run ahead.
     ///

@@ -8,10 +8,10 @@ use crate::environment::Environment;
 
 impl Environment {
     /// Creates a stream by applying `function` to each number in `range`, as emitted by
-    /// [`generate_sequence`](Self::generate_sequence). `records_per_second` is the total rate of all sub-tasks; `None`
+    /// [`generate_sequence`](Self::generate_sequence). `records_per_second` is the total rate of all subtasks; `None`
     /// means unlimited.
     ///
-    /// Each sub-task has a clone of the function.
+    /// Each subtask has a clone of the function.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

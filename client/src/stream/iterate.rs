@@ -177,7 +177,7 @@ impl<S> Drop for StreamReader<S> {
 }
 
 impl Environment {
-    /// Creates a stream from an iterator, in one sub-task.
+    /// Creates a stream from an iterator, in one subtask.
     ///
     /// After a restore, `make` is called again and the records that were read are skipped. It must therefore return the
     /// same records each time, and must not block. The source counts as bounded; an endless one needs streaming mode.
@@ -198,7 +198,7 @@ impl Environment {
         self.split_source("Source: iterator", Vec::new(), IterSource(make), NoTimes).set_parallelism(1)
     }
 
-    /// Creates an unbounded stream from an asynchronous stream, in one sub-task. `make` runs within a Tokio runtime.
+    /// Creates an unbounded stream from an asynchronous stream, in one subtask. `make` runs within a Tokio runtime.
     ///
     /// Like a socket, the source cannot replay. A stop or drain emits every record that the stream has yielded. After a
     /// failure, `make` is called again and the records since the last checkpoint are lost; see

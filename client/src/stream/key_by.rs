@@ -1,4 +1,4 @@
-//! `key_by`: partitions a stream so that records with equal keys go to the same sub-task.
+//! `key_by`: partitions a stream so that records with equal keys go to the same subtask.
 
 use tidemill_dataflow::flow::OperatorIndex;
 use tidemill_dataflow::key_selector::{BorrowedKey, ComputedKey, KeySelector};

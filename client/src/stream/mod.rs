@@ -216,7 +216,7 @@ impl Environment {
         DataStream { environment: self.clone(), pipe, vertex, operator }
     }
 
-    /// Adds a source whose split enumerator runs in a hidden sub-task.
+    /// Adds a source whose split enumerator runs in a hidden subtask.
     fn split_source<S: Source, W: Times<S::Out>>(
         &self,
         name: &str,

@@ -1,4 +1,4 @@
-//! Partitioners that distribute records to sub-tasks without a key.
+//! Partitioners that distribute records to subtasks without a key.
 
 use tidemill_dataflow::flow::UnkeyedPartitioning;
 use tidemill_dataflow::pipe::{Input, Pipe};
@@ -32,23 +32,23 @@ macro_rules! partitioners {
 }
 
 partitioners! {
-    /// Distributes records round robin over all sub-tasks of the next operator to even out the load.
+    /// Distributes records round robin over all subtasks of the next operator to even out the load.
     rebalance: Rebalance;
-    /// Distributes records round robin over a subset of the next operator's sub-tasks, which needs fewer channels.
+    /// Distributes records round robin over a subset of the next operator's subtasks, which needs fewer channels.
     rescale: Rescale;
-    /// Sends each record to a random sub-task of the next operator.
+    /// Sends each record to a random subtask of the next operator.
     shuffle: Shuffle;
-    /// Sends each record to every sub-task of the next operator.
+    /// Sends each record to every subtask of the next operator.
     broadcast: Broadcast;
-    /// Sends all records to the first sub-task of the next operator.
+    /// Sends all records to the first subtask of the next operator.
     global: Global;
-    /// Sends records to the next operator's sub-task with the same index, which runs on a separate thread.
+    /// Sends records to the next operator's subtask with the same index, which runs on a separate thread.
     forward: Forward;
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// Sends each record to the downstream sub-task that `function` selects. The function receives the record and the
-    /// number of sub-tasks, and returns a zero-based index.
+    /// Sends each record to the downstream subtask that `function` selects. The function receives the record and the
+    /// number of subtasks, and returns a zero-based index.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -56,7 +56,7 @@ impl<P: Pipe> DataStream<P> {
     /// let numbers = env.generate_sequence(0..100, None);
     /// let numbers = numbers.partition_custom(|number, consumers| usize::from(*number > 9) % consumers).collect();
     /// let numbers = env.execute("partition")?.collected(&numbers)?;
-    /// assert!(numbers[..10].iter().all(|number| *number < 10), "the first sub-task had the small ones");
+    /// assert!(numbers[..10].iter().all(|number| *number < 10), "the first subtask had the small ones");
     /// # Ok(())
     /// # }
     /// ```
@@ -73,7 +73,7 @@ impl<P: Pipe> DataStream<P> {
         DataStream::arriving(environment, target, operator)
     }
 
-    /// Distributes records round robin over `parallelism` sub-tasks, which the next operators inherit.
+    /// Distributes records round robin over `parallelism` subtasks, which the next operators inherit.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

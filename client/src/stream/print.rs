@@ -8,8 +8,8 @@ use tidemill_dataflow::runtime::sink::PrintSink;
 use super::{DataSink, DataStream};
 
 impl<P: Pipe> DataStream<P> {
-    /// Prints each record's `Debug` form on a line. With several sub-tasks, lines start with `i> `, where `i` is the
-    /// one-based sub-task number.
+    /// Prints each record's `Debug` form on a line. With several subtasks, lines start with `i> `, where `i` is the
+    /// one-based subtask number.
     ///
     /// On a cluster, the output goes to the executors' logs. In the embedded role, the program exits quietly when a
     /// reader such as `head` closes the pipe.

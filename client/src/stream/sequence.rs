@@ -36,10 +36,10 @@ impl From<RangeFrom<u64>> for SequenceRange {
 }
 
 impl Environment {
-    /// Creates a stream of the numbers in `range`. Sub-task p of P emits `start + p`, `start + p + P` and so on, in
+    /// Creates a stream of the numbers in `range`. Subtask p of P emits `start + p`, `start + p + P` and so on, in
     /// order.
     ///
-    /// `records_per_second` is the total rate of all sub-tasks; `None` means unlimited. Each millisecond's records are
+    /// `records_per_second` is the total rate of all subtasks; `None` means unlimited. Each millisecond's records are
     /// emitted together. With an unbounded range, the job runs in streaming mode and never finishes.
     ///
     /// ```

@@ -29,7 +29,7 @@ pub struct DataSink {
 }
 
 impl DataSink {
-    /// Sets the sink's number of sub-tasks.
+    /// Sets the sink's number of subtasks.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {
@@ -77,7 +77,7 @@ impl DataSink {
 
 /// A sink that writes files and publishes them atomically when the job finishes.
 ///
-/// With parallelism 1, the output is one file. Otherwise the output is a folder with one file per sub-task, named 1, 2
+/// With parallelism 1, the output is one file. Otherwise the output is a folder with one file per subtask, named 1, 2
 /// and so on.
 ///
 /// ```
@@ -122,7 +122,7 @@ impl FileSink {
         self
     }
 
-    /// Publishes part files in a folder while the job runs, instead of one file per sub-task at the end. Unbounded jobs
+    /// Publishes part files in a folder while the job runs, instead of one file per subtask at the end. Unbounded jobs
     /// need this mode.
     ///
     /// A part is closed on reaching `bytes`, `interval` after its first record, or at the end of input. Parts are named
@@ -153,7 +153,7 @@ impl FileSink {
         self.sink
     }
 
-    /// Sets the sink's number of sub-tasks, and therefore the number of files.
+    /// Sets the sink's number of subtasks, and therefore the number of files.
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {

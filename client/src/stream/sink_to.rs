@@ -131,7 +131,7 @@ impl<P: Pipe> DataStream<P> {
         sink
     }
 
-    /// Sends each record at least once to a destination that takes requests, with batches, time-outs and retries.
+    /// Sends each record at least once to a destination that takes requests, with batches, timeouts and retries.
     ///
     /// A checkpoint waits until the destination has answered for all earlier records. See [`BatchSink`].
     pub fn sink_in_batches<F: BatchSink<P::Out>>(self, function: F, options: BatchOptions) -> DataSink {

@@ -47,7 +47,7 @@ impl SocketOptions {
 
 impl Environment {
     /// Reads lines from the TCP server at `host:port` until the server closes the connection. The source has one
-    /// sub-task and counts as unbounded, so the job runs in streaming mode.
+    /// subtask and counts as unbounded, so the job runs in streaming mode.
     ///
     /// A socket cannot be replayed, so data sent before a failure is lost. Connecting to an address may take up to a
     /// second, during which the job cannot be cancelled.

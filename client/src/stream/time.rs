@@ -45,7 +45,7 @@ pub struct WatermarkStrategy<F, G> {
 }
 
 impl<F> WatermarkStrategy<F, BoundedOutOfOrderness> {
-    /// Creates a strategy for timestamps that never decrease within a sub-task.
+    /// Creates a strategy for timestamps that never decrease within a subtask.
     ///
     /// ```
     /// let strategy = tidemill::WatermarkStrategy::monotonous(|order: &(i64, u64)| order.0);
@@ -140,7 +140,7 @@ impl<F, G> WatermarkStrategy<F, G> {
         )
     }
 
-    /// Marks a sub-task or split as idle after this long without records. Idle inputs do not hold back the watermark.
+    /// Marks a subtask or split as idle after this long without records. Idle inputs do not hold back the watermark.
     ///
     /// ```
     /// use std::time::Duration;
@@ -212,13 +212,13 @@ impl<F, G> WatermarkStrategy<F, G> {
     /// The group contains the open splits of all sources whose strategies name the group.
     /// - Idle and finished splits do not count. Use [`with_idleness`](Self::with_idleness) if a split may stop
     ///   producing records.
-    /// - A sub-task without splits holds back the group while split assignments may be in transit.
+    /// - A subtask without splits holds back the group while split assignments may be in transit.
     /// - A split discovered later joins the group when opened.
     /// - A paused split does not block other splits.
     /// - A split may exceed the drift by the output of one [`SplitReader::read`](crate::SplitReader::read) call. The
     ///   generator's watermark is checked after each call.
     ///
-    /// Alignment is per process: sub-tasks on different task managers do not wait for each other. Batch mode ignores
+    /// Alignment is per process: subtasks on different task managers do not wait for each other. Batch mode ignores
     /// alignment.
     ///
     /// Only [`from_source_with_watermarks`](crate::Environment::from_source_with_watermarks) supports alignment. With

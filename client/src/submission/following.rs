@@ -8,11 +8,11 @@ use super::Error;
 use crate::job_client::{self, AttemptDetails, JobClient, JobDetails};
 use crate::notice::{restarted, tell};
 
-/// Waits until every sub-task has restored its savepoint state. State compatibility is known only once the user
+/// Waits until every subtask has restored its savepoint state. State compatibility is known only once the user
 /// functions are opened. Returns early if the job is waiting for slots.
 ///
 /// # Errors
-/// A sub-task cannot restore its state, or the job fails otherwise or is cancelled.
+/// A subtask cannot restore its state, or the job fails otherwise or is cancelled.
 pub(super) async fn taken_up(client: &JobClient, job: JobId) -> Result<(), Error> {
     let mut waits = None;
     let details = client.watch_job_until(job, |details| {
@@ -39,7 +39,7 @@ pub(super) async fn taken_up(client: &JobClient, job: JobId) -> Result<(), Error
     }
 }
 
-/// Returns whether every sub-task is running or finished.
+/// Returns whether every subtask is running or finished.
 fn has_started(details: &JobDetails) -> bool {
     let started = |attempt: &AttemptDetails| {
         matches!(

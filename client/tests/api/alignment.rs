@@ -190,7 +190,7 @@ fn a_fast_source_keeps_close_to_a_slow_one_and_goes_on_when_that_has_ended() {
             assert_eq!(run(parallelism, &race, Boundedness::Bounded, &sources).unwrap(), expected());
             let ahead = race.ahead.load(Ordering::SeqCst);
             assert!(ahead > DRIFT, "it may be ahead, but was only by {ahead}");
-            assert!(ahead <= DRIFT + BATCH, "{ahead} ahead in {parallelism} sub-tasks");
+            assert!(ahead <= DRIFT + BATCH, "{ahead} ahead in {parallelism} subtasks");
         }
     }
 }
@@ -201,7 +201,7 @@ fn splits_of_one_source_wait_for_each_other_in_one_sub_task_and_in_several() {
         let race = Race::new(Then::End);
         assert_eq!(run(parallelism, &race, Boundedness::Unbounded, &[&[SLOW, FAST]]).unwrap(), expected());
         let ahead = race.ahead.load(Ordering::SeqCst);
-        assert!(ahead <= DRIFT + BATCH, "{ahead} ahead in {parallelism} sub-tasks");
+        assert!(ahead <= DRIFT + BATCH, "{ahead} ahead in {parallelism} subtasks");
     }
 }
 

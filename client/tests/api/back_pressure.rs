@@ -103,7 +103,7 @@ fn a_slow_sink_does_not_keep_a_job_from_its_checkpoints() {
     assert_eq!(written.load(Ordering::SeqCst), total, "it has never begun again");
 }
 
-/// Sink whose sub-task 0 blocks until sub-task 1 fails. Sub-task 1 fails when its input stalls.
+/// Sink whose subtask 0 blocks until subtask 1 fails. Subtask 1 fails when its input stalls.
 #[derive(Clone)]
 struct Stuck {
     subtask: u32,
@@ -126,7 +126,7 @@ impl SinkFunction<u64> for Stuck {
     }
 
     fn flush(&mut self) -> Result<(), UserError> {
-        // 16 records have arrived by the time minimum-size batches fill the channel to sub-task 0.
+        // 16 records have arrived by the time minimum-size batches fill the channel to subtask 0.
         if self.subtask == 1 && self.taken >= 16 {
             self.failed.store(true, Ordering::SeqCst);
             return Err("everything is stuck".into());

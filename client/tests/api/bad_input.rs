@@ -1,4 +1,4 @@
-//! Tests that failures in user code or serialization name the operator, sub-task and record.
+//! Tests that failures in user code or serialization name the operator, subtask and record.
 
 use std::fmt;
 
@@ -99,7 +99,7 @@ fn a_panic_in_code_that_only_looks_at_a_record_names_operator_subtask_and_record
             assert_eq!(failure.operator.as_deref(), Some(operator));
             assert_eq!(failure.message, format!("out of tea; record: {record}"), "{operator}, {mode}");
             let text = failure.to_string();
-            assert!(text.contains(&format!("operator {operator:?}")) && text.contains("sub-task "), "{text}");
+            assert!(text.contains(&format!("operator {operator:?}")) && text.contains("subtask "), "{text}");
         }
     }
 }

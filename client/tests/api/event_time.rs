@@ -69,7 +69,7 @@ fn timers_that_timers_set_come_as_far_as_event_time_did_however_fast_the_job_was
         let result = env.execute("reminders").unwrap();
         let reminders = result.collected(&reminders).unwrap();
         let counts = expected.map(|(age, _)| (age, reminders.iter().filter(|other| **other == age).count()));
-        assert_eq!(counts, expected, "{mode:?}, {rate:?}, {parallelism} sub-tasks");
+        assert_eq!(counts, expected, "{mode:?}, {rate:?}, {parallelism} subtasks");
         let ignored = i64::try_from(ORDERS - due(30)).unwrap();
         assert_eq!(result.counter("timers-after-end-of-input"), Some(ignored), "{mode:?}, {rate:?}");
     }
@@ -116,7 +116,7 @@ fn files_of_the_same_hours_are_not_late_to_each_other() {
         let counts = times.key_by(|_| ()).window(Windows::tumbling(Duration::from_secs(60))).count().collect();
         let result = env.execute("logs").unwrap();
         let counts = result.collected(&counts).unwrap();
-        assert_eq!(counts, vec![((), 240); 100], "{mode:?}, {parallelism} sub-tasks");
+        assert_eq!(counts, vec![((), 240); 100], "{mode:?}, {parallelism} subtasks");
         assert_eq!(result.counter("late-records-dropped"), None);
     }
 }

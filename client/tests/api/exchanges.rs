@@ -70,7 +70,7 @@ fn a_failure_loses_and_repeats_nothing() {
     }
 }
 
-/// All sub-tasks leave their snapshots, and end, at the same time.
+/// All subtasks leave their snapshots, and end, at the same time.
 #[test]
 fn thousands_of_subtasks_checkpoint_and_restart() {
     let fails_once = |rate: u64| {

@@ -210,7 +210,7 @@ impl KeyedCoProcessFunction<u16, Pair, Pair> for Paired {
     }
 }
 
-/// Tags each record with the receiving sub-task.
+/// Tags each record with the receiving subtask.
 #[derive(Clone, Default)]
 struct Located(u32);
 

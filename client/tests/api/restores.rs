@@ -164,7 +164,7 @@ fn an_ordered_file_has_no_late_line_after_rescaling() {
         };
         let mut job = env.execute_async("ordered").unwrap();
         if stage == 0 {
-            // Two sub-tasks are within their ranges.
+            // Two subtasks are within their ranges.
             rows.iter().find(|row| row.0 > 1000).unwrap();
             job.stop_at_savepoint(&path("saved")).unwrap();
             assert!(i64::from(read.load(Ordering::SeqCst)) < LINES);
@@ -293,7 +293,7 @@ fn a_union_needs_no_file_in_each_sub_task() {
     let both = one.union(other).share();
     let (rows, sums) = (both.stream().receiver(), sliding(both.stream().boxed(), 50, 50, 0).receiver());
     let job = env.execute_async("folders").unwrap();
-    // Readers take files in turn, so the last files of the two folders go to different sub-tasks.
+    // Readers take files in turn, so the last files of the two folders go to different subtasks.
     for (folder, times) in [(0, 0..40), (0, 40..100), (1, 0..100)] {
         put(folders[folder].path(), &times.start.to_string(), times.clone());
         assert_eq!(rows.iter().take(times.clone().count()).count(), times.count());

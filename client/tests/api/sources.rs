@@ -279,7 +279,7 @@ impl ProcessFunction<(char, i64)> for Watch {
     }
 }
 
-/// Runs the splits in streaming mode into one sub-task. Returns each record with the watermark at its arrival.
+/// Runs the splits in streaming mode into one subtask. Returns each record with the watermark at its arrival.
 fn watermarks(parallelism: u32, idle: Option<Duration>, limit: i64, splits: Vec<Numbers>) -> Vec<(char, i64, i64)> {
     let script = Script::new(Boundedness::Unbounded, vec![splits]);
     let over = Arc::clone(&script.over);

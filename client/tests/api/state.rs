@@ -210,7 +210,7 @@ fn failure<T: std::fmt::Debug>(result: Result<T, Error>) -> tidemill_model::exec
     failure
 }
 
-/// Emits the complete broadcast state once per sub-task. Sends main-stream records to a side output.
+/// Emits the complete broadcast state once per subtask. Sends main-stream records to a side output.
 #[derive(Clone)]
 struct Echo {
     seen: OutputTag<u64>,

@@ -49,7 +49,7 @@ impl<T: Data, F: WriteFormat<T>> FolderSink<T, F> {
         }
     }
 
-    /// Writes once a sub-task has staged so many bytes, or its oldest record has waited so long.
+    /// Writes once a subtask has staged so many bytes, or its oldest record has waited so long.
     ///
     /// The defaults are 128 MiB and one minute; 2 GiB are the most. Compression makes files much smaller than their staged records.
     pub fn rolling(self, bytes: usize, age: Duration) -> Self {

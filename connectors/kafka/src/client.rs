@@ -25,7 +25,7 @@ pub(crate) const PROPAGATION_TIME: Duration = Duration::from_secs(3);
 /// The shortest time between two warnings of a client. It also limits how long an error explains later failures.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Receives the errors of librdkafka's threads. They explain failures that calls report as mere time-outs.
+/// Receives the errors of librdkafka's threads. They explain failures that calls report as mere timeouts.
 pub(crate) struct Observer {
     servers: String,
     warning: Mutex<Option<(Instant, String)>>,

@@ -81,7 +81,7 @@ pub(crate) fn identify<'a>(
         c::rd_kafka_AdminOptions_set_request_timeout(options.get(), milliseconds(timeout), ptr::null_mut(), 0);
         let queue = Owned::new(c::rd_kafka_queue_new(handle), c::rd_kafka_queue_destroy).ok_or_else(failed)?;
         c::rd_kafka_DescribeTopics(handle, topics.get(), options.get(), queue.get());
-        // The request's own time-out ends this wait.
+        // The request's own timeout ends this wait.
         let event =
             Owned::new(c::rd_kafka_queue_poll(queue.get(), -1), c::rd_kafka_event_destroy).ok_or_else(failed)?;
         let code = Code::from(c::rd_kafka_event_error(event.get()));

@@ -19,7 +19,7 @@ use crate::{Brokers, Header};
 
 pub(crate) const MARKS_TOPIC: &str = "tidemill-marks";
 
-/// Appends a record's key as a field. Each sub-task needs its own clone, because formats have state.
+/// Appends a record's key as a field. Each subtask needs its own clone, because formats have state.
 trait StageKey<T>: FnMut(&T, &mut Vec<u8>) -> Result<(), UserError> + Send + Sync {
     fn boxed(&self) -> Box<dyn StageKey<T>>;
 }

@@ -204,7 +204,7 @@ impl KafkaSource {
 pub struct KafkaRecords<U> {
     options: KafkaSource,
     unpack: U,
-    /// The sub-task's client. Each sub-task clones the source, and a clone starts without a client.
+    /// The subtask's client. Each subtask clones the source, and a clone starts without a client.
     fetcher: OnceLock<Arc<Mutex<Fetcher>>>,
 }
 

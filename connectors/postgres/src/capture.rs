@@ -154,7 +154,7 @@ impl SplitEnumerator for OneSplit {
     }
 
     fn discover(&mut self) -> Result<Discovery<CapturePosition>, UserError> {
-        // Never `Done`: sub-tasks without the split would finish, and could not take it after rescaling.
+        // Never `Done`: subtasks without the split would finish, and could not take it after rescaling.
         Ok(self.0.take().map_or(Discovery::Wait(Duration::from_secs(3600)), |first| Discovery::Splits(vec![first])))
     }
 }

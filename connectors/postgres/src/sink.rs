@@ -59,13 +59,13 @@ impl Options {
         Err(permanent(format!("cannot mirror into table {}: {reason}; use PostgresSink::as_replica", table.name)))
     }
 
-    /// Refuses a record that another sub-task's record could overtake.
+    /// Refuses a record that another subtask's record could overtake.
     fn unordered(&self, record: &str) -> UserError {
         let advice = match self.spread {
             Spread::None | Spread::ByKey => "lead the changes straight to the sink, or use the parallelism 1",
             Spread::Arbitrary => "use one parallelism without rebalance, or partition_custom by the key",
         };
-        permanent(format!("cannot apply {record} to table {}: sub-tasks write in any order; {advice}", self.table))
+        permanent(format!("cannot apply {record} to table {}: subtasks write in any order; {advice}", self.table))
     }
 }
 
@@ -97,7 +97,7 @@ impl<T: Data> PostgresSink<T> {
         Self { options, deletes: None, is_checked: false, connection: Connection::default() }
     }
 
-    /// Lets a record replace the row with the same primary key. A key's records must reach the same sub-task.
+    /// Lets a record replace the row with the same primary key. A key's records must reach the same subtask.
     pub fn upsert(mut self) -> Self {
         self.options.mapping.upserts = true;
         self

@@ -79,7 +79,7 @@ impl<T: Data, E: Encode<T>> RedisSink<T, E> {
         // Fails only if the program has chosen a provider already.
         #[allow(deprecated, reason = "ring exchanges no post-quantum keys, but its rival needs cmake")]
         let _ = rustls::crypto::ring::default_provider().install_default();
-        // The batch's time-out applies instead.
+        // The batch's timeout applies instead.
         let config = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
         let action = format!("connect to Redis at {}", info.addr());
         match Client::open(info)?.get_multiplexed_async_connection_with_config(&config).await {

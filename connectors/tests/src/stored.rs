@@ -98,7 +98,7 @@ pub(crate) fn job(
     Ok(sink.set_parallelism(env.parallelism()))
 }
 
-/// Gives each sub-task of the sink early and late numbers.
+/// Gives each subtask of the sink early and late numbers.
 fn in_turn(record: &Number, subtasks: usize) -> usize {
     usize::try_from(record.number).unwrap_or(0) % subtasks
 }

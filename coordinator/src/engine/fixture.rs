@@ -74,7 +74,7 @@ pub(crate) fn schedule(spec: &JobSpec, attempt: u32) -> Schedule {
     place_all(&spec.graph, AttemptNumber(attempt), &slots, &locations)
 }
 
-/// Places all sub-tasks on slots that were granted for all groups at once.
+/// Places all subtasks on slots that were granted for all groups at once.
 pub(crate) fn place_all(
     graph: &JobGraph,
     attempt: AttemptNumber,

@@ -23,7 +23,7 @@ pub struct CheckpointEntry {
     pub kind: CheckpointKind,
     pub triggered: Timestamp,
     pub completed: Timestamp,
-    /// The state's size for each sub-task, in the graph's order.
+    /// The state's size for each subtask, in the graph's order.
     pub sizes: Arc<[u64]>,
 }
 

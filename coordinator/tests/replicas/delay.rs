@@ -1,4 +1,4 @@
-//! Tests a cluster whose answers take longer than the shortest election time-out.
+//! Tests a cluster whose answers take longer than the shortest election timeout.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ async fn carry_late(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, delay: watc
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_decides_although_every_answer_is_late() {
     let mut cluster = Cluster::of(3);
-    // The election time-outs are 600 and 1,200 ms.
+    // The election timeouts are 600 and 1,200 ms.
     cluster.slowdown = 2;
     let delay = watch::Sender::new(Duration::ZERO);
     for place in &mut cluster.places {

@@ -44,7 +44,7 @@ pub(crate) struct Cluster {
     pub(crate) running: BTreeMap<usize, Coordinator>,
     pub(crate) snapshot_every: u64,
     pub(crate) chaos_api: ChaosApi,
-    /// The factor for Raft's intervals and time-outs.
+    /// The factor for Raft's intervals and timeouts.
     pub(crate) slowdown: u32,
 }
 

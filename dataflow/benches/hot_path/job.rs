@@ -123,7 +123,7 @@ impl Drop for Job {
     }
 }
 
-/// Assigns the sub-tasks of vertex v to executor v modulo the number of executors.
+/// Assigns the subtasks of vertex v to executor v modulo the number of executors.
 fn schedule(flow: &Flow, addresses: &[String]) -> Schedule {
     let executors = u32::try_from(addresses.len()).expect("one or two");
     let task_manager = |index: u32| id::<TaskManagerId>(16 + index);

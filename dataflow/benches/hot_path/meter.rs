@@ -12,7 +12,7 @@ use crate::cpu;
 /// Records per block, enough to make the reporting cost negligible.
 pub(crate) const BLOCK: u64 = 1 << 18;
 
-/// Each sink sub-task has its own clone.
+/// Each sink subtask has its own clone.
 #[derive(Clone)]
 pub(crate) struct Meter {
     taken: u64,

@@ -7,7 +7,7 @@ use super::frame::ChannelId;
 
 /// Maximum number of in-flight elements per channel.
 ///
-/// Eight batches of about 32 KiB keep a path of 10 Gbit/s and 0.2 ms busy; for an exchange of 16 by 16 sub-tasks they
+/// Eight batches of about 32 KiB keep a path of 10 Gbit/s and 0.2 ms busy; for an exchange of 16 by 16 subtasks they
 /// hold at most 64 MiB.
 pub const CREDITS_PER_CHANNEL: u32 = 8;
 

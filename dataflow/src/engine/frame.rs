@@ -34,14 +34,14 @@ const LENGTH_BYTES: usize = 4;
 
 const CHECKSUM_OFFSET: usize = HEADER_BYTES - 4;
 
-/// One channel between two sub-tasks.
+/// One channel between two subtasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChannelId {
     /// Index into `JobGraph::edges`.
     pub edge: u32,
-    /// The producing sub-task.
+    /// The producing subtask.
     pub from: SubtaskIndex,
-    /// The consuming sub-task.
+    /// The consuming subtask.
     pub to: SubtaskIndex,
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 const MILLIS_PER_SECOND: u128 = 1000;
 
-/// One sub-task's share of a source's total rate.
+/// One subtask's share of a source's total rate.
 ///
 /// Records become due at whole milliseconds. Waking for each record of a fast source would occupy a core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Divides `per_second` records among `parallelism` sub-tasks. A rate of 0 counts as 1.
+    /// Divides `per_second` records among `parallelism` subtasks. A rate of 0 counts as 1.
     #[must_use]
     pub fn new(per_second: u64, parallelism: u32) -> Self {
         Self { per_second: per_second.max(1), parallelism: parallelism.max(1) }

@@ -1,4 +1,4 @@
-//! Distributes a range of numbers round-robin among sub-tasks, and redistributes the remainder on rescaling.
+//! Distributes a range of numbers round-robin among subtasks, and redistributes the remainder on rescaling.
 
 use std::ops::Range;
 
@@ -41,7 +41,7 @@ impl Run {
     }
 }
 
-/// The numbers that one sub-task has yet to emit.
+/// The numbers that one subtask has yet to emit.
 ///
 /// Invariant: the shares are disjoint and together cover all numbers not yet emitted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +49,7 @@ pub struct Share {
     /// Every P-th number of the range that was untouched when the parallelism became P. Retained when exhausted,
     /// because it records the read position.
     own: Run,
-    /// Earlier numbers inherited from former sub-tasks.
+    /// Earlier numbers inherited from former subtasks.
     left: Vec<Run>,
 }
 
@@ -77,7 +77,7 @@ impl Share {
             return None;
         }
         let former: Vec<Self> = former.into_iter().map(|share| share.until(end)).collect();
-        // No sub-task has emitted this number or a later one.
+        // No subtask has emitted this number or a later one.
         let untouched = former.iter().map(|share| share.own.next).max()?.min(end);
         let left = former.iter().flat_map(|share| {
             let begun = Run { end: untouched, ..share.own };

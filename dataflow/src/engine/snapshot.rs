@@ -1,4 +1,4 @@
-//! Index of a sub-task's snapshot: its states and the locations of their key groups.
+//! Index of a subtask's snapshot: its states and the locations of their key groups.
 //!
 //! A snapshot is a list of state handles. The first holds this table, which points into the others. These hold newly
 //! written bytes, or ranges of older checkpoint files with unchanged key groups.
@@ -33,7 +33,7 @@ pub struct StateId {
 }
 
 impl StateId {
-    /// Returns the id that lists the files of a sub-task's store.
+    /// Returns the id that lists the files of a subtask's store.
     #[must_use]
     pub fn store() -> Self {
         Self { operator: String::new(), name: "$store".to_owned() }
@@ -52,10 +52,10 @@ impl StateId {
     }
 }
 
-/// Contents of one sub-task's snapshot.
+/// Contents of one subtask's snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SnapshotIndex {
-    /// Whether the sub-task had reached the end of its input: restored, it emits nothing more.
+    /// Whether the subtask had reached the end of its input: restored, it emits nothing more.
     pub finished: bool,
     /// The states, without duplicates.
     pub states: Vec<StateIndex>,
@@ -108,11 +108,11 @@ pub enum Form {
 pub enum ContentIndex {
     /// By key group; groups without keys are left out.
     Keyed(Vec<GroupIndex>),
-    /// One value for the whole sub-task.
+    /// One value for the whole subtask.
     Value(Location),
-    /// By key, under this number in the files of the sub-task's store.
+    /// By key, under this number in the files of the subtask's store.
     Stored(u32),
-    /// The files of the sub-task's store.
+    /// The files of the subtask's store.
     Store(StoreIndex),
     /// A non-keyed value that names a file, plus a prefix of that file.
     File(FileIndex),
@@ -127,7 +127,7 @@ pub struct FileIndex {
     pub pieces: Vec<Location>,
 }
 
-/// Files of a sub-task's on-disk store.
+/// Files of a subtask's on-disk store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreIndex {
     /// First unused state number.
@@ -262,7 +262,7 @@ impl SnapshotIndex {
         })
     }
 
-    /// The files of the sub-task's store, if it had one.
+    /// The files of the subtask's store, if it had one.
     #[must_use]
     pub fn store(&self) -> Option<&StoreIndex> {
         self.states

@@ -1,4 +1,4 @@
-//! Computes a sub-task's watermark as the minimum over its open, active splits.
+//! Computes a subtask's watermark as the minimum over its open, active splits.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ impl SplitWatermarks {
         self.activity == Control::Vacant
     }
 
-    /// Makes a vacant sub-task idle, once the strategy's idle time has passed.
+    /// Makes a vacant subtask idle, once the strategy's idle time has passed.
     pub fn expire(&mut self) -> Vec<Control> {
         self.activity = Control::Idle;
         vec![Control::Idle]

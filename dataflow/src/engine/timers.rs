@@ -1,4 +1,4 @@
-//! A sub-task's timers, deduplicated by key and time.
+//! A subtask's timers, deduplicated by key and time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -59,7 +59,7 @@ mod tests {
         "00000000000000000000000000000002".parse().unwrap()
     }
 
-    /// Three sub-tasks here, joined to two elsewhere.
+    /// Three subtasks here, joined to two elsewhere.
     fn topology(partitioning: Partitioning) -> Topology {
         let vertex = |id, parallelism| JobVertex {
             id: JobVertexId(id),

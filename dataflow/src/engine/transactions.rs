@@ -1,4 +1,4 @@
-//! Prepared, uncommitted transactions of a sink sub-task.
+//! Prepared, uncommitted transactions of a sink subtask.
 //!
 //! Checkpoints coordinate a two-phase commit, as in Flink's `TwoPhaseCommitSinkFunction`. Output is prepared at the
 //! barrier and committed when the checkpoint completes. An aborted checkpoint leaves its transactions for the next

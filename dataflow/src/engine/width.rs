@@ -1,7 +1,7 @@
 //! The limits of an exchange by its number of channels.
 //!
-//! An exchange between n and n sub-tasks has n² channels. With fixed limits, its memory and its number of thread
-//! switches would grow likewise. These limits bound both for each sub-task.
+//! An exchange between n and n subtasks has n² channels. With fixed limits, its memory and its number of thread
+//! switches would grow likewise. These limits bound both for each subtask.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ const WHOLE_BYTES_OF_ALL: usize = 2 * 1024 * 1024;
 /// Up to this many channels, nothing pauses.
 const NARROW: usize = 16;
 
-/// The default of Flink's buffer time-out.
+/// The default of Flink's buffer timeout.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// The most bytes in one batch.

@@ -169,7 +169,7 @@ impl FlowBuilder {
         );
     }
 
-    /// Returns a vertex's number of sub-tasks.
+    /// Returns a vertex's number of subtasks.
     ///
     /// # Panics
     /// The vertex belongs to another program.
@@ -315,7 +315,7 @@ impl FlowBuilder {
         self.vertex(vertex).hidden_for = Some(served);
     }
 
-    /// Co-locates the last operators of two chains: their i-th sub-tasks run in the same slot.
+    /// Co-locates the last operators of two chains: their i-th subtasks run in the same slot.
     pub fn co_locate(&mut self, vertex: VertexIndex, other: VertexIndex) {
         let last = |vertex| self.plan(vertex).operators.last().copied();
         let neighbour = |vertex| last(vertex).map_or(Neighbour::Vertex(vertex), Neighbour::Operator);
@@ -340,7 +340,7 @@ impl FlowBuilder {
         self.inputs.extend_from_slice(paths);
     }
 
-    /// Registers a transactional sink. `function` commits the transactions that its sub-tasks had prepared when they
+    /// Registers a transactional sink. `function` commits the transactions that its subtasks had prepared when they
     /// finished.
     pub fn add_transactions<T, F: TransactionalSink<T>>(&mut self, operator: OperatorIndex, function: F) {
         self.committers.push((TransactionSink::committer(function), operator));

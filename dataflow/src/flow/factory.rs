@@ -14,9 +14,9 @@ use crate::runtime::exchange::partition::UnkeyedPartitioner;
 use crate::runtime::sink::Sink;
 use crate::runtime::task::{Task, TaskSetup};
 
-/// Creates a sub-task's chain on the sub-task's thread.
+/// Creates a subtask's chain on the subtask's thread.
 pub(crate) trait MakeTask: Send + Sync {
-    /// Opens the sub-task's chain with its initial state.
+    /// Opens the subtask's chain with its initial state.
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure>;
 
     /// Checks that the chain can restore the state in `setup`.

@@ -68,7 +68,7 @@ impl Flow {
     /// Sets each vertex's number of key groups. If `number` returns `None`, the vertex is unchanged.
     ///
     /// # Errors
-    /// A vertex has fewer key groups than sub-tasks.
+    /// A vertex has fewer key groups than subtasks.
     pub fn set_key_groups(&mut self, number: impl Fn(&JobVertex) -> Option<u32>) -> Result<(), Error> {
         for vertex in &mut Arc::make_mut(&mut self.plan).graph.vertices {
             vertex.max_parallelism = number(vertex).unwrap_or(vertex.max_parallelism);
@@ -101,7 +101,7 @@ impl Flow {
         !self.confirmers.is_empty()
     }
 
-    /// Returns the outputs in order, each with its sink's sub-tasks.
+    /// Returns the outputs in order, each with its sink's subtasks.
     pub(crate) fn outputs(&self) -> impl Iterator<Item = (&FileOutput, Vec<ExecutionVertexId>)> {
         let parallelism = |vertex| self.plan.graph.vertex(vertex).map_or(1, |vertex| vertex.parallelism);
         let subtasks = move |vertex| {
@@ -173,12 +173,12 @@ impl Flow {
         Arc::clone(&self.side_outputs)
     }
 
-    /// Creates a sub-task's chain. Runs on the sub-task's thread.
+    /// Creates a subtask's chain. Runs on the subtask's thread.
     pub(crate) fn task(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         self.factory(setup).open(setup)
     }
 
-    /// Checks that a sub-task's chain can restore the state in `setup`.
+    /// Checks that a subtask's chain can restore the state in `setup`.
     pub(crate) fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
         self.factory(setup).check_state(setup)
     }

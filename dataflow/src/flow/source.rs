@@ -43,7 +43,7 @@ pub fn add_source<S: Source, W: Times<S::Out>>(
     (vertex, operator, FromSplits::new(source, times, operator))
 }
 
-/// Creates a source's hidden enumerator sub-task.
+/// Creates a source's hidden enumerator subtask.
 struct Enumerating<S> {
     source: S,
     operator: OperatorIndex,

@@ -47,7 +47,7 @@ impl FlowBuilder {
 
     /// Returns whether a forward link must bring each consumer the watermarks of all its producers.
     ///
-    /// A sub-task without splits yields to its siblings. Where its stream meets another, the gate must see those
+    /// A subtask without splits yields to its siblings. Where its stream meets another, the gate must see those
     /// siblings, or it would take the whole source for empty and wait.
     pub(super) fn shares_watermarks(&self, link: &Link) -> bool {
         let has_time = |other: &&Link| other.target == link.target && self.has_watermarks(other);
@@ -59,7 +59,7 @@ impl FlowBuilder {
             && self.follows_endless_splits(self.source(link))
     }
 
-    /// Returns whether sub-tasks of a vertex see only some of the readers of an endless source with splits.
+    /// Returns whether subtasks of a vertex see only some of the readers of an endless source with splits.
     fn follows_endless_splits(&self, vertex: VertexIndex) -> bool {
         let is_partial = |link: &Link| matches!(self.partitioning(link), Partitioning::Forward | Partitioning::Rescale);
         let step = |link: &Link| (link.target, if is_partial(link) { self.source(link) } else { link.target });

@@ -21,7 +21,7 @@ pub trait Decode<T>: Clone + Send + Sync + 'static {
     fn decode(&mut self, bytes: &[u8]) -> Result<Option<T>, DecodeError>;
 }
 
-/// Turns a record into the bytes of one message. Each sub-task has its own clone.
+/// Turns a record into the bytes of one message. Each subtask has its own clone.
 pub trait Encode<T>: Clone + Send + Sync + 'static {
     /// Appends the message to `bytes`, and leaves the earlier contents alone.
     ///

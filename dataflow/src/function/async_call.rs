@@ -10,7 +10,7 @@ use crate::engine::pending::Order;
 use crate::record::Data;
 use crate::user_error::{UserError, panic_message};
 
-/// Maximum pending calls per sub-task. Space for their results is preallocated.
+/// Maximum pending calls per subtask. Space for their results is preallocated.
 const CAPACITY_MAX: usize = 64 * 1024;
 
 /// Options for asynchronous calls.
@@ -25,7 +25,7 @@ pub struct AsyncOptions {
 }
 
 impl AsyncOptions {
-    /// Emits results in input order. Per sub-task, at most `capacity` (1 to 65536) calls are running or waiting for an
+    /// Emits results in input order. Per subtask, at most `capacity` (1 to 65536) calls are running or waiting for an
     /// earlier call.
     #[must_use]
     pub fn ordered(capacity: usize) -> Self {
@@ -33,7 +33,7 @@ impl AsyncOptions {
     }
 
     /// Emits results as calls complete, but never reorders them across a watermark. At most `capacity` (1 to 65536)
-    /// calls run per sub-task.
+    /// calls run per subtask.
     #[must_use]
     pub fn unordered(capacity: usize) -> Self {
         Self::new(Order::Unordered, capacity)

@@ -1,4 +1,4 @@
-//! Functions over a main stream and a broadcast stream, from which each sub-task builds its broadcast state.
+//! Functions over a main stream and a broadcast stream, from which each subtask builds its broadcast state.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use crate::user_error::UserError;
 ///
 /// # To ensure correctness
 ///
-/// Every sub-task receives all broadcast records, but possibly in a different order. The state must depend only on
+/// Every subtask receives all broadcast records, but possibly in a different order. The state must depend only on
 /// those records, and not on their order.
 pub trait BroadcastProcessFunction<T, R>: Clone + Send + Sync + 'static {
     /// The broadcast state.
@@ -34,7 +34,7 @@ pub trait BroadcastProcessFunction<T, R>: Clone + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Called once in each sub-task, before the first record.
+    /// Called once in each subtask, before the first record.
     ///
     /// # Errors
     /// An error fails the job.
@@ -83,7 +83,7 @@ pub trait BroadcastProcessFunction<T, R>: Clone + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Called once in each sub-task, after both streams have ended.
+    /// Called once in each subtask, after both streams have ended.
     ///
     /// # Errors
     /// An error fails the job.
@@ -109,7 +109,7 @@ pub trait KeyedBroadcastProcessFunction<K: Key, T, R>: Clone + Send + Sync + 'st
     /// The output record type.
     type Out: Data;
 
-    /// Called once in each sub-task, before the first record. Register keyed state here.
+    /// Called once in each subtask, before the first record. Register keyed state here.
     ///
     /// # Errors
     /// An error fails the job.
@@ -217,7 +217,7 @@ impl<T, R, F: BroadcastProcessFunction<T, R>> ProcessFunction<Either<T, R>> for 
                 }
                 Err(_) => snapshot.into(),
             };
-            // All sub-tasks had the same broadcast state.
+            // All subtasks had the same broadcast state.
             self.state = Form::Described.decode(&state)?;
         }
         warn_of_copies(own.len());

@@ -35,7 +35,7 @@ pub trait CoProcessFunction<L, R>: Clone + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Called once in each sub-task, before the first record.
+    /// Called once in each subtask, before the first record.
     ///
     /// # Errors
     /// An error fails the job.
@@ -65,7 +65,7 @@ pub trait CoProcessFunction<L, R>: Clone + Send + Sync + 'static {
         out: &mut Collector<Self::Out>,
     ) -> Result<(), UserError>;
 
-    /// Encodes the function's state in this sub-task for a checkpoint. `None` means there is no state to restore.
+    /// Encodes the function's state in this subtask for a checkpoint. `None` means there is no state to restore.
     ///
     /// # Errors
     /// The state cannot be encoded; the job fails.
@@ -81,7 +81,7 @@ pub trait CoProcessFunction<L, R>: Clone + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Called once in each sub-task, after both streams have ended.
+    /// Called once in each subtask, after both streams have ended.
     ///
     /// # Errors
     /// An error fails the job.
@@ -95,7 +95,7 @@ pub trait KeyedCoProcessFunction<K: Key, L, R>: Clone + Send + Sync + 'static {
     /// The output record type.
     type Out: Data;
 
-    /// Called once in each sub-task, before the first record. Register keyed state here.
+    /// Called once in each subtask, before the first record. Register keyed state here.
     ///
     /// # Errors
     /// An error fails the job.
@@ -143,7 +143,7 @@ pub trait KeyedCoProcessFunction<K: Key, L, R>: Clone + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Called once in each sub-task, after the last record and timer. To visit each key at the end of input, set an
+    /// Called once in each subtask, after the last record and timer. To visit each key at the end of input, set an
     /// event timer at `i64::MAX`.
     ///
     /// # Errors

@@ -105,7 +105,7 @@ impl<K: Key> KeyedContext<'_, K> {
         self.runtime.task.processing_time()
     }
 
-    /// Returns the sub-task's index and its operator's parallelism.
+    /// Returns the subtask's index and its operator's parallelism.
     #[must_use]
     pub fn subtask(&self) -> Subtask {
         Subtask { index: self.runtime.task.subtask().0, parallelism: self.runtime.task.parallelism() }

@@ -11,12 +11,12 @@ use crate::id::Subtask;
 use crate::record::Data;
 use crate::user_error::UserError;
 
-/// Warns once that a function gets the snapshots of several sub-tasks.
+/// Warns once that a function gets the snapshots of several subtasks.
 pub(crate) fn warn_of_copies(snapshots: usize) {
     static ONCE: std::sync::Once = std::sync::Once::new();
     if snapshots > 1 {
         ONCE.call_once(|| {
-            let warning = "warning: the parallelism has changed, so each sub-task's restore() gets the snapshots of all; \
+            let warning = "warning: the parallelism has changed, so each subtask's restore() gets the snapshots of all; \
                            buffers and sums multiply unless it takes only its share; use the lists of open_state() for them";
             // A closed log must not fail the job.
             let _ = writeln!(std::io::stderr(), "{warning}");
@@ -29,7 +29,7 @@ pub trait ProcessFunction<T>: Clone + Send + Sync + 'static {
     /// The output record type.
     type Out: Data;
 
-    /// Whether every sub-task's snapshot is the same, or the function tells itself when it is not.
+    /// Whether every subtask's snapshot is the same, or the function tells itself when it is not.
     #[doc(hidden)]
     const SHARES_SNAPSHOTS: bool = false;
 
@@ -42,7 +42,7 @@ pub trait ProcessFunction<T>: Clone + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Called once in each sub-task, before the first record.
+    /// Called once in each subtask, before the first record.
     ///
     /// # Errors
     /// An error fails the job.
@@ -61,7 +61,7 @@ pub trait ProcessFunction<T>: Clone + Send + Sync + 'static {
         out: &mut Collector<Self::Out>,
     ) -> Result<(), UserError>;
 
-    /// Encodes the function's state in this sub-task for a checkpoint. `None` means there is no state to restore.
+    /// Encodes the function's state in this subtask for a checkpoint. `None` means there is no state to restore.
     ///
     /// # Errors
     /// The state cannot be encoded; the job fails.
@@ -69,8 +69,8 @@ pub trait ProcessFunction<T>: Clone + Send + Sync + 'static {
         Ok(None)
     }
 
-    /// Restores state from [`snapshot`](Self::snapshot), after [`open`](Self::open). Normally receives this sub-task's
-    /// snapshot. When a savepoint is restored with a different parallelism, receives the snapshots of all sub-tasks.
+    /// Restores state from [`snapshot`](Self::snapshot), after [`open`](Self::open). Normally receives this subtask's
+    /// snapshot. When a savepoint is restored with a different parallelism, receives the snapshots of all subtasks.
     /// Buffers and sums would then multiply, so put them into the lists of [`open_state`](Self::open_state).
     ///
     /// # Errors
@@ -79,7 +79,7 @@ pub trait ProcessFunction<T>: Clone + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Called once in each sub-task, after the last record.
+    /// Called once in each subtask, after the last record.
     ///
     /// # Errors
     /// An error fails the job.
@@ -93,7 +93,7 @@ pub trait KeyedProcessFunction<K: Key, T>: Clone + Send + Sync + 'static {
     /// The output record type.
     type Out: Data;
 
-    /// Called once in each sub-task, before the first record. Register keyed state here. When a job starts from a
+    /// Called once in each subtask, before the first record. Register keyed state here. When a job starts from a
     /// savepoint, the client also calls this method to check the state types.
     ///
     /// # Errors
@@ -131,7 +131,7 @@ pub trait KeyedProcessFunction<K: Key, T>: Clone + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Called once in each sub-task, after the last record and timer. To visit each key at the end of input, set an
+    /// Called once in each subtask, after the last record and timer. To visit each key at the end of input, set an
     /// event timer at `i64::MAX`.
     ///
     /// # Errors

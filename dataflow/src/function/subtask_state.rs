@@ -1,4 +1,4 @@
-//! State without a key: typed lists that belong to a sub-task.
+//! State without a key: typed lists that belong to a subtask.
 
 use std::any::Any;
 use std::marker::PhantomData;
@@ -11,9 +11,9 @@ use crate::record::{self, Data};
 use crate::runtime::task::{OperatorUid, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
-/// A list of one sub-task, registered with [`SubtaskStates::list`].
+/// A list of one subtask, registered with [`SubtaskStates::list`].
 ///
-/// When the parallelism changes, each former sub-task's elements go to exactly one new sub-task.
+/// When the parallelism changes, each former subtask's elements go to exactly one new subtask.
 pub struct SubtaskList<T> {
     index: usize,
     elements: PhantomData<fn() -> T>,
@@ -61,7 +61,7 @@ struct NamedList {
     keep: fn(&Self, &TaskContext),
 }
 
-/// An operator's lists in one sub-task, in registration order.
+/// An operator's lists in one subtask, in registration order.
 #[derive(Default)]
 pub(crate) struct SubtaskLists(Vec<NamedList>);
 

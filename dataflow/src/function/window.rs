@@ -14,7 +14,7 @@ pub trait ProcessWindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
     /// The output record type.
     type Out: Data;
 
-    /// Called once in each sub-task, before the first record.
+    /// Called once in each subtask, before the first record.
     ///
     /// # Errors
     /// An error fails the job.

@@ -73,7 +73,7 @@ impl<T: Data> Pipe for FromTest<T> {
         let context = setup.context();
         if context.parallelism() != 1 {
             let message = format!(
-                "cannot feed test input: the input has {} sub-tasks, but only one can be fed; leave its parallelism \
+                "cannot feed test input: the input has {} subtasks, but only one can be fed; leave its parallelism \
                  at 1",
                 context.parallelism()
             );

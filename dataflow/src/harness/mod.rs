@@ -139,7 +139,7 @@ pub struct Harness {
     settings: JobSettings,
     /// Whether the job's own settings have no checkpoints.
     skips_checkpoints: bool,
-    /// Each sub-task's state in the snapshot of the current mark.
+    /// Each subtask's state in the snapshot of the current mark.
     saved: BTreeMap<ExecutionVertexId, SubtaskState>,
     /// Must follow everything that tasks may block on, which has to be dropped first.
     threads: Threads,
@@ -147,7 +147,7 @@ pub struct Harness {
 }
 
 impl Harness {
-    /// Starts all sub-tasks of a flow with the inputs and outputs of `bench`, at processing time 0. `settings` selects
+    /// Starts all subtasks of a flow with the inputs and outputs of `bench`, at processing time 0. `settings` selects
     /// the state storage and the savepoint to restore. Checkpoints are taken when a test [saves](Self::save).
     #[must_use]
     pub fn start(flow: impl Into<Arc<Flow>>, bench: Bench, settings: &JobSettings) -> Self {
@@ -339,7 +339,7 @@ fn task_manager() -> TaskManagerId {
     "00000000000000000000000000000001".parse().expect("it is an id")
 }
 
-/// Schedules all sub-tasks on one task manager.
+/// Schedules all subtasks on one task manager.
 fn deployment(flow: &Flow) -> JobDeployment {
     // State folders are named after the job id, which must be unique across concurrent tests.
     let job = JobId(Uuid::now_v7());

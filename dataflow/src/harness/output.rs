@@ -25,14 +25,14 @@ pub enum TestEvent<T> {
     EndOfInput,
 }
 
-/// One sub-task of one output.
+/// One subtask of one output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place {
     pub(super) output: u32,
     pub(super) subtask: u32,
 }
 
-/// The progress of an output's sub-task.
+/// The progress of an output's subtask.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reached {
     Mark(u64),
@@ -91,7 +91,7 @@ impl<T> Clone for ToTest<T> {
     }
 }
 
-/// One sub-task of a test sink.
+/// One subtask of a test sink.
 pub struct TestWriter<T> {
     place: Place,
     observations: Observations<T>,

@@ -42,7 +42,7 @@ fn apart<R: Send>(work: impl FnOnce() -> Result<R, UserError> + Send) -> Result<
 }
 
 impl Harness {
-    /// Takes a snapshot of each sub-task into `saved`, and returns their storage.
+    /// Takes a snapshot of each subtask into `saved`, and returns their storage.
     fn snapshot(&mut self) -> Result<JobStorage, Error> {
         if self.inputs.iter().any(|input| !input.open) {
             return Err(Error::Saving(

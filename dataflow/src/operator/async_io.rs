@@ -123,7 +123,7 @@ where
                 return Err(self.context.fail(user_failure(&self.context, &self.operator, &error)));
             }
             AsyncOutcome::TimedOut(limit) => {
-                let advice = "raise the time-out, or define the output for that case";
+                let advice = "raise the timeout, or define the output for that case";
                 (FailureKind::Io, format!("the asynchronous function did not answer within {limit:?}; {advice}"))
             }
             AsyncOutcome::Panicked(message) => (FailureKind::Panic, message),

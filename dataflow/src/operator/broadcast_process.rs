@@ -41,7 +41,7 @@ where
 
     fn fuse<N: Push<F::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let host = KeyedHost::open((self.function.clone(), F::open), self.operator, next, setup)?;
-        // All sub-tasks had the same broadcast state.
+        // All subtasks had the same broadcast state.
         let restored = setup.union_values::<F::State>(&host.runtime.state(BROADCAST))?.pop();
         let operator = KeyedBroadcastOperator {
             selector: self.selector.clone(),

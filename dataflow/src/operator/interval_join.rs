@@ -82,7 +82,7 @@ where
     }
 }
 
-/// The retained records of one sub-task. Invariant: each key of the table has a timer at its next expiry.
+/// The retained records of one subtask. Invariant: each key of the table has a timer at its next expiry.
 struct JoinState<K, L, R> {
     table: KeyedTable<K, Buffers<L, R>>,
     timers: TimerWheel,

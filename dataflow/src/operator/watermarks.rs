@@ -116,7 +116,7 @@ struct AssignTimestampsOperator<F, G, N> {
     state: StateId,
     /// The last watermark that was sent.
     sent: Timestamp,
-    /// The last watermark that the restored sub-tasks had sent.
+    /// The last watermark that the restored subtasks had sent.
     resumed: Timestamp,
     sent_state: StateId,
     /// Whether a record has arrived since the last periodic check.

@@ -8,7 +8,7 @@ use crate::id::OutputIndex;
 /// The publication mode of a sink's files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FileOutput {
-    /// One file per sub-task. All files are published together when the job finishes.
+    /// One file per subtask. All files are published together when the job finishes.
     Staged(StagedOutput),
     /// Any number of files, each published when complete.
     Rolling(RollingOutput),

@@ -45,14 +45,14 @@ pub const NO_TIME: Timestamp = Timestamp::MIN;
 /// The watermark after which no record comes.
 pub const END_OF_TIME: Timestamp = Timestamp::MAX;
 
-/// What is known about the event times of a sub-task's unopened splits.
+/// What is known about the event times of a subtask's unopened splits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PendingSplits {
     /// No split is pending, or all follow the open split in time.
     Later,
     /// Their order is unknown, but is the order of discovery.
     AsDiscovered,
-    /// They come from several former sub-tasks, so they may precede the open split.
+    /// They come from several former subtasks, so they may precede the open split.
     Mixed,
 }
 
@@ -74,7 +74,7 @@ pub enum Control {
     Barrier(u64),
     /// The input is idle and does not hold back the watermark.
     Idle,
-    /// The producer has no split to read. It leaves event time to its operator's other sub-tasks, but not to other inputs.
+    /// The producer has no split to read. It leaves event time to its operator's other subtasks, but not to other inputs.
     Vacant,
     /// The input is no longer idle or vacant.
     Active,
@@ -84,13 +84,13 @@ pub enum Control {
     SplitBegins,
     /// Which splits are pending. Local to an operator chain.
     SplitsWait(PendingSplits),
-    /// A source has begun a round of discovery. Its idle sub-tasks may have got splits, until they send this too.
+    /// A source has begun a round of discovery. Its idle subtasks may have got splits, until they send this too.
     Round(Round),
     /// The last record has passed. Only the final watermarks and the end of input follow.
     Ending,
     /// This checkpoint is committed, so transactions up to it are published. Local to an operator chain.
     Completed(u64),
-    /// The sub-task was restored as finished, so operators skip their end-of-input work. Local to an operator chain.
+    /// The subtask was restored as finished, so operators skip their end-of-input work. Local to an operator chain.
     FinishedBefore,
     /// Nothing follows.
     EndOfInput,

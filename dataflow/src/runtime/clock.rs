@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::record::Timestamp;
 
-/// A sub-task's source of processing time.
+/// A subtask's source of processing time.
 #[derive(Debug, Clone)]
 pub enum ProcessingClock {
     /// The machine's clock.

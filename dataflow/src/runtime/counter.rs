@@ -36,7 +36,7 @@ pub(super) fn current_attempt() -> Option<ExecutionAttemptId> {
 #[repr(align(128))]
 struct Cell(AtomicI64);
 
-/// One counter's partial sums. Each handle has its own cell, so sub-tasks do not contend.
+/// One counter's partial sums. Each handle has its own cell, so subtasks do not contend.
 #[derive(Debug, Default)]
 struct Parts {
     cells: Vec<(ExecutionAttemptId, Arc<Cell>)>,
@@ -168,7 +168,7 @@ impl Counters {
 pub struct Counter {
     counters: Counters,
     name: String,
-    /// The owning attempt and its sum. `None` for a handle created outside tasks, which sub-tasks may share.
+    /// The owning attempt and its sum. `None` for a handle created outside tasks, which subtasks may share.
     own: Option<(ExecutionAttemptId, Arc<Cell>)>,
 }
 

@@ -1,4 +1,4 @@
-//! The executor: starts and cancels a job's local sub-tasks, and publishes their output.
+//! The executor: starts and cancels a job's local subtasks, and publishes their output.
 
 mod checkpoints;
 mod finalization;
@@ -71,7 +71,7 @@ struct RunningTask {
     reporter: Arc<Reporter>,
 }
 
-/// A sub-task before it is started.
+/// A subtask before it is started.
 struct PreparedTask {
     attempt: ExecutionAttemptId,
     mailbox: Arc<Sender<Mail>>,
@@ -80,9 +80,9 @@ struct PreparedTask {
     aligned: Option<AlignedSubtask>,
 }
 
-/// All sub-tasks of one job and one attempt number on one task manager.
+/// All subtasks of one job and one attempt number on one task manager.
 ///
-/// Dropping the executor cancels its sub-tasks.
+/// Dropping the executor cancels its subtasks.
 pub struct Executor {
     job: JobId,
     flow: Arc<Flow>,
@@ -178,7 +178,7 @@ impl Executor {
         Self { savepoint: savepoint.cloned(), ..self }
     }
 
-    /// Sets the state back-end for tasks deployed later. On-disk state goes under `folder`. All of the job's tasks on
+    /// Sets the state backend for tasks deployed later. On-disk state goes under `folder`. All of the job's tasks on
     /// this task manager share `memory_bytes`.
     #[must_use]
     pub fn with_state(self, state: StateBackend, folder: &Path, memory_bytes: u64) -> Self {
@@ -233,7 +233,7 @@ impl Executor {
         let vertex = flow.graph().vertex(attempt.vertex.vertex);
         let known = vertex.filter(|vertex| attempt.job == self.job && attempt.vertex.subtask.0 < vertex.parallelism);
         let Some(vertex) = known else {
-            let message = format!("cannot start attempt {attempt}: this program's graph has no such sub-task");
+            let message = format!("cannot start attempt {attempt}: this program's graph has no such subtask");
             return reporter.report(failed(FailureKind::GraphMismatch, attempt, message), Vec::new());
         };
         let restore = self.restore_source(attempt, vertex, deployment);

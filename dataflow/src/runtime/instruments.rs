@@ -96,7 +96,7 @@ impl Instruments {
 #[derive(Debug)]
 struct Handle {
     instrument: Arc<Instrument>,
-    /// `None` for a handle made outside tasks, which sub-tasks may share.
+    /// `None` for a handle made outside tasks, which subtasks may share.
     own: Option<Arc<Values>>,
 }
 
@@ -117,12 +117,12 @@ impl Clone for Handle {
     }
 }
 
-/// A value that each sub-task sets for itself. Views of a whole vertex show the sum.
+/// A value that each subtask sets for itself. Views of a whole vertex show the sum.
 #[derive(Debug, Clone)]
 pub struct Gauge(Handle);
 
 impl Gauge {
-    /// Sets this sub-task's value. Calls outside the job's tasks are ignored.
+    /// Sets this subtask's value. Calls outside the job's tasks are ignored.
     #[inline]
     pub fn set(&self, value: f64) {
         self.0.update(|values| values.number.store(value.to_bits(), Ordering::Relaxed));

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use crossbeam_channel::Sender;
 
-/// A message to a sub-task from the executor or another thread.
+/// A message to a subtask from the executor or another thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mail {
     Cancel,

@@ -69,7 +69,7 @@ impl GateWatermark {
         let watermarks = self.watermarks.lock().unwrap_or_else(PoisonError::into_inner);
         let time = watermarks.merged;
         let slowest = watermarks.slowest().map(|channel| self.inputs[channel]);
-        let held_by = slowest.map(|it| format!("sub-task {} of {}", it.subtask, self.names[&it.vertex]));
+        let held_by = slowest.map(|it| format!("subtask {} of {}", it.subtask, self.names[&it.vertex]));
         (time != Some(i64::MAX) && (time.is_some() || held_by.is_some())).then(|| InputWatermark {
             operator: self.operator.clone(),
             time,

@@ -8,7 +8,7 @@ use crossbeam_utils::sync::WaitGroup;
 /// A thread's purpose, which determines the effect of its failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TaskKind {
-    /// A sub-task, which catches panics and reports its terminal state.
+    /// A subtask, which catches panics and reports its terminal state.
     Subtask,
     /// A data connection's reader or writer. Its exit fails the connection's channels.
     Connection,

@@ -50,7 +50,7 @@ pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<(
     Ok(())
 }
 
-/// Builds a stand-alone context for a vertex's first sub-task. It owns all key groups, so it accepts any sample.
+/// Builds a stand-alone context for a vertex's first subtask. It owns all key groups, so it accepts any sample.
 fn context(flow: &Arc<Flow>, vertex: &JobVertex) -> TaskContext {
     let first = ExecutionVertexId { vertex: vertex.id, subtask: SubtaskIndex(0) };
     let (mailbox, mails) = bounded(1);

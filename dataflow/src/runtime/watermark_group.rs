@@ -9,7 +9,7 @@ use crate::engine::watermark_groups::{MemberId, Pace, WatermarkGroup};
 use crate::record::Timestamp;
 use crate::runtime::mailbox::TaskWaker;
 
-/// An alignment group shared by one executor's sub-tasks.
+/// An alignment group shared by one executor's subtasks.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SharedGroup(Arc<Mutex<State>>);
 
@@ -49,7 +49,7 @@ impl State {
     }
 }
 
-/// A group member: an open split, or a sub-task awaiting splits. Dropping the member removes it from the group.
+/// A group member: an open split, or a subtask awaiting splits. Dropping the member removes it from the group.
 #[derive(Debug)]
 pub(crate) struct GroupMember {
     group: SharedGroup,
@@ -94,9 +94,9 @@ impl Drop for GroupMember {
     }
 }
 
-/// A sub-task that reads splits of a group's source.
+/// A subtask that reads splits of a group's source.
 ///
-/// Created before any of the group's sub-tasks runs, so none can get far ahead during start-up.
+/// Created before any of the group's subtasks runs, so none can get far ahead during start-up.
 pub(crate) struct AlignedSubtask {
     group: SharedGroup,
     drift_max: Timestamp,
@@ -118,7 +118,7 @@ impl AlignedSubtask {
         self.group.join(self.drift_max, self.waker.clone())
     }
 
-    /// Sets whether the sub-task has no open split but expects more.
+    /// Sets whether the subtask has no open split but expects more.
     pub(crate) fn set_awaits_splits(&self, awaits_splits: bool) {
         if self.awaits_splits.replace(awaits_splits) != awaits_splits {
             self.awaited.set_idle(!awaits_splits);

@@ -37,9 +37,9 @@ pub(crate) trait AnyState<K>: Any {
     fn restore(&mut self, section: &Section, was: Option<StoredTimeToLive>) -> Result<(), record::Error>;
 }
 
-/// Creates a state's table on any back-end.
+/// Creates a state's table on any backend.
 pub(crate) enum Tables<'a> {
-    /// A task's back-end and the state's id.
+    /// A task's backend and the state's id.
     Of(&'a StateBackend, StateId),
     #[cfg(test)]
     InMemory(&'a KeyGroupRange, u32),

@@ -1,4 +1,4 @@
-//! Creates the tables of one sub-task's keyed state, on the heap or in RocksDB.
+//! Creates the tables of one subtask's keyed state, on the heap or in RocksDB.
 
 #[cfg(feature = "rocksdb")]
 use std::rc::Rc;

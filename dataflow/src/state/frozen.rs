@@ -23,7 +23,7 @@ const ENTRIES_PER_CHUNK: usize = 1024;
 /// Size of a chunk's length prefix.
 const LENGTH_BYTES: usize = 4;
 
-/// A point-in-time view of one state in one sub-task, for writing on another thread.
+/// A point-in-time view of one state in one subtask, for writing on another thread.
 ///
 /// # To ensure correctness
 ///
@@ -39,7 +39,7 @@ pub trait FrozenState: Send {
     /// A key or value cannot be encoded.
     fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error>;
 
-    /// Returns the state's location in the sub-task's store, whose files a checkpoint can copy instead of encoding
+    /// Returns the state's location in the subtask's store, whose files a checkpoint can copy instead of encoding
     /// entries. `None`: the state is not in a store.
     fn stored(&self) -> Option<&StoredState> {
         None
@@ -58,7 +58,7 @@ pub(super) fn first_version() -> u64 {
 #[derive(Debug)]
 pub(crate) struct FrozenTable<K, V> {
     first: u32,
-    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only back-ends on disk do this"))]
+    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only backends on disk do this"))]
     max_parallelism: u32,
     /// Each key group's version and table.
     groups: Vec<(u64, Arc<Table<K, V>>)>,

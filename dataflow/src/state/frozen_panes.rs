@@ -13,7 +13,7 @@ use crate::engine::snapshot::Form;
 use crate::engine::window::{KeyWindows, Panes};
 use crate::record::{self, Data};
 
-/// The panes of one sub-task's windows at one moment.
+/// The panes of one subtask's windows at one moment.
 pub(super) struct FrozenPanes<K, A> {
     layout: Panes,
     /// The watermark at the time of the snapshot.

@@ -1,4 +1,4 @@
-//! The timers of one sub-task at one moment, by key group.
+//! The timers of one subtask at one moment, by key group.
 
 use std::cell::OnceCell;
 use std::collections::VecDeque;

@@ -1,4 +1,4 @@
-//! The tables of the key groups that one sub-task owns, which it shares with snapshots.
+//! The tables of the key groups that one subtask owns, which it shares with snapshots.
 //!
 //! Copying a large table takes milliseconds, and all groups change right after a snapshot. Changes to a shared table
 //! therefore go into a small overlay, as in a log-structured tree. They are merged back once the snapshot is written.
@@ -220,7 +220,7 @@ fn astray<K>() -> ! {
     )
 }
 
-/// The tables of the key groups that one sub-task owns.
+/// The tables of the key groups that one subtask owns.
 #[derive(Debug)]
 pub(crate) struct Groups<K, V> {
     groups: Vec<Group<K, V>>,
@@ -252,7 +252,7 @@ impl<K, V> Groups<K, V> {
     /// Returns the index of a hash's key group.
     ///
     /// # Panics
-    /// The group belongs to another sub-task, because the sender computed a different hash for the key.
+    /// The group belongs to another subtask, because the sender computed a different hash for the key.
     #[inline(always)]
     fn index(&self, hash: KeyHash) -> usize {
         let index = KeyGroup::of(hash, self.max_parallelism).0.wrapping_sub(self.first) as usize;

@@ -125,7 +125,7 @@ fn read_described<'de>(bytes: &'de [u8], value: &mut dyn Seed<'de>, names: Names
     read.map(|_| ()).map_err(erased::Error::custom)
 }
 
-/// A sub-task's encoded, unkeyed value from a snapshot.
+/// A subtask's encoded, unkeyed value from a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeptValue {
     pub(crate) form: Form,

@@ -1,4 +1,4 @@
-//! The keyed state of one sub-task: a table for each of its key groups.
+//! The keyed state of one subtask: a table for each of its key groups.
 //!
 //! A snapshot shares the [tables](Groups) instead of copying them. Versions identify groups that are unchanged since
 //! the last snapshot and need no rewrite.
@@ -18,7 +18,7 @@ use super::{FrozenState, Section};
 use crate::record::{self, Data};
 use crate::user_error::UserError;
 
-/// Values by key, in the key groups that one sub-task owns.
+/// Values by key, in the key groups that one subtask owns.
 pub(crate) struct KeyedTable<K, V> {
     groups: Groups<K, V>,
     ahead: LookAhead,

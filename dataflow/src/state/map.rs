@@ -1,4 +1,4 @@
-//! Per-key maps on any back-end, and a wrapper that adds a time to live.
+//! Per-key maps on any backend, and a wrapper that adds a time to live.
 
 use std::collections::BTreeMap;
 

@@ -53,7 +53,7 @@ pub(crate) struct Pane<K, A> {
     hints: Vec<u16>,
 }
 
-/// The panes of one sub-task's windows.
+/// The panes of one subtask's windows.
 pub(crate) struct PaneTables<K, A> {
     layout: Panes,
     range: KeyGroupRange,

@@ -1,4 +1,4 @@
-//! State in RocksDB: one store per sub-task with keyed operators, in a folder that is deleted with the store.
+//! State in RocksDB: one store per subtask with keyed operators, in a folder that is deleted with the store.
 //!
 //! ```text
 //! key   := number of the state (u32) | hash of the key (u64), both big-endian: by state, then by key group

@@ -1,4 +1,4 @@
-//! The open sessions of one sub-task by key, and their snapshots in the general form of windows.
+//! The open sessions of one subtask by key, and their snapshots in the general form of windows.
 
 use std::convert::Infallible;
 

@@ -1,4 +1,4 @@
-//! The back-end interfaces that state handles use: values by key, and map entries by key.
+//! The backend interfaces that state handles use: values by key, and map entries by key.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::{FrozenState, KeyedTable, Section};
 use crate::record::{self, Data};
 use crate::user_error::UserError;
 
-/// The values of one state in one sub-task, by key.
+/// The values of one state in one subtask, by key.
 ///
 /// `KeyedTable` stores decoded values: all of them, or only the active ones if it is disk-backed. Rolling aggregates
 /// use it without this trait. A table that stores only encoded bytes would decode a batch's values in
@@ -53,7 +53,7 @@ pub trait StateTable<K, V>: 'static {
     /// Takes a snapshot of all values.
     fn freeze(&mut self) -> Box<dyn FrozenState>;
 
-    /// Restores a snapshot section for one of the sub-task's key groups.
+    /// Restores a snapshot section for one of the subtask's key groups.
     ///
     /// # Errors
     /// The section is damaged or has different types.
@@ -65,7 +65,7 @@ pub trait StateTable<K, V>: 'static {
     }
 }
 
-/// The entries of one map state in one sub-task, by stream key and map key.
+/// The entries of one map state in one subtask, by stream key and map key.
 ///
 /// # To ensure correctness
 ///
@@ -110,7 +110,7 @@ pub trait MapTable<K, U, V>: 'static {
     /// Takes a snapshot of all entries.
     fn freeze(&mut self) -> Box<dyn FrozenState>;
 
-    /// Restores a snapshot section for one of the sub-task's key groups.
+    /// Restores a snapshot section for one of the subtask's key groups.
     ///
     /// # Errors
     /// The section is damaged or has different types.

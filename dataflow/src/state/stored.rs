@@ -1,9 +1,9 @@
-//! The immutable files that a disk back-end contributes to a snapshot.
+//! The immutable files that a disk backend contributes to a snapshot.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// The files of a sub-task's store as of one barrier, deleted on drop.
+/// The files of a subtask's store as of one barrier, deleted on drop.
 #[derive(Debug)]
 pub struct StoreFiles {
     folder: PathBuf,
@@ -16,7 +16,7 @@ impl StoreFiles {
     ///
     /// # Errors
     /// The folder cannot be read.
-    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only back-ends on disk do this"))]
+    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only backends on disk do this"))]
     pub(crate) fn take_over(folder: PathBuf, next_state: u32) -> std::io::Result<Self> {
         let mut files = Self { folder, names: Vec::new(), next_state };
         for entry in std::fs::read_dir(&files.folder)? {
@@ -82,13 +82,13 @@ struct Waiting {
 
 impl PassedBarrier {
     /// Queues a state's write-back.
-    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only back-ends on disk do this"))]
+    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only backends on disk do this"))]
     pub(crate) fn add(&self, write: WriteBack) {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).writes.push(write);
     }
 
     /// Marks all states as frozen. The files can be retained once all write-backs are done.
-    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only back-ends on disk do this"))]
+    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only backends on disk do this"))]
     pub(crate) fn complete(&self, set_aside: SetAside) {
         // This is the only place that sets the cell.
         let _ = self.set_aside.set(set_aside);
@@ -110,7 +110,7 @@ impl PassedBarrier {
     }
 
     /// Returns whether no write-back is queued or running.
-    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only back-ends on disk do this"))]
+    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only backends on disk do this"))]
     pub(crate) fn is_written(&self) -> bool {
         self.waiting.try_lock().is_ok_and(|waiting| waiting.writes.is_empty())
     }
@@ -126,7 +126,7 @@ impl PassedBarrier {
     }
 
     /// Returns whether retaining the files has finished, successfully or not.
-    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only back-ends on disk do this"))]
+    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only backends on disk do this"))]
     pub(crate) fn is_done(&self) -> bool {
         self.files.get().is_some()
     }
@@ -141,7 +141,7 @@ impl std::fmt::Debug for PassedBarrier {
 /// A barrier's files, created on first request.
 pub type LaterFiles = Arc<PassedBarrier>;
 
-/// One state in the files of its sub-task's store.
+/// One state in the files of its subtask's store.
 #[derive(Debug, Clone)]
 pub struct StoredState {
     /// The state's number in the store.

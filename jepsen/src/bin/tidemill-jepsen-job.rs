@@ -37,7 +37,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Job {
-    /// Counts an unbounded stream of numbers by key. Each sink sub-task appends `BUCKET COUNT` to its own file, one
+    /// Counts an unbounded stream of numbers by key. Each sink subtask appends `BUCKET COUNT` to its own file, one
     /// line per 100 ms of `CLOCK_MONOTONIC` with records.
     Stream { rate: u64, folder: PathBuf },
     /// Writes the numbers of a sequence and the running counts of their keys exactly once.
@@ -201,7 +201,7 @@ struct Stamp {
 }
 
 impl Clone for Stamp {
-    /// Each sub-task opens a file of its own.
+    /// Each subtask opens a file of its own.
     fn clone(&self) -> Self {
         Self { folder: self.folder.clone(), file: None, bucket: 0, records: 0 }
     }

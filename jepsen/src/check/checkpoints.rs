@@ -96,7 +96,7 @@ pub fn restores(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     }
     match restored {
         0 => Verdict::unknown("nothing was restored"),
-        restored => Verdict::valid(format!("{restored} sub-tasks started from the newest completed checkpoint")),
+        restored => Verdict::valid(format!("{restored} subtasks started from the newest completed checkpoint")),
     }
 }
 
@@ -123,7 +123,7 @@ fn wrong_base(timeline: &Timeline<'_>) -> Option<Wrong> {
     None
 }
 
-/// Finds restored state that differs from the sub-task's acknowledged state. Tolerates a missing acknowledgement, which
+/// Finds restored state that differs from the subtask's acknowledged state. Tolerates a missing acknowledgement, which
 /// a killed process may not have logged.
 fn wrong_part(timeline: &Timeline<'_>) -> Option<Wrong> {
     for restored in &timeline.restored {

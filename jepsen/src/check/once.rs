@@ -91,7 +91,7 @@ fn content(record: &SequenceRecord) -> Option<Found> {
 }
 
 /// Returns the numbers that only one sink may have. No sink can finish an interrupted commit from a damaged checkpoint,
-/// so they are those in each sub-task's newest file.
+/// so they are those in each subtask's newest file.
 fn half_committed(record: &SequenceRecord) -> BTreeSet<u64> {
     if record.form != Form::Damaged {
         return BTreeSet::new();
@@ -100,7 +100,7 @@ fn half_committed(record: &SequenceRecord) -> BTreeSet<u64> {
     numbers.chain(newest_lines(&record.counts).filter_map(Counted::parse).map(|counted| counted.id)).collect()
 }
 
-/// Returns the lines of each sub-task's newest file. Files are named `part-SUBTASK-NUMBER`.
+/// Returns the lines of each subtask's newest file. Files are named `part-SUBTASK-NUMBER`.
 fn newest_lines(files: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
     let mut parts: BTreeMap<&str, BTreeMap<Option<u64>, &str>> = BTreeMap::new();
     for (name, text) in files {

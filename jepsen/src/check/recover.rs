@@ -27,7 +27,7 @@ pub fn until_write(run: &Run, fault: &FaultRecord) -> Option<f64> {
 }
 
 /// Returns the seconds from a fault until a sequence job completes a checkpoint triggered after it. By then all
-/// sub-tasks have recovered and earlier output is visible.
+/// subtasks have recovered and earlier output is visible.
 #[must_use]
 pub fn until_checkpoint(run: &Run, fault: &FaultRecord) -> Option<f64> {
     let record = run.sequence(&fault.phase)?;

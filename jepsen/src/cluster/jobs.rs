@@ -112,7 +112,7 @@ impl Cluster {
     }
 }
 
-/// Returns whether every sub-task is running or finished.
+/// Returns whether every subtask is running or finished.
 #[must_use]
 pub fn runs(details: &JobDetails) -> bool {
     let runs = |attempt: &AttemptDetails| matches!(attempt.report.state.name(), "RUNNING" | "FINISHED");

@@ -21,7 +21,7 @@ pub(super) enum Disturbance {
     KillTaskmanager,
     /// Pause a task manager and its executors until they have been replaced.
     PauseTaskmanager,
-    /// Kill all of the program's processes, so that every sub-task restarts.
+    /// Kill all of the program's processes, so that every subtask restarts.
     KillExecutor,
     /// Pause the program's processes on one task manager.
     PauseExecutor,
@@ -32,7 +32,7 @@ pub(super) enum Disturbance {
 }
 
 impl Disturbance {
-    /// Returns whether sub-tasks go back to a checkpoint.
+    /// Returns whether subtasks go back to a checkpoint.
     pub(super) fn restarts(self) -> bool {
         !matches!(self, Self::KillLeader | Self::PauseLeader | Self::PauseExecutor)
     }

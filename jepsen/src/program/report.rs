@@ -35,20 +35,20 @@ pub(super) fn text(judgement: &Judgement, runs: &[Outcome]) -> String {
         }
         Judgement::ByParallelism(differences) => format!(
             "INCONCLUSIVE: undisturbed runs differ by their parallelism, so a rescale cannot be judged\n{}likely cause: \
-             the output depends on the order in which sub-tasks' records meet, or on state outside of checkpoints. Leave \
+             the output depends on the order in which subtasks' records meet, or on state outside of checkpoints. Leave \
              rescale out of --faults.",
             lists(differences, |_| String::new())
         ),
         Judgement::Unstable(differences) => format!(
             "INCONCLUSIVE: two undisturbed runs differ, so faults cannot be judged\n{}likely cause: the output depends \
-             on the clock, on chance, or on the order in which sub-tasks' records meet; or runs share a destination \
+             on the clock, on chance, or on the order in which subtasks' records meet; or runs share a destination \
              (use {{run}} or --before); or an endless job overwrites its rows. Let --check print only what must be equal.",
             lists(differences, |_| String::new())
         ),
     }
 }
 
-/// Names the last fault up to a stage that restarted sub-tasks, or else the last fault. Lines may appear a little later.
+/// Names the last fault up to a stage that restarted subtasks, or else the last fault. Lines may appear a little later.
 fn suspect(run: &Outcome, stage: usize) -> String {
     let restart = run.fired.iter().take(stage).rposition(|fired| fired.fault.restarts());
     after(run, restart.map_or(stage, |index| index + 1))

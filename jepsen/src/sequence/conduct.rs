@@ -20,11 +20,11 @@ use crate::schedule::{Fault, Form, Phase};
 
 /// Sequence length, more than the throttled job emits during the faults.
 const RECORDS: u64 = 300_000;
-/// More splits than sub-tasks, so that some sub-tasks read several; not a multiple of either parallelism.
+/// More splits than subtasks, so that some subtasks read several; not a multiple of either parallelism.
 const SPLITS: u64 = 7;
 /// Records per second from each split.
 const PER_SECOND: u64 = 500;
-/// Enough sub-tasks to span both task managers, so killing either affects the job.
+/// Enough subtasks to span both task managers, so killing either affects the job.
 const PARALLELISM: usize = 3;
 /// Parallelism before a suspension; the resumed job uses [`PARALLELISM`].
 const PARALLELISM_BEFORE: usize = 2;

@@ -1,4 +1,4 @@
-//! A replayable source of a sequence, with splits that can move between sub-tasks.
+//! A replayable source of a sequence, with splits that can move between subtasks.
 
 use std::cell::Cell;
 use std::path::PathBuf;

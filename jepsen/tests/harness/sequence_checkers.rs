@@ -133,7 +133,7 @@ const CHECKPOINTS: [Case; 16] = [
     ("a checkpoint is restored that was never completed", "C3", "invalid", |run| {
         rewrite(run, r#""ev":"restore""#, r#""ckpt":2"#, r#""ckpt":3"#);
     }),
-    ("one sub-task restores another checkpoint", "C3", "invalid", |run| {
+    ("one subtask restores another checkpoint", "C3", "invalid", |run| {
         rewrite(
             run,
             r#""ev":"restore","job":"01890a5dac96774bbcceb302099a8057","vertex":1,"subtask":1"#,
@@ -144,7 +144,7 @@ const CHECKPOINTS: [Case; 16] = [
     ("what is restored is not what was acknowledged", "C3", "invalid", |run| {
         rewrite(run, r#""ev":"restore""#, r#""state_sha":"2-1""#, r#""state_sha":"2-0""#);
     }),
-    ("a sub-task starts from nothing", "C3", "invalid", |run| {
+    ("a subtask starts from nothing", "C3", "invalid", |run| {
         run.events.retain(|record| {
             !record.to_line().contains(
                 r#""ev":"restore","job":"01890a5dac96774bbcceb302099a8057","vertex":1,"subtask":1,"attempt":1"#,

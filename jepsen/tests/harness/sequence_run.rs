@@ -18,7 +18,7 @@ pub(crate) const JOB: &str = "01890a5dac96774bbcceb302099a8057";
 const INCARNATION: &str = "01890a5dac96774bbcceb302099a8058";
 pub(crate) const RECORDS: u64 = 1_000;
 const SPLITS: u64 = 4;
-/// Sub-tasks of the only vertex.
+/// Subtasks of the only vertex.
 const SUBTASKS: u64 = 2;
 
 fn job() -> JobId {

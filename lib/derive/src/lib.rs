@@ -6,7 +6,7 @@ use syn::{Attribute, Data, DeriveInput, Fields, parse_macro_input, parse_quote};
 
 /// Makes a struct or an enum a key. All its fields must be keys, and `Eq` must compare all of them.
 ///
-/// A key's sub-task follows from its fields in the order of their names, and from its variant's name. Stored keys
+/// A key's subtask follows from its fields in the order of their names, and from its variant's name. Stored keys
 /// therefore survive a new order of fields or variants, and new variants.
 #[proc_macro_derive(Key)]
 pub fn derive_key(input: TokenStream) -> TokenStream {

@@ -8,7 +8,7 @@ use tidemill_model::checkpoint::{StateHandle, SubtaskState};
 use tidemill_model::event::EventFile;
 use tidemill_model::id::ExecutionVertexId;
 
-/// Hashes one sub-task's part of a checkpoint.
+/// Hashes one subtask's part of a checkpoint.
 #[must_use]
 pub fn state_sha(state: &SubtaskState) -> String {
     let mut hash = Sha256::new();
@@ -26,7 +26,7 @@ pub fn state_sha(state: &SubtaskState) -> String {
     hex(hash)
 }
 
-/// Hashes a whole checkpoint as one `vertex hash` line per sub-task, in order.
+/// Hashes a whole checkpoint as one `vertex hash` line per subtask, in order.
 #[must_use]
 pub fn manifest_sha(states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> String {
     let mut hash = Sha256::new();

@@ -91,7 +91,7 @@ points! {
     CheckpointPostCommit = "ckpt.post_commit";
     /// An executor has received a completion notification but has not passed it to its sinks.
     CheckpointNotify = "ckpt.notify";
-    /// A sub-task is about to restore its state.
+    /// A subtask is about to restore its state.
     RestorePre = "restore.pre";
     /// Unreferenced checkpoint files are about to be deleted.
     GarbagePreDelete = "gc.pre_delete";

@@ -48,7 +48,7 @@ impl Guard {
     }
 }
 
-/// Connects through hyper, which tries all of a host's IPv4 and IPv6 addresses within the time-out.
+/// Connects through hyper, which tries all of a host's IPv4 and IPv6 addresses within the timeout.
 async fn tcp(address: &str) -> io::Result<TcpStream> {
     let mut connector = HttpConnector::new();
     connector.set_connect_timeout(Some(CONNECT_TIMEOUT));

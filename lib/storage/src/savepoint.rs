@@ -1,4 +1,4 @@
-//! Savepoints as folders: a `_metadata` file, and a file of state for each sub-task.
+//! Savepoints as folders: a `_metadata` file, and a file of state for each subtask.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Storage back-ends: a file system folder, or a bucket with the feature `s3`.
+//! Storage backends: a file system folder, or a bucket with the feature `s3`.
 
 use std::error;
 use std::ops::Range;

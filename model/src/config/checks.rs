@@ -99,7 +99,7 @@ fn check_task_manager(configuration: &Configuration) -> Result<(), Error> {
     let reconcile = configuration.get(&COORDINATOR_RECONCILE_TIMEOUT);
     let needed = configuration.get(&HEARTBEAT_TIMEOUT).saturating_add(reconcile);
     let parts = format!("{} + {}", HEARTBEAT_TIMEOUT.key(), COORDINATOR_RECONCILE_TIMEOUT.key());
-    // A shorter time-out would kill tasks that the next leader is about to adopt.
+    // A shorter timeout would kill tasks that the next leader is about to adopt.
     at_least(configuration, &TASKMANAGER_ORPHAN_TIMEOUT, needed, &parts)?;
     let initial = &TASKMANAGER_REGISTRATION_INITIAL_BACKOFF;
     at_least(configuration, &TASKMANAGER_REGISTRATION_MAX_BACKOFF, configuration.get(initial), initial.key())?;

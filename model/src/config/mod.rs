@@ -227,7 +227,7 @@ impl Configuration {
         })
     }
 
-    /// Returns the alignment time-out, or `None` if checkpoints always align. The default prefers aligned checkpoints,
+    /// Returns the alignment timeout, or `None` if checkpoints always align. The default prefers aligned checkpoints,
     /// which any program can restore, unless slow alignment might prevent completion.
     fn unaligned_after(&self) -> Option<Duration> {
         match self.get(&EXECUTION_CHECKPOINTING_UNALIGNED_ENABLED) {

@@ -67,11 +67,11 @@ options! {
     COORDINATOR_ADDRESSES: Vec<String> = "coordinator.addresses", COORDINATOR_CALLERS, addresses(DEFAULT_COORDINATOR);
     /// Time that a new leader waits for a task manager's report before it fails over that task manager's tasks.
     COORDINATOR_RECONCILE_TIMEOUT: Duration = "coordinator.reconcile-timeout", SERVERS, duration("10 s");
-    /// Interval between the leader's Raft heartbeats. Without jobs, the interval is the lower election time-out.
+    /// Interval between the leader's Raft heartbeats. Without jobs, the interval is the lower election timeout.
     COORDINATOR_RAFT_HEARTBEAT_INTERVAL: Duration = "coordinator.raft.heartbeat-interval", COORDINATOR, duration("40 ms");
-    /// Lower bound of the election time-out: the time without leader contact before a coordinator starts an election.
+    /// Lower bound of the election timeout: the time without leader contact before a coordinator starts an election.
     COORDINATOR_RAFT_ELECTION_TIMEOUT_MIN: Duration = "coordinator.raft.election-timeout-min", COORDINATOR, duration("100 ms");
-    /// Upper bound of the election time-out.
+    /// Upper bound of the election timeout.
     COORDINATOR_RAFT_ELECTION_TIMEOUT_MAX: Duration = "coordinator.raft.election-timeout-max", COORDINATOR, duration("200 ms");
     /// Number of log entries between snapshots of the replicated state.
     COORDINATOR_RAFT_SNAPSHOT_EVERY: u32 = "coordinator.raft.snapshot-every", COORDINATOR, count(10, 10_000_000, "10000");
@@ -119,7 +119,7 @@ options! {
     TASKMANAGER_DATA_PORT: u16 = "taskmanager.data.port", TASK_MANAGER, port("6121");
     /// Port for health checks and metrics.
     TASKMANAGER_HTTP_PORT: u16 = "taskmanager.http.port", TASK_MANAGER, port("8082");
-    /// Whether `/metrics` has series for each sub-task, instead of one for each vertex.
+    /// Whether `/metrics` has series for each subtask, instead of one for each vertex.
     METRICS_SUBTASKS: bool = "metrics.subtasks", TASK_MANAGER, flag("false");
     /// This task manager's name, which stays the same across restarts.
     TASKMANAGER_RESOURCE_ID: Option<String> = "taskmanager.resource-id", TASK_MANAGER, optional_text("its host and data port");
@@ -139,7 +139,7 @@ options! {
     TASKMANAGER_LOGS_MAX_SIZE: u64 = "taskmanager.logs.max-size", TASK_MANAGER, memory_size(0, "1 gb");
     /// Retention time of a process's logs after it exits.
     TASKMANAGER_LOGS_MAX_AGE: Duration = "taskmanager.logs.max-age", TASK_MANAGER, duration("7 d");
-    /// Whether to keep local copies of checkpoint state in `taskmanager.dir`. Sub-tasks that restart on the same task manager try these copies first.
+    /// Whether to keep local copies of checkpoint state in `taskmanager.dir`. Subtasks that restart on the same task manager try these copies first.
     EXECUTION_STATE_RECOVERY_FROM_LOCAL: bool = "execution.state-recovery.from-local", TASK_MANAGER, flag("false");
     /// Time for which tasks keep running without a leader.
     TASKMANAGER_ORPHAN_TIMEOUT: Duration = "taskmanager.orphan-timeout", TASK_MANAGER, duration("10 min");
@@ -164,8 +164,8 @@ options! {
     /// Guarantee for a record's effect on state after a failure: `exactly-once`, or `at-least-once`, which skips barrier alignment.
     EXECUTION_CHECKPOINTING_MODE: CheckpointingMode = "execution.checkpointing.mode", JOB, checkpointing_mode("exactly-once");
     /// Whether a checkpoint becomes unaligned when alignment times out. Snapshots are then taken before all barriers arrive, and include in-flight data. Requires `exactly-once` and one checkpoint at a time.
-    EXECUTION_CHECKPOINTING_UNALIGNED_ENABLED: Option<bool> = "execution.checkpointing.unaligned.enabled", JOB, optional_flag("if possible, after 10 s or a tenth of the checkpoint time-out, whichever is shorter");
-    /// Time that a sub-task waits for barriers after it learns of a checkpoint; `0 ms` skips alignment. Applies if `execution.checkpointing.unaligned.enabled` is `true`.
+    EXECUTION_CHECKPOINTING_UNALIGNED_ENABLED: Option<bool> = "execution.checkpointing.unaligned.enabled", JOB, optional_flag("if possible, after 10 s or a tenth of the checkpoint timeout, whichever is shorter");
+    /// Time that a subtask waits for barriers after it learns of a checkpoint; `0 ms` skips alignment. Applies if `execution.checkpointing.unaligned.enabled` is `true`.
     EXECUTION_CHECKPOINTING_ALIGNED_TIMEOUT: Duration = "execution.checkpointing.aligned-checkpoint-timeout", JOB, pause("1 s");
     /// Minimum time between the end of a checkpoint and the next trigger.
     EXECUTION_CHECKPOINTING_MIN_PAUSE: Duration = "execution.checkpointing.min-pause", JOB, pause("0 ms");
@@ -173,7 +173,7 @@ options! {
     EXECUTION_CHECKPOINTING_TIMEOUT: Duration = "execution.checkpointing.timeout", JOB, duration("10 min");
     /// Maximum number of pending checkpoints.
     EXECUTION_CHECKPOINTING_MAX_CONCURRENT: u32 = "execution.checkpointing.max-concurrent-checkpoints", JOB, count(1, 1000, "1");
-    /// Number of consecutive checkpoint failures to tolerate; the next failure fails the job. A time-out does not count while records flow.
+    /// Number of consecutive checkpoint failures to tolerate; the next failure fails the job. A timeout does not count while records flow.
     EXECUTION_CHECKPOINTING_TOLERABLE_FAILED: u32 = "execution.checkpointing.tolerable-failed-checkpoints", JOB, count(0, u32::MAX, "0");
     /// Number of completed checkpoints to retain.
     EXECUTION_CHECKPOINTING_NUM_RETAINED: u32 = "execution.checkpointing.num-retained", JOB, count(1, 1000, "1");

@@ -10,13 +10,13 @@ pub enum Error {
     #[error("invalid job graph: {count} vertices, at most {MAX_VERTICES} are allowed")]
     TooManyVertices { count: usize },
     #[error(
-        "invalid job graph: {count} sub-tasks over all vertices, at most {MAX_SUBTASKS} are allowed; lower the \
+        "invalid job graph: {count} subtasks over all vertices, at most {MAX_SUBTASKS} are allowed; lower the \
          parallelism or divide the job"
     )]
     TooManySubtasks { count: usize },
     /// Too many edges for their parallelism.
     #[error(
-        "invalid job graph: {edges} edges join {count} sub-tasks, at most {MAX_EDGE_ENDS} are allowed; lower the \
+        "invalid job graph: {edges} edges join {count} subtasks, at most {MAX_EDGE_ENDS} are allowed; lower the \
          parallelism, join fewer streams, or divide the job"
     )]
     TooManyEdgeEnds {

@@ -1,4 +1,4 @@
-//! Partitioning strategies, and the channels that each creates between sub-tasks.
+//! Partitioning strategies, and the channels that each creates between subtasks.
 
 use std::fmt;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use crate::id::SubtaskIndex;
 /// The rule that assigns an edge's records to consumers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Partitioning {
-    /// Sub-task i to sub-task i.
+    /// Subtask i to subtask i.
     Forward,
     /// By the key group of the record's key.
     Hash,

@@ -1,4 +1,4 @@
-//! Failover regions: sub-tasks that exchange records fail and are replaced together.
+//! Failover regions: subtasks that exchange records fail and are replaced together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,9 +6,9 @@ use super::JobGraph;
 use crate::id::{ExecutionVertexId, JobVertexId, SubtaskIndex};
 
 impl JobGraph {
-    /// Returns all sub-tasks in the failover regions of `failed`, including `failed` itself.
+    /// Returns all subtasks in the failover regions of `failed`, including `failed` itself.
     ///
-    /// Every exchange is pipelined, so a failover region is a connected component of the sub-task graph.
+    /// Every exchange is pipelined, so a failover region is a connected component of the subtask graph.
     #[must_use]
     pub fn regions_of(&self, failed: &BTreeSet<ExecutionVertexId>) -> BTreeSet<ExecutionVertexId> {
         let neighbours = self.neighbours();
@@ -22,8 +22,8 @@ impl JobGraph {
         tied
     }
 
-    /// Builds the adjacency lists of sub-tasks. An all-to-all edge adds only enough links for connectivity, so the size
-    /// stays linear in sub-tasks and edges.
+    /// Builds the adjacency lists of subtasks. An all-to-all edge adds only enough links for connectivity, so the size
+    /// stays linear in subtasks and edges.
     fn neighbours(&self) -> BTreeMap<ExecutionVertexId, Vec<ExecutionVertexId>> {
         let mut neighbours: BTreeMap<ExecutionVertexId, Vec<ExecutionVertexId>> = BTreeMap::new();
         let mut tie = |one: ExecutionVertexId, other: ExecutionVertexId| {
@@ -40,7 +40,7 @@ impl JobGraph {
             for from in 0..upstream {
                 let consumers = edge.partitioning.consumers(SubtaskIndex(from), upstream, downstream);
                 if from > 0 && consumers == (0..downstream) && downstream > 0 {
-                    // Sub-task 0 already connects all consumers.
+                    // Subtask 0 already connects all consumers.
                     tie(source(from), target(0));
                 } else {
                     consumers.for_each(|to| tie(source(from), target(to)));

@@ -11,7 +11,7 @@ pub const MAX_GROUP_NAME_BYTES: usize = 255;
 /// Maximum number of groups that a message lists. A graph may have one group per vertex.
 const LISTED_GROUPS: usize = 8;
 
-/// A named set of vertices that share slots: each vertex's sub-task i runs in the group's slot i. Different groups
+/// A named set of vertices that share slots: each vertex's subtask i runs in the group's slot i. Different groups
 /// never share a slot.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SlotSharingGroup(pub String);
@@ -38,7 +38,7 @@ impl fmt::Display for SlotSharingGroup {
     }
 }
 
-/// The name of a set of vertices whose i-th sub-tasks run together.
+/// The name of a set of vertices whose i-th subtasks run together.
 ///
 /// The vertices have the same slot sharing group and parallelism. Slot sharing therefore already co-locates them, and
 /// placement can ignore this group.

@@ -159,7 +159,7 @@ fn a_graph_that_would_expand_to_millions_of_sub_tasks_is_refused() {
     };
     assert_eq!(wide(100, 1000).validate(), Ok(()));
     expect![[
-        "invalid job graph: 32768000 sub-tasks over all vertices, at most 100000 are allowed; lower the parallelism or divide the job"
+        "invalid job graph: 32768000 subtasks over all vertices, at most 100000 are allowed; lower the parallelism or divide the job"
     ]]
     .assert_eq(&wide(1000, 32_768).validate().unwrap_err().to_string());
     let mut tied = wide(2, 32_768);
@@ -167,7 +167,7 @@ fn a_graph_that_would_expand_to_millions_of_sub_tasks_is_refused() {
     assert_eq!(tied.validate(), Ok(()));
     tied.edges.push(edge(0, 1, Partitioning::Forward));
     expect![[
-        "invalid job graph: 16 edges join 1048576 sub-tasks, at most 1000000 are allowed; lower the parallelism, join fewer streams, or divide the job"
+        "invalid job graph: 16 edges join 1048576 subtasks, at most 1000000 are allowed; lower the parallelism, join fewer streams, or divide the job"
     ]]
     .assert_eq(&tied.validate().unwrap_err().to_string());
 }

@@ -72,7 +72,7 @@ pub enum ExecutorEvent {
     Checkpoint(CheckpointReport),
 }
 
-/// The result of one `collect()` sub-task, before it is stored as a blob.
+/// The result of one `collect()` subtask, before it is stored as a blob.
 #[derive(Clone, PartialEq, Eq)]
 pub struct CollectedRecords {
     /// Zero-based index of the `collect()` call in the program.
@@ -110,7 +110,7 @@ pub struct InputWatermark {
     pub operator: String,
     /// Milliseconds since the epoch. `None` before the first watermark.
     pub time: Option<i64>,
-    /// The sub-task with the lowest watermark. `None` if all inputs are idle.
+    /// The subtask with the lowest watermark. `None` if all inputs are idle.
     pub held_by: Option<String>,
 }
 
@@ -124,7 +124,7 @@ impl Progress {
         self.figures.extend(other.figures.iter().cloned());
     }
 
-    /// Adds the watermarks of sub-tasks. Retains each chain's lowest, and prefers sub-tasks that are not idle.
+    /// Adds the watermarks of subtasks. Retains each chain's lowest, and prefers subtasks that are not idle.
     pub fn add_watermarks(&mut self, watermarks: impl IntoIterator<Item = InputWatermark>) {
         for new in watermarks {
             match self.watermarks.iter_mut().find(|known| known.operator == new.operator) {

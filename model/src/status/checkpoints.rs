@@ -47,7 +47,7 @@ pub struct CheckpointActivity {
     pub pending: Vec<PendingCheckpoint>,
     /// Newest completed checkpoint, if any.
     pub newest: Option<CheckpointId>,
-    /// Sub-task statistics of the newest completed checkpoint.
+    /// Subtask statistics of the newest completed checkpoint.
     pub newest_subtasks: Vec<SubtaskSnapshot>,
 }
 
@@ -58,7 +58,7 @@ pub struct CheckpointFailure {
     pub id: CheckpointId,
     /// Human-readable cause.
     pub reason: String,
-    /// Sub-tasks that delayed the checkpoint.
+    /// Subtasks that delayed the checkpoint.
     pub held_up_by: Vec<ExecutionVertexId>,
 }
 
@@ -69,16 +69,16 @@ pub struct PendingCheckpoint {
     pub id: CheckpointId,
     /// Time since the trigger.
     pub age: Duration,
-    /// Sub-tasks that have not acknowledged the checkpoint.
+    /// Subtasks that have not acknowledged the checkpoint.
     pub missing: Vec<ExecutionVertexId>,
 }
 
-/// One sub-task's part of a completed checkpoint.
+/// One subtask's part of a completed checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SubtaskSnapshot {
-    /// Sub-task that took the snapshot.
+    /// Subtask that took the snapshot.
     pub vertex: ExecutionVertexId,
-    /// Time from the trigger to the sub-task's acknowledgement.
+    /// Time from the trigger to the subtask's acknowledgement.
     pub duration: Duration,
     /// Size of the referenced state.
     pub size_bytes: u64,

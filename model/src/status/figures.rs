@@ -13,7 +13,7 @@ pub const FIGURES_INTERVAL: Duration = Duration::from_secs(2);
 /// One measurement of an executor.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ExecutorFigures {
-    /// The attempt number of all its sub-tasks.
+    /// The attempt number of all its subtasks.
     pub attempt: AttemptNumber,
     pub process: ProcessFigures,
     pub subtasks: Vec<(ExecutionVertexId, SubtaskFigures)>,
@@ -40,7 +40,7 @@ pub struct SubtaskFigures {
     pub total: Work,
     /// The work of about the last ten seconds.
     pub recent: Work,
-    /// The operators in which recent samples found the sub-task, the busiest first.
+    /// The operators in which recent samples found the subtask, the busiest first.
     pub operators: Vec<OperatorTime>,
     /// The inputs that have event time and have not ended.
     pub inputs: Vec<InputFigures>,
@@ -52,13 +52,13 @@ pub struct SubtaskFigures {
     pub slowest_split: Option<SplitFigures>,
     /// Bytes that a sink holds for its destination; `None` unless it writes in the background.
     pub unwritten_bytes: Option<u64>,
-    /// The most frequent keys that the sub-task sends.
+    /// The most frequent keys that the subtask sends.
     pub hot_keys: Vec<HotKey>,
     /// The job's own counters, gauges and histograms.
     pub metrics: Vec<UserMetric>,
 }
 
-/// What a sub-task did in a period. Busy, idle and back-pressured time add up to that period.
+/// What a subtask did in a period. Busy, idle and back-pressured time add up to that period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Work {
@@ -66,9 +66,9 @@ pub struct Work {
     pub records_in: u64,
     /// Records sent, or taken by a sink.
     pub records_out: u64,
-    /// Bytes received from other sub-tasks. Within a process, they are estimated from samples.
+    /// Bytes received from other subtasks. Within a process, they are estimated from samples.
     pub bytes_in: u64,
-    /// Bytes sent to other sub-tasks, likewise.
+    /// Bytes sent to other subtasks, likewise.
     pub bytes_out: u64,
     pub busy_ms: u64,
     /// Time without input.
@@ -139,7 +139,7 @@ pub struct OperatorTime {
 pub struct InputFigures {
     /// The producing vertex.
     pub source: u32,
-    /// The producing sub-task with the lowest watermark.
+    /// The producing subtask with the lowest watermark.
     pub subtask: u32,
     /// Milliseconds since the epoch; `None` before the first watermark.
     pub watermark: Option<i64>,
@@ -158,12 +158,12 @@ pub struct SplitFigures {
     pub silent_ms: u64,
 }
 
-/// A key that many of a sub-task's recent records have.
+/// A key that many of a subtask's recent records have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct HotKey {
     pub key: String,
-    /// The consuming sub-task that owns the key.
+    /// The consuming subtask that owns the key.
     pub subtask: u32,
     /// The key's share of the records, estimated from samples.
     pub permille: u32,
@@ -193,7 +193,7 @@ pub enum MetricValue {
 }
 
 impl MetricValue {
-    /// Adds another sub-task's value of the same metric.
+    /// Adds another subtask's value of the same metric.
     pub fn add(&mut self, other: &Self) {
         match (self, other) {
             (Self::Counter(own), Self::Counter(other)) => *own = own.wrapping_add(*other),

@@ -41,7 +41,7 @@ pub struct JobDetails {
     pub owner: Option<String>,
     /// Status transitions so far.
     pub history: Vec<HistoryEntry>,
-    /// Current attempt of each sub-task.
+    /// Current attempt of each subtask.
     pub attempts: Vec<AttemptDetails>,
     /// Reason for waiting; `None` if the job is not waiting.
     pub waiting_reason: Option<String>,
@@ -59,7 +59,7 @@ pub struct JobDetails {
     pub checkpoints_completed: u64,
     /// Newest retained checkpoint, if any.
     pub latest_checkpoint: Option<CheckpointId>,
-    /// Newest checkpoint from which sub-tasks were restored, if any.
+    /// Newest checkpoint from which subtasks were restored, if any.
     pub restored_checkpoint: Option<CheckpointId>,
     /// Checkpoint status; `None` if checkpointing is disabled.
     pub checkpoints: Option<CheckpointOverview>,
@@ -67,7 +67,7 @@ pub struct JobDetails {
     pub executors: Vec<ExecutorDetails>,
 }
 
-/// Status and placement of a sub-task's attempt.
+/// Status and placement of a subtask's attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttemptDetails {
     /// Attempt id and state.
@@ -80,7 +80,7 @@ pub struct AttemptDetails {
     pub process_id: Option<u32>,
     /// `None` if the attempt has sent no figures, as in a program of an earlier release.
     pub figures: Option<SubtaskFigures>,
-    /// Size of the sub-task's state in the newest checkpoint; `None` without a checkpoint.
+    /// Size of the subtask's state in the newest checkpoint; `None` without a checkpoint.
     pub state_bytes: Option<u64>,
 }
 
@@ -89,7 +89,7 @@ pub struct AttemptDetails {
 pub struct ExecutorDetails {
     /// The task manager that has started the process.
     pub task_manager: TaskManagerName,
-    /// The attempt number of its sub-tasks.
+    /// The attempt number of its subtasks.
     pub attempt: AttemptNumber,
     /// Time since the leader received new figures from the process.
     pub figures_age: Duration,
@@ -98,7 +98,7 @@ pub struct ExecutorDetails {
 }
 
 impl JobDetails {
-    /// Groups the attempts by vertex, in the order of their sub-tasks.
+    /// Groups the attempts by vertex, in the order of their subtasks.
     #[must_use]
     pub fn attempts_by_vertex(&self) -> BTreeMap<JobVertexId, Vec<&AttemptDetails>> {
         let mut groups: BTreeMap<_, Vec<_>> = self.graph.vertices.iter().map(|it| (it.id, Vec::new())).collect();
@@ -130,7 +130,7 @@ impl JobDetails {
 }
 
 impl AttemptDetails {
-    /// Returns the sub-task's index in its vertex.
+    /// Returns the subtask's index in its vertex.
     #[must_use]
     pub fn subtask(&self) -> u32 {
         self.report.attempt.vertex.subtask.0

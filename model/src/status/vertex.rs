@@ -1,4 +1,4 @@
-//! Sums up the figures of a vertex's sub-tasks.
+//! Sums up the figures of a vertex's subtasks.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,11 @@ use serde::Serialize;
 
 use super::{MetricValue, OperatorTime, SubtaskFigures, UserMetric, Work};
 
-/// The figures of a vertex, or of some of its sub-tasks.
+/// The figures of a vertex, or of some of its subtasks.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct VertexFigures {
-    /// The number of sub-tasks that have sent figures.
+    /// The number of subtasks that have sent figures.
     pub subtasks: usize,
     pub total: Work,
     pub records_in_per_second: f64,
@@ -20,13 +20,13 @@ pub struct VertexFigures {
     pub busy_ms_per_second: Spread,
     pub idle_ms_per_second: Spread,
     pub back_pressured_ms_per_second: Spread,
-    /// The recent busy time of all sub-tasks, which includes that of `operators`.
+    /// The recent busy time of all subtasks, which includes that of `operators`.
     pub recent_busy_ms: u64,
     /// The busiest operator first.
     pub operators: Vec<OperatorTime>,
     /// The lowest watermark of all inputs; `None` without event time, or while an input has no watermark.
     pub watermark: Option<i64>,
-    /// `None` unless a sub-task has the figure, as for the next two.
+    /// `None` unless a subtask has the figure, as for the next two.
     pub backlog_records: Option<u64>,
     pub backlog_splits: Option<u64>,
     pub unwritten_bytes: Option<u64>,
@@ -34,7 +34,7 @@ pub struct VertexFigures {
     pub metrics: Vec<UserMetric>,
 }
 
-/// How a figure differs between sub-tasks.
+/// How a figure differs between subtasks.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Spread {
@@ -54,7 +54,7 @@ impl Spread {
 }
 
 impl VertexFigures {
-    /// Returns `None` without sub-tasks.
+    /// Returns `None` without subtasks.
     pub fn of<'a>(subtasks: impl IntoIterator<Item = &'a SubtaskFigures>) -> Option<Self> {
         let all: Vec<&SubtaskFigures> = subtasks.into_iter().collect();
         let rates = |amount: fn(&Work) -> u64| all.iter().map(move |it| it.recent.per_second(amount(&it.recent)));
@@ -82,7 +82,7 @@ impl VertexFigures {
     }
 }
 
-/// A finished sub-task's time stands still, and counts as idle.
+/// A finished subtask's time stands still, and counts as idle.
 fn idle(recent: &Work) -> f64 {
     if recent.period_ms() == 0 { 1000.0 } else { recent.per_second(recent.idle_ms) }
 }

@@ -316,7 +316,7 @@ pub fn finalization_to_pb(
 ///
 /// # Errors
 ///
-/// Fails if the action is unspecified or unknown, an attempt has no sub-task, or the checkpoint is malformed.
+/// Fails if the action is unspecified or unknown, an attempt has no subtask, or the checkpoint is malformed.
 pub fn finalization_from_pb(
     action: i32,
     attempts: Vec<pb::StagedAttempt>,

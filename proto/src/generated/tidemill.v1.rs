@@ -114,7 +114,7 @@ pub struct CheckpointSettings {
     /// A URL or an absolute path.
     #[prost(string, tag = "9")]
     pub directory: ::prost::alloc::string::String,
-    /// Time after which a sub-task stops waiting for barriers and takes an unaligned snapshot. Absent means never.
+    /// Time after which a subtask stops waiting for barriers and takes an unaligned snapshot. Absent means never.
     #[prost(uint64, optional, tag = "10")]
     pub unaligned_after_ms: ::core::option::Option<u64>,
 }
@@ -144,7 +144,7 @@ pub struct JobSettings {
     pub savepoint: ::core::option::Option<SavepointRestore>,
     #[prost(enumeration = "StateBackend", tag = "6")]
     pub state_backend: i32,
-    /// Memory per slot for the state back-end. Absent selects the slot's share of the managed memory.
+    /// Memory per slot for the state backend. Absent selects the slot's share of the managed memory.
     #[prost(uint64, optional, tag = "7")]
     pub state_slot_memory_bytes: ::core::option::Option<u64>,
 }
@@ -300,7 +300,7 @@ pub mod state_handle {
         File(super::StateFile),
     }
 }
-/// A sub-task's snapshot; empty for a stateless sub-task.
+/// A subtask's snapshot; empty for a stateless subtask.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubtaskState {
     #[prost(message, repeated, tag = "1")]
@@ -356,7 +356,7 @@ pub mod checkpoint_command {
         NotifyComplete = 2,
         /// Discard the checkpoint. Transactions are not aborted, because a later checkpoint commits them.
         Abort = 3,
-        /// Take a snapshot that every state back-end reads.
+        /// Take a snapshot that every state backend reads.
         TriggerSavepoint = 4,
         /// End the sources as if their input were exhausted. Refers to no checkpoint.
         Drain = 5,
@@ -509,7 +509,7 @@ pub struct JobDeployment {
     #[prost(message, optional, tag = "4")]
     pub restore: ::core::option::Option<RestoreFrom>,
 }
-/// The attempt whose staged output is published for a sub-task.
+/// The attempt whose staged output is published for a subtask.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StagedAttempt {
     #[prost(message, optional, tag = "1")]
@@ -525,7 +525,7 @@ pub struct InputWatermark {
     /// Milliseconds since the epoch. Absent before the first watermark.
     #[prost(sint64, optional, tag = "2")]
     pub time_ms: ::core::option::Option<i64>,
-    /// The sub-task with the lowest watermark. Absent if all inputs are idle.
+    /// The subtask with the lowest watermark. Absent if all inputs are idle.
     #[prost(string, optional, tag = "3")]
     pub held_by: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -1075,7 +1075,7 @@ pub struct AttemptDetails {
     /// Absent if the attempt has sent none, or the request did not ask for them.
     #[prost(message, optional, tag = "5")]
     pub figures: ::core::option::Option<SubtaskFigures>,
-    /// Size of the sub-task's state in the newest checkpoint, if there is one.
+    /// Size of the subtask's state in the newest checkpoint, if there is one.
     #[prost(uint64, optional, tag = "6")]
     pub state_bytes: ::core::option::Option<u64>,
 }
@@ -3759,7 +3759,7 @@ pub struct FinalizeJob {
     pub spec: ::core::option::Option<JobSpec>,
     #[prost(enumeration = "Finalization", tag = "2")]
     pub action: i32,
-    /// The attempts whose output is published, one per sub-task.
+    /// The attempts whose output is published, one per subtask.
     #[prost(message, repeated, tag = "4")]
     pub attempts: ::prost::alloc::vec::Vec<StagedAttempt>,
     /// The job's final checkpoint for a commit, or its newest completed checkpoint for an abort, if any.
@@ -4299,7 +4299,7 @@ pub mod executor_command {
         Checkpoint(super::CheckpointCommand),
     }
 }
-/// The inline output of a `collect()` sub-task. The task manager stores it as a blob.
+/// The inline output of a `collect()` subtask. The task manager stores it as a blob.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CollectedRecords {
     #[prost(uint32, tag = "1")]

@@ -121,7 +121,7 @@ impl Bench {
         bench
     }
 
-    /// Runs both sub-tasks of attempt 0.
+    /// Runs both subtasks of attempt 0.
     fn running() -> Self {
         let mut bench = Self::registered();
         bench.deploy(0, &[0, 1]);

@@ -48,7 +48,7 @@ impl Agent {
         let superseded =
             deployment.start.iter().find_map(|id| Some((id.vertex, hosted.superseded(id.vertex, number)?)));
         if let Some((vertex, current)) = superseded {
-            let reason = format!("cannot deploy {name}: attempt {current} of sub-task {vertex} is or was here");
+            let reason = format!("cannot deploy {name}: attempt {current} of subtask {vertex} is or was here");
             return outbox.refuse(reason);
         }
         hosted.know(&deployment.start);
@@ -125,7 +125,7 @@ impl Agent {
             let superseded = |(&vertex, &attempt)| Some((vertex, attempt, hosted.higher(vertex, attempt)?));
             if let Some((vertex, attempt, current)) = attempts.iter().find_map(superseded) {
                 let reason = format!(
-                    "cannot publish attempt {attempt} of sub-task {vertex} of job {job}: superseded by {current}"
+                    "cannot publish attempt {attempt} of subtask {vertex} of job {job}: superseded by {current}"
                 );
                 return outbox.refuse(reason);
             }

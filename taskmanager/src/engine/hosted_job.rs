@@ -16,7 +16,7 @@ const REMEMBERED_GENERATIONS: usize = 64;
 #[derive(Debug, Default)]
 pub(crate) struct HostedJob {
     pub(crate) generations: BTreeMap<AttemptNumber, Generation>,
-    /// Guarantee `no-zombie`: each sub-task's highest attempt number deployed here, retained until the job is released.
+    /// Guarantee `no-zombie`: each subtask's highest attempt number deployed here, retained until the job is released.
     known: BTreeMap<ExecutionVertexId, AttemptNumber>,
     /// The newest retired generations.
     retired: BTreeSet<AttemptNumber>,
@@ -33,7 +33,7 @@ impl HostedJob {
         self.generations.keys().next_back().copied()
     }
 
-    /// Returns a higher attempt number of the same sub-task, which forbids committing this attempt's output.
+    /// Returns a higher attempt number of the same subtask, which forbids committing this attempt's output.
     pub(crate) fn higher(&self, vertex: ExecutionVertexId, number: AttemptNumber) -> Option<AttemptNumber> {
         self.known.get(&vertex).copied().filter(|&known| known > number)
     }

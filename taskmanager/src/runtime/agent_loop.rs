@@ -26,7 +26,7 @@ use super::witness::Witness;
 use super::{clock, collected};
 use crate::engine::{Action, Admission, Agent, Event, ExecutorId, GenerationId, GenerationOverview, Handshake};
 
-/// Interval between deadline checks. The engine's time-outs are seconds or longer.
+/// Interval between deadline checks. The engine's timeouts are seconds or longer.
 const TICK: Duration = Duration::from_millis(100);
 
 /// Maximum wait for killed executors during shutdown.

@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Maximum frame size between agent and executor. Also bounds the result of one `collect()` sub-task.
+/// Maximum frame size between agent and executor. Also bounds the result of one `collect()` subtask.
 pub(crate) const CONTROL_LIMIT: usize = 128 << 20;
 
 /// Maximum handshake size on the data port. A handshake only holds a few ids.

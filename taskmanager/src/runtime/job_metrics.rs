@@ -10,7 +10,7 @@ use super::agent_loop::Status;
 
 type Figure = (&'static str, &'static str, fn(&VertexFigures) -> Option<f64>);
 
-/// A vertex, or one of its sub-tasks.
+/// A vertex, or one of its subtasks.
 type Series = (JobId, JobVertexId, Option<u32>);
 
 const FLINK: [Figure; 12] = [
@@ -20,9 +20,9 @@ const FLINK: [Figure; 12] = [
     ("numBytesOut", "Bytes sent", |it| Some(it.total.bytes_out as f64)),
     ("numRecordsInPerSecond", "Recent rate of numRecordsIn", |it| Some(it.records_in_per_second)),
     ("numRecordsOutPerSecond", "Recent rate of numRecordsOut", |it| Some(it.records_out_per_second)),
-    ("busyTimeMsPerSecond", "Busy time of the busiest sub-task", |it| Some(it.busy_ms_per_second.most)),
-    ("idleTimeMsPerSecond", "Idle time of the least idle sub-task", |it| Some(it.idle_ms_per_second.least)),
-    ("backPressuredTimeMsPerSecond", "Back-pressured time of the most back-pressured sub-task", |it| {
+    ("busyTimeMsPerSecond", "Busy time of the busiest subtask", |it| Some(it.busy_ms_per_second.most)),
+    ("idleTimeMsPerSecond", "Idle time of the least idle subtask", |it| Some(it.idle_ms_per_second.least)),
+    ("backPressuredTimeMsPerSecond", "Back-pressured time of the most back-pressured subtask", |it| {
         Some(it.back_pressured_ms_per_second.most)
     }),
     ("currentInputWatermark", "Lowest watermark of the inputs", |it| it.watermark.map(|time| time as f64)),
@@ -30,10 +30,10 @@ const FLINK: [Figure; 12] = [
     ("operator_pendingRecords", "Records that wait in a source's system", |it| it.backlog_records.map(|it| it as f64)),
 ];
 
-/// Sums up the running sub-tasks by vertex, or each alone.
+/// Sums up the running subtasks by vertex, or each alone.
 fn series(status: &Status, name: &str, by_subtask: bool) -> Vec<(Labels, VertexFigures)> {
     let mut groups: BTreeMap<Series, (Labels, BTreeMap<u32, &SubtaskFigures>)> = BTreeMap::new();
-    // Generations come in ascending order, so a sub-task's newest attempt replaces the others.
+    // Generations come in ascending order, so a subtask's newest attempt replaces the others.
     for overview in status.generations.iter().filter(|overview| overview.process_id.is_some()) {
         let spec = &overview.spec;
         for (id, figures) in overview.progress.figures.iter().flat_map(|executor| &executor.subtasks) {

@@ -415,7 +415,7 @@ impl Process {
             (Some(code), _) => ExitStatus::Code(code),
             (None, signal) => ExitStatus::Signal(signal.unwrap_or_default()),
         };
-        // Output after the time-out is still logged, but not quoted.
+        // Output after the timeout is still logged, but not quoted.
         let _late = tokio::time::timeout(LAST_WORDS_TIMEOUT, written).await;
         let last_words = last_words(&self.logs.files(LogStream::Stderr), mask);
         Ok(ExecutorExit { status, last_words, memory_peak_bytes: usage.peak_bytes() })

@@ -34,7 +34,7 @@ use super::{clock, log_service};
 use crate::engine::Event;
 
 /// Initial and maximum wait for a welcome or refusal. The wait doubles after each round over all coordinators. The
-/// initial value is far below the leader's heartbeat time-out. Otherwise, trying unresponsive coordinators first would
+/// initial value is far below the leader's heartbeat timeout. Otherwise, trying unresponsive coordinators first would
 /// get running tasks failed over (`undisturbed`).
 const WELCOME_TIMEOUTS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(3));
 
@@ -289,7 +289,7 @@ impl Session {
         tokio::pin!(heard);
         loop {
             tokio::select! {
-                // Read pending messages before checking the time-out, because this process may have been paused.
+                // Read pending messages before checking the timeout, because this process may have been paused.
                 biased;
                 message = self.inbound.message() => {
                     heard.as_mut().reset(clock::deadline(silence));

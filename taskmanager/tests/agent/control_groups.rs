@@ -40,7 +40,7 @@ async fn start(folder: &Path, script: &str, options: &[&str]) -> (Coordinator, A
     let spec = spec(leader.put(fake_executor()), &format!("sh {script}"));
     let enter = format!("echo 0 >{}/cgroup.procs && exec \"$@\"", folder.display());
     let agent = Agent::start_through(&["sh", "-c", &enter, "sh"], &[&leader.address], options);
-    // An emulated machine may miss the task manager's first time-outs.
+    // An emulated machine may miss the task manager's first timeouts.
     let session = loop {
         let mut session = leader.session().await;
         session.welcome(EPOCH).await;

@@ -63,7 +63,7 @@ impl WatermarkGenerator<Event> for Behind {
     }
 }
 
-/// A source with one split per sub-task. Each key belongs to one split, so its results do not depend on scheduling.
+/// A source with one split per subtask. Each key belongs to one split, so its results do not depend on scheduling.
 #[derive(Clone)]
 pub(crate) struct Events {
     pub(crate) halt: Halt,

@@ -1,4 +1,4 @@
-//! The columns: deployment, execution scenario, state back-end and parallelism.
+//! The columns: deployment, execution scenario, state backend and parallelism.
 
 use std::fmt;
 

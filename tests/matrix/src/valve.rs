@@ -32,7 +32,7 @@ impl<T: Data> ProcessFunction<T> for Valve {
     type Out = T;
 
     fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {
-        // Each sub-task counts its own barriers.
+        // Each subtask counts its own barriers.
         self.barriers = Arc::default();
         Ok(())
     }

@@ -49,7 +49,7 @@ fn main() -> Result<()> {
             let gates = arguments.get(4).map(|gate| ["half", "end"].map(|name| Path::new(gate).with_extension(name)));
             let hold = move |n: u64| {
                 let Some([half, end]) = &gates else { return };
-                // Numbers are assigned round robin, so every sub-task reaches these ranges.
+                // Numbers are assigned round robin, so every subtask reaches these ranges.
                 if (count / 2..count / 2 + HELD_BACK).contains(&n) {
                     wait_for(half);
                 } else if n + HELD_BACK >= count {

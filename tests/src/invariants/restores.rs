@@ -16,7 +16,7 @@ use crate::sim::fact::Fact;
 pub enum Violation {
     #[error("{attempt} starts from checkpoint {checkpoint}, of which the file {path} is gone")]
     Missing { attempt: ExecutionAttemptId, checkpoint: CheckpointId, path: String },
-    #[error("{attempt} was given the state of another sub-task")]
+    #[error("{attempt} was given the state of another subtask")]
     Foreign { attempt: ExecutionAttemptId },
     #[error("{attempt} was deployed to start from {named:?}, and the newest one was {newest:?}")]
     NotNewest { attempt: ExecutionAttemptId, named: Option<CheckpointId>, newest: Option<CheckpointId> },
@@ -27,7 +27,7 @@ pub enum Violation {
     Deleted { job: JobId, path: String, checkpoint: CheckpointId },
 }
 
-/// Each job's newest completed checkpoint, and the checkpoint that each replaced sub-task must restore.
+/// Each job's newest completed checkpoint, and the checkpoint that each replaced subtask must restore.
 #[derive(Debug, Default)]
 pub(crate) struct Restores {
     newest: BTreeMap<JobId, CheckpointId>,

@@ -16,7 +16,7 @@ pub(crate) struct Transaction {
     pub(crate) number: u64,
 }
 
-/// The content of a sub-task's snapshot.
+/// The content of a subtask's snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Snapshot {
     Source {
@@ -45,7 +45,7 @@ pub(crate) struct Storage {
     pending: BTreeMap<Transaction, Vec<Written>>,
     /// Sink attempts that have begun a transaction.
     begun: BTreeSet<ExecutionAttemptId>,
-    /// Committed records of each sink sub-task, in commit order.
+    /// Committed records of each sink subtask, in commit order.
     visible: BTreeMap<(JobId, ExecutionVertexId), Vec<Written>>,
     published: BTreeSet<JobId>,
     snapshots: Vec<Snapshot>,
@@ -82,7 +82,7 @@ impl Storage {
         Some(records)
     }
 
-    /// Aborts a restored sub-task's pending transactions, except `kept`. Newer attempts' transactions also stay: a
+    /// Aborts a restored subtask's pending transactions, except `kept`. Newer attempts' transactions also stay: a
     /// stale attempt started by a late command must not undo their work.
     pub(crate) fn abort_all_but(&mut self, sink: ExecutionAttemptId, kept: &[Transaction]) {
         self.pending.retain(|transaction, _| {
@@ -186,7 +186,7 @@ impl Storage {
         Ok(first.and_then(|place| self.snapshots.get(place)).cloned())
     }
 
-    /// Returns a sub-task's newest snapshot file, even from an incomplete checkpoint. Only a mutant restores it.
+    /// Returns a subtask's newest snapshot file, even from an incomplete checkpoint. Only a mutant restores it.
     pub(crate) fn newest(&self, job: JobId, vertex: ExecutionVertexId) -> Option<Snapshot> {
         let of_vertex = |path: &str| path.ends_with(&format!("/{vertex}"));
         let files = self.files.iter().filter(|((of, path), _)| *of == job && of_vertex(path));

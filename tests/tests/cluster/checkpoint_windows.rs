@@ -113,7 +113,7 @@ impl Windows {
         Ok(())
     }
 
-    /// Kills the task managers just before their sub-tasks read restored state.
+    /// Kills the task managers just before their subtasks read restored state.
     async fn kill_task_managers_during_restore(&mut self, job: JobId) -> Result<()> {
         let before = self.until_checkpoint(job, None).await?;
         self.set_in_executors(&before, "restore.pre", "sleep(600000)").await?;
@@ -121,7 +121,7 @@ impl Windows {
             let waits = |attempt: &AttemptDetails| attempt.report.state.name() == "INITIALIZING";
             details.restarts > before.restarts && details.attempts.iter().any(waits)
         };
-        self.orders.cluster.until_job(job, "sub-tasks are being restored", restores).await?;
+        self.orders.cluster.until_job(job, "subtasks are being restored", restores).await?;
         self.kill_task_managers().await?;
         self.until_checkpoint(job, before.latest_checkpoint).await?;
         Ok(())

@@ -42,7 +42,7 @@ const RESTORES_RESCALED: usize = 6;
 /// Pace with a slow sink, which keeps channels full.
 const SLOW_RESULTS: &str = "20,20,200";
 
-/// Pace that delays one sub-task's barriers while the other sub-tasks send many records.
+/// Pace that delays one subtask's barriers while the other subtasks send many records.
 const UNEVEN: &str = "100000,100";
 
 /// One task manager more than the job needs.

@@ -135,7 +135,7 @@ async fn a_panic_reaches_the_client_with_its_message_operator_and_subtask() -> R
     let job = submitted.job;
     let ended = submitted.wait().await?;
     assert_eq!(ended.code, Some(1));
-    for part in ["record 5001 is the one", "Trap", "sub-task 1"] {
+    for part in ["record 5001 is the one", "Trap", "subtask 1"] {
         assert!(ended.stderr.contains(part), "{part:?} is missing in: {}", ended.stderr);
     }
     let details = cluster.client().get_job(job).await?;

@@ -90,7 +90,7 @@ fn shows(printed: &str, shown: &[String]) -> bool {
     shown.iter().all(|shown| printed.any(|line| fits(without_subtask(line), without_subtask(shown))))
 }
 
-/// Strips the sub-task prefix, which depends on the number of cores.
+/// Strips the subtask prefix, which depends on the number of cores.
 fn without_subtask(line: &str) -> &str {
     let printed = line.split_once("> ").filter(|(number, _)| number.parse::<u32>().is_ok());
     printed.map_or(line, |(_, record)| record).trim()

@@ -1,4 +1,4 @@
-//! A sub-task restarted on the same task manager restores from its local copy of the state.
+//! A subtask restarted on the same task manager restores from its local copy of the state.
 
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write};

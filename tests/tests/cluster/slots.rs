@@ -9,10 +9,10 @@ use tidemill_tests::cluster::TestCluster;
 
 use crate::JOB;
 
-/// Pairs of vertex id and sub-task index.
+/// Pairs of vertex id and subtask index.
 type Tenants = BTreeSet<(u32, u32)>;
 
-/// Groups the sub-tasks by slot.
+/// Groups the subtasks by slot.
 fn tenants(details: &JobDetails) -> Result<BTreeSet<Tenants>> {
     let mut tenants: BTreeMap<(String, u32), Tenants> = BTreeMap::new();
     for attempt in &details.attempts {

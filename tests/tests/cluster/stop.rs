@@ -32,7 +32,7 @@ async fn a_job_is_suspended_into_an_empty_folder_and_asked_again_it_is_the_same_
     Ok(())
 }
 
-/// In sources without splits, each sub-task computes its own share, also after rescaling.
+/// In sources without splits, each subtask computes its own share, also after rescaling.
 #[tokio::test]
 async fn more_or_fewer_sub_tasks_go_on_with_a_sequence_and_a_collection_and_emit_each_number_once() -> Result<()> {
     go_on_with_numbers(&[]).await

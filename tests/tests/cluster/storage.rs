@@ -184,7 +184,7 @@ async fn without_room_for_checkpoints_they_fail_with_the_reason_and_the_job_goes
             activity.failed >= 3 && activity.last_failure.is_some_and(|failure| !failure.held_up_by.is_empty())
         })
     };
-    let during = orders.cluster.until_job(job, "a sub-task cannot write its snapshot", failing).await?;
+    let during = orders.cluster.until_job(job, "a subtask cannot write its snapshot", failing).await?;
     let failure = activity(&during).and_then(|activity| activity.last_failure).context("the last failure")?;
     anyhow::ensure!(failure.reason.contains("No space left"), "{failure:?}");
     anyhow::ensure!(failure.reason.contains(folder.to_str().context("a UTF-8 path")?), "{failure:?}");

@@ -21,7 +21,7 @@ const NO_OPERATORS: &[(&str, &str)] = &[
         "it runs the same job as `execute`; the API tests and a cluster test stop jobs through it",
     ),
     ("Environment::from_stream", "it cannot replay, and a closure cannot tell where to go on; the API tests use it"),
-    ("Environment::from_stream_at", "it has one sub-task and the position of `from_iter`; the API tests resume it"),
+    ("Environment::from_stream_at", "it has one subtask and the position of `from_iter`; the API tests resume it"),
     ("DataStream::receiver", "it is `for_each` with a channel, and only for embedded jobs; the API tests use it"),
     ("CsvWriteOptions::header", "it adds a line a file, and how many files there are depends on the setting"),
     ("CsvOptions::bad_records", "it is no operator; the tests of `tidemill-files` use it"),

@@ -61,7 +61,7 @@ fn people_see_what_is_kept_what_is_under_way_and_what_held_the_last_failure_up()
 
         In progress: checkpoint 10 for 70 ms; held up by Sum
 
-        Checkpoint 9 by sub-task
+        Checkpoint 9 by subtask
         OPERATORS  SUBTASK  ACKNOWLEDGED AFTER  SIZE
         Sum        0        80 ms               3 MiB
     "#]]

@@ -113,7 +113,7 @@ impl Files {
     }
 
     /// Sets the character encoding by its [WHATWG label](https://encoding.spec.whatwg.org/#names-and-labels), such as
-    /// `windows-1252`, `latin1` or `utf-16le`. Each file is then read by a single sub-task. The default is UTF-8, or
+    /// `windows-1252`, `latin1` or `utf-16le`. Each file is then read by a single subtask. The default is UTF-8, or
     /// UTF-16 if a byte order mark indicates it.
     ///
     /// ```

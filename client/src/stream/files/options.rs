@@ -128,7 +128,7 @@ impl CsvOptions {
         self
     }
 
-    /// Sets whether quoted fields may contain line breaks. If enabled (the default), one sub-task scans ahead in each
+    /// Sets whether quoted fields may contain line breaks. If enabled (the default), one subtask scans ahead in each
     /// large file to find record boundaries. Otherwise each line is a record.
     ///
     /// ```

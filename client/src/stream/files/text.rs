@@ -13,9 +13,9 @@ impl Environment {
     /// Reads lines from a file, or recursively from a folder, and strips the line endings.
     ///
     /// See [`Files`] for other kinds of path and other encodings.
-    /// - Files are split into byte ranges, so sub-tasks read a large file in parallel.
+    /// - Files are split into byte ranges, so subtasks read a large file in parallel.
     /// - Files and folders whose names start with `.` or `_` are skipped.
-    /// - Compressed and UTF-16 files are detected, and each is read by a single sub-task.
+    /// - Compressed and UTF-16 files are detected, and each is read by a single subtask.
     /// - Invalid UTF-8 is replaced with U+FFFD. The client reports the number of affected lines when the job ends.
     /// - The maximum line length is 64 MiB.
     /// - A missing path fails the job.

@@ -131,7 +131,7 @@ impl<P: Pipe, S: KeySelector<P::Out>> KeyedStream<P, S> {
 }
 
 impl<P: Pipe> DataStream<P> {
-    /// Assigns all records to windows in a single sub-task, like [`key_by`](Self::key_by) with the constant key `()`.
+    /// Assigns all records to windows in a single subtask, like [`key_by`](Self::key_by) with the constant key `()`.
     ///
     /// ```
     /// # fn main() -> Result<(), tidemill::Error> {

@@ -11,16 +11,16 @@ use tempfile::TempDir;
 use tidemill::testing::{TestInput, TestJob, TestOutput, TestStream};
 use tidemill::{Data, DataStream, Error, Pipe};
 
-/// State back-ends available in this build.
+/// State backends available in this build.
 const BACKENDS: &[&str] = if cfg!(feature = "rocksdb") { &["heap", "rocksdb"] } else { &["heap"] };
 
-/// Returns the changes of back-end and parallelism to test.
+/// Returns the changes of backend and parallelism to test.
 fn places() -> impl Iterator<Item = Places> {
     let pairs = BACKENDS.iter().flat_map(|before| BACKENDS.iter().map(move |after| (*before, *after)));
     pairs.flat_map(|backends| [(1, 1), (1, 3), (3, 2)].map(|parallelism| Places::new(backends, parallelism)))
 }
 
-/// A savepoint folder, with the back-end and parallelism before and after the restore.
+/// A savepoint folder, with the backend and parallelism before and after the restore.
 struct Places {
     folder: TempDir,
     backends: (&'static str, &'static str),

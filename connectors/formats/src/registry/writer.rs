@@ -50,7 +50,7 @@ impl<E> SubjectWriter<E> {
         let look_up = || find(None)?.map_or_else(|| find(Some("normalize=true")), |found| Ok(Some(found)));
         let mut answer = look_up()?;
         if answer.is_none() && registry.registers {
-            // Sub-tasks register at the same time, and a registry may refuse all but the first.
+            // Subtasks register at the same time, and a registry may refuse all but the first.
             let registered = registry.ask(&["subjects", subject, "versions"], None, Some(&body));
             answer = registered.or_else(|error| look_up()?.map(Some).ok_or(error))?;
         }

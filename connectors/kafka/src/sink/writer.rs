@@ -14,7 +14,7 @@ use crate::client::{Observed, REQUEST_TIME};
 /// The time limit for fencing a writer, and for a commit.
 const TRANSACTION_TIME: Duration = Duration::from_secs(60);
 
-/// The bytes of a writer's first transaction. Even a sub-task's share of a small quota commits them in time.
+/// The bytes of a writer's first transaction. Even a subtask's share of a small quota commits them in time.
 const FIRST_BYTES: usize = 128 * 1024;
 
 /// The interval at which the bookmark moves on. It costs a request.

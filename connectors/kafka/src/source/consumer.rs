@@ -12,7 +12,7 @@ use super::{KafkaSource, PartitionPosition};
 use crate::client::{Observed, Observer, REQUEST_TIME, code_of, is_forbidden};
 
 const DEFAULTS: [(&str, &str); 9] = [
-    // These limits apply to the sub-task's one queue, and are checked between requests. A message costs some 300 bytes
+    // These limits apply to the subtask's one queue, and are checked between requests. A message costs some 300 bytes
     // beside its value, and a request's bytes may be compressed.
     ("queued.max.messages.kbytes", "8192"),
     ("queued.min.messages", "30000"),

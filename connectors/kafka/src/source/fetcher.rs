@@ -1,4 +1,4 @@
-//! The client that all partitions of a sub-task share, with one budget for their fetched messages.
+//! The client that all partitions of a subtask share, with one budget for their fetched messages.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A thread that keeps asking for the identity of a sub-task's topics, and for the ends of its partitions.
+//! A thread that keeps asking for the identity of a subtask's topics, and for the ends of its partitions.
 //!
 //! A client that fetches nothing cannot tell a quiet partition from one that is unreachable, forbidden or replaced.
 

@@ -9,7 +9,7 @@ use crate::table::Table;
 
 /// The sink of [`PostgresSink::changes`].
 ///
-/// A key's changes must reach the same sub-task. For a truncation, all changes must. The sink refuses
+/// A key's changes must reach the same subtask. For a truncation, all changes must. The sink refuses
 /// changes that were dealt in turn, but trusts a partitioner to use the key.
 #[derive(Clone)]
 #[must_use]

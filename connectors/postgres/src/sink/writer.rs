@@ -14,7 +14,7 @@ use super::statements::statements;
 use crate::error::{Class, causes};
 use crate::table::Table;
 
-/// The lock orders sub-tasks that create the table at the same time.
+/// The lock orders subtasks that create the table at the same time.
 const CREATE_MARKS: &str = "SELECT pg_advisory_xact_lock(hashtext('tidemill_marks'));
     CREATE TABLE IF NOT EXISTS tidemill_marks (writer text PRIMARY KEY, owner bigint NOT NULL, mark bigint)";
 

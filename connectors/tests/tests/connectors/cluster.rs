@@ -41,7 +41,7 @@ impl Cluster {
         let stop = Process::finally(&[&command_line(), "cluster", "stop", "--dir", &dir]);
         let words = format!("cluster start --json --coordinators {coordinators} --taskmanagers 2 --slots 2 --dir");
         let mut command = Command::new(command_line());
-        // A starting broker can starve the coordinators for longer than the default time-outs.
+        // A starting broker can starve the coordinators for longer than the default timeouts.
         let calm = [
             "coordinator.raft.heartbeat-interval=200 ms",
             "coordinator.raft.election-timeout-min=1 s",

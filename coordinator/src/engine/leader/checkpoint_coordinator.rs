@@ -273,8 +273,8 @@ impl CheckpointCoordinator {
         }
     }
 
-    /// Tells whether `drive` needs the participants, of which `finished` have finished. This runs for every sub-task's
-    /// message. Most messages change nothing and must not cost a scan of all sub-tasks.
+    /// Tells whether `drive` needs the participants, of which `finished` have finished. This runs for every subtask's
+    /// message. Most messages change nothing and must not cost a scan of all subtasks.
     pub(super) fn asks_for_participants(&self, now: Instant, replicated: &Checkpoints, finished: usize) -> bool {
         let completed = |pending: &PendingCheckpoint| !pending.proposed && pending.missing_count() <= finished;
         let told = |notification: &Notification| {

@@ -1,4 +1,4 @@
-//! Assigns sub-tasks to slots.
+//! Assigns subtasks to slots.
 
 #[cfg(test)]
 mod tests;
@@ -16,13 +16,13 @@ pub(crate) type SlotKey = (SlotSharingGroup, u32);
 /// The slots that a job holds.
 pub(crate) type HeldSlots = BTreeMap<SlotKey, SlotId>;
 
-/// Places each awaiting sub-task i in slot i of its slot sharing group. A record that is not repartitioned therefore
+/// Places each awaiting subtask i in slot i of its slot sharing group. A record that is not repartitioned therefore
 /// stays in its slot.
 ///
 /// Co-location holds by construction, because co-located vertices have the same slot sharing group and parallelism
 /// ([`JobGraph::validate`]).
 ///
-/// `held` must contain each awaiting sub-task's slot, and `locations` each slot's task manager.
+/// `held` must contain each awaiting subtask's slot, and `locations` each slot's task manager.
 #[must_use]
 pub(crate) fn place(
     graph: &JobGraph,

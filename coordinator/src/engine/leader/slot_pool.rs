@@ -35,7 +35,7 @@ pub enum SlotPlacement {
     Pack,
 }
 
-/// A pending request. `former` lists the last task manager of each slot's sub-tasks, in grant order.
+/// A pending request. `former` lists the last task manager of each slot's subtasks, in grant order.
 #[derive(Debug, Clone)]
 struct Waiting {
     asking: Allocation,
@@ -143,7 +143,7 @@ impl SlotPool {
     /// Queues a request for additional slots, which is granted for all slot sharing groups or none. It replaces the
     /// job's earlier request. A request for zero slots only withdraws the earlier request.
     ///
-    /// `former` names for each slot, in the order of the grant, the task manager that has its sub-tasks' local state.
+    /// `former` names for each slot, in the order of the grant, the task manager that has its subtasks' local state.
     pub fn request(
         &mut self,
         job: JobId,

@@ -18,7 +18,7 @@ pub struct Checkpoints {
     pub reserved: CheckpointId,
     /// Lower ids are void, because participating attempts were replaced. Invariant: never decreases.
     pub min_completable: CheckpointId,
-    /// Retained checkpoints. Invariant: each has an id of at most `reserved` and a state for every sub-task.
+    /// Retained checkpoints. Invariant: each has an id of at most `reserved` and a state for every subtask.
     pub completed: BTreeMap<CheckpointId, CompletedCheckpoint>,
     /// Number of checkpoints ever completed.
     pub completed_count: u64,

@@ -54,10 +54,10 @@ pub enum CommandBody {
     CancelJob {
         job: JobId,
     },
-    /// Assigns an attempt and a slot to each awaiting sub-task.
+    /// Assigns an attempt and a slot to each awaiting subtask.
     RecordSchedule {
         job: JobId,
-        /// Placement of exactly the sub-tasks that await an attempt.
+        /// Placement of exactly the subtasks that await an attempt.
         schedule: Schedule,
     },
     /// Attempts have ended.
@@ -95,7 +95,7 @@ pub enum CommandBody {
         /// Inclusive upper bound.
         upto: CheckpointId,
     },
-    /// Every sub-task has acknowledged a checkpoint.
+    /// Every subtask has acknowledged a checkpoint.
     CompleteCheckpoint {
         job: JobId,
         id: CheckpointId,
@@ -134,7 +134,7 @@ pub enum CommandBody {
     /// Replaces the regions on draining task managers, once slots are available for them. Does not count as a failure.
     Relocate {
         job: JobId,
-        /// Sub-tasks on draining task managers.
+        /// Subtasks on draining task managers.
         leaving: BTreeSet<ExecutionVertexId>,
         /// Text for the job's history.
         reason: String,

@@ -28,12 +28,12 @@ pub struct JobState {
     pub history: Vec<HistoryEntry>,
     /// Current or last placement of the attempts; `None`: never scheduled.
     pub schedule: Option<Schedule>,
-    /// Sub-tasks without an attempt: not yet scheduled, or about to be restarted. Invariant: each sub-task is either
+    /// Subtasks without an attempt: not yet scheduled, or about to be restarted. Invariant: each subtask is either
     /// awaiting or scheduled.
     pub awaiting: BTreeSet<ExecutionVertexId>,
     /// Highest attempt number ever used; `None`: no number yet. Invariant: never decreases (`no-zombie`).
     pub last_attempt: Option<AttemptNumber>,
-    /// Checkpoint that each sub-task's current or next attempt restores. Unlisted sub-tasks restore no checkpoint.
+    /// Checkpoint that each subtask's current or next attempt restores. Unlisted subtasks restore no checkpoint.
     pub restore_from: BTreeMap<ExecutionVertexId, CheckpointId>,
     /// Invariant: holds only attempts in `schedule`, and a recorded state never changes.
     pub terminal: BTreeMap<ExecutionVertexId, TerminalState>,
@@ -41,7 +41,7 @@ pub struct JobState {
     pub restarts: u32,
     /// Failures that the restart strategy counts.
     pub failures: FailureHistory,
-    /// Delay before awaiting sub-tasks restart.
+    /// Delay before awaiting subtasks restart.
     pub pause: Duration,
     /// `None`: never scheduled.
     pub first_scheduled: Option<Timestamp>,
@@ -94,7 +94,7 @@ impl JobState {
 
     #[must_use]
     pub fn all_finished(&self) -> bool {
-        // Comparing counts avoids the scan until the last sub-task has ended.
+        // Comparing counts avoids the scan until the last subtask has ended.
         self.terminal.len() == self.spec.graph.subtask_count()
             && self.terminal.values().all(|state| matches!(state, TerminalState::Finished { .. }))
     }
@@ -175,7 +175,7 @@ impl JobState {
         }
     }
 
-    /// Records a schedule. It must cover exactly the awaiting sub-tasks and use the next, unused attempt number.
+    /// Records a schedule. It must cover exactly the awaiting subtasks and use the next, unused attempt number.
     fn record_schedule(&mut self, schedule: &Schedule, now: Timestamp) -> Response {
         let next = self.next_attempt();
         let fresh = schedule.attempts.values().all(|scheduled| scheduled.attempt == next);
@@ -214,7 +214,7 @@ impl JobState {
         Response::Done
     }
 
-    /// Replaces the regions of the failed sub-tasks, or fails the job.
+    /// Replaces the regions of the failed subtasks, or fails the job.
     fn fail_over(&mut self, failed: &BTreeSet<ExecutionVertexId>, cause: &Failure, now: Timestamp) -> Response {
         if !matches!(self.status, JobStatus::Running | JobStatus::Restarting) {
             return self.refused();
@@ -255,7 +255,7 @@ impl JobState {
         self.status == JobStatus::Restarting && cause.is_some_and(|cause| cause.kind != FailureKind::Drained)
     }
 
-    /// Replaces the regions of the `leaving` sub-tasks without consulting the restart strategy.
+    /// Replaces the regions of the `leaving` subtasks without consulting the restart strategy.
     fn relocate(&mut self, leaving: &BTreeSet<ExecutionVertexId>, reason: &str, now: Timestamp) -> Response {
         if self.status != JobStatus::Running {
             return self.refused();
@@ -400,7 +400,7 @@ impl JobState {
             return Err("an attempt has a number beyond the last one".to_owned());
         }
         if self.status == JobStatus::Running && !self.awaiting.is_empty() {
-            return Err("the job is running although sub-tasks await their attempts".to_owned());
+            return Err("the job is running although subtasks await their attempts".to_owned());
         }
         if self.suspended_at.is_some_and(|id| !self.checkpoints.completed.contains_key(&id)) {
             return Err("the checkpoint that it was suspended at is not retained".to_owned());

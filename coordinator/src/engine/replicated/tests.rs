@@ -69,7 +69,7 @@ impl Log {
     }
 }
 
-/// Returns the first sub-task of the first vertex.
+/// Returns the first subtask of the first vertex.
 fn one() -> BTreeSet<ExecutionVertexId> {
     [attempt(&spec(5), 0, 0, 0).vertex].into()
 }

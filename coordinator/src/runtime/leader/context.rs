@@ -18,7 +18,7 @@ use crate::runtime::replicated_log::{self, Leadership, ReplicatedLog};
 /// per second, so only a stuck actor overflows.
 pub(super) const MAILBOX_CAPACITY: usize = 8192;
 
-/// Extra job master mailbox capacity per sub-task. All sub-tasks may start, acknowledge or end at once, with several
+/// Extra job master mailbox capacity per subtask. All subtasks may start, acknowledge or end at once, with several
 /// messages each.
 pub(super) const MAILBOX_PER_SUBTASK: usize = 8;
 

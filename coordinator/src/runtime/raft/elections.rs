@@ -8,11 +8,11 @@ use uuid::Uuid;
 
 use super::raft_log::RaftLog;
 
-/// Number of failed elections before the backoff starts. Randomized time-outs usually resolve a split vote at the next
+/// Number of failed elections before the backoff starts. Randomized timeouts usually resolve a split vote at the next
 /// try.
 const FAILURES_WITHOUT_PAUSE: u32 = 2;
 
-/// A pause is at most the election time-out times two to this power.
+/// A pause is at most the election timeout times two to this power.
 const DOUBLINGS_MAX: u32 = 5;
 
 /// Returns the backoff after `failures` elections. `chance` adds up to 100% jitter, to desynchronize replicas.

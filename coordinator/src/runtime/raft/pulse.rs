@@ -22,7 +22,7 @@ pub(super) async fn keep_pulse(log: Arc<RaftLog>, settings: RaftSettings) {
     let (mut pause, mut was_ticking) = (Duration::ZERO, true);
     while !matches!(timeout(pause, server.changed()).await, Ok(Err(_))) {
         let leads = server.borrow_watched().state == ServerState::Leader;
-        // A follower campaigns only after both election time-outs, so it looks again in time.
+        // A follower campaigns only after both election timeouts, so it looks again in time.
         let is_led = log.heard().age().is_some_and(|age| age < settings.election_timeout_max);
         let ticks = !leads && !is_led;
         if std::mem::replace(&mut was_ticking, ticks) != ticks {

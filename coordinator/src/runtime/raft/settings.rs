@@ -56,7 +56,7 @@ impl RaftSettings {
     }
 
     /// Returns the time for which a leader may decide after a quorum's last acknowledgement. Followers first wait for
-    /// openraft's leader lease (`election_timeout_max`) after *their* last contact, then for an election time-out.
+    /// openraft's leader lease (`election_timeout_max`) after *their* last contact, then for an election timeout.
     pub(super) fn lease(&self) -> Duration {
         self.election_timeout_max + self.election_timeout_min
     }

@@ -83,7 +83,7 @@ impl Reservations {
     /// # Cancel safety
     ///
     /// A separate task makes the reservation and survives cancellation. Retries therefore succeed even with a short
-    /// time-out.
+    /// timeout.
     pub(super) async fn reserve(&self, term: u64) -> io::Result<()> {
         let closed = || io::Error::other("cannot reserve term: the log is closed");
         let storage = self.storage.upgrade().ok_or_else(closed)?;

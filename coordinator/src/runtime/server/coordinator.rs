@@ -194,7 +194,7 @@ impl Coordinator {
         self.stop.send_replace(true);
         self.node.stop().await;
         for server in self.servers {
-            // Process exit closes any connection that outlasts the time-out.
+            // Process exit closes any connection that outlasts the timeout.
             drop(tokio::time::timeout(DRAIN_TIMEOUT, server).await);
         }
     }

@@ -24,7 +24,7 @@ const POLL: Duration = Duration::from_millis(50);
 const KEEP: Duration = Duration::from_secs(60);
 const RENEWAL: Duration = Duration::from_secs(3);
 
-/// Time beyond the checkpoint time-out after which a savepoint is given up, as for a job that keeps restarting.
+/// Time beyond the checkpoint timeout after which a savepoint is given up, as for a job that keeps restarting.
 const GRACE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]

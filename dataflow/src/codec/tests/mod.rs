@@ -105,7 +105,7 @@ impl Way for Disk {
     }
 }
 
-/// Round trip as non-keyed state of a sub-task.
+/// Round trip as non-keyed state of a subtask.
 struct Single;
 
 impl Way for Single {

@@ -348,7 +348,7 @@ fn a_channel_is_not_idle_until_it_knows_of_new_splits() {
     }
     assert_eq!(gate.step(0, Control::Active), [Control::Active]);
     assert_eq!(gate.step(0, round(1)), [round(1)]);
-    assert_eq!(gate.step(0, Control::Watermark(9)), [], "the other sub-task may have got an earlier file");
+    assert_eq!(gate.step(0, Control::Watermark(9)), [], "the other subtask may have got an earlier file");
     assert_eq!((gate.watermarks().merged, gate.watermarks().slowest()), (None, Some(1)));
     assert_eq!(gate.step(1, round(1)), [Control::Watermark(9)]);
 }

@@ -1,4 +1,4 @@
-//! The named states of one sub-task's keyed operator.
+//! The named states of one subtask's keyed operator.
 
 use std::any::{Any, type_name};
 
@@ -34,7 +34,7 @@ struct NamedState<K> {
     state: Box<dyn AnyState<K>>,
 }
 
-/// A keyed operator's states in one sub-task, in registration order.
+/// A keyed operator's states in one subtask, in registration order.
 pub(crate) struct StateStore<K> {
     states: Vec<NamedState<K>>,
     owner: Owner,

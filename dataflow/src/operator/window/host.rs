@@ -14,7 +14,7 @@ use crate::user_error::UserError;
 /// Number of results buffered before they are forwarded.
 const RESULTS: usize = 256;
 
-/// The function, runtime and output that all keys of a sub-task share.
+/// The function, runtime and output that all keys of a subtask share.
 pub(super) struct Works<K, T, F: WindowFunction<K, T>>
 where
     K: Key,

@@ -64,7 +64,7 @@ pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
         None
     }
 
-    /// Called once in each sub-task, before the first record.
+    /// Called once in each subtask, before the first record.
     ///
     /// # Errors
     /// The user function failed to open.

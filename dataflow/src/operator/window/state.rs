@@ -1,4 +1,4 @@
-//! Restores a sub-task's window contents and timers.
+//! Restores a subtask's window contents and timers.
 
 use std::any::type_name;
 use std::convert::Infallible;
@@ -47,7 +47,7 @@ pub(super) struct WindowState<K, A> {
     pub(super) path: Path<K, A>,
 }
 
-/// The representation of a sub-task's windows. Snapshots always use the general form.
+/// The representation of a subtask's windows. Snapshots always use the general form.
 pub(super) enum Path<K, A> {
     /// Windows are in the general table, and timers in the queue.
     General,
@@ -76,7 +76,7 @@ impl<K: Key, A: Data> Path<K, A> {
 }
 
 impl<K: Key, A: Data> WindowState<K, A> {
-    /// Restores the sub-task's windows, and returns them with their definition. If `merge` is `None`, the state is only
+    /// Restores the subtask's windows, and returns them with their definition. If `merge` is `None`, the state is only
     /// checked.
     pub(super) fn open<T, S, G, F>(
         window: &Window<T, S, G, F>,

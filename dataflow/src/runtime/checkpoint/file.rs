@@ -1,4 +1,4 @@
-//! The data that a checkpoint adds. Small state stays inline; the process's sub-tasks share one file for the rest.
+//! The data that a checkpoint adds. Small state stays inline; the process's subtasks share one file for the rest.
 
 use bytes::Bytes;
 use crc32fast::Hasher;
@@ -12,7 +12,7 @@ use super::Error;
 /// Buffer size that triggers a write.
 const WRITE_BYTES: usize = 1024 * 1024;
 
-/// Largest sub-task state stored inline in the checkpoint's metadata, like Flink's `fs.memory-threshold`. Smaller state
+/// Largest subtask state stored inline in the checkpoint's metadata, like Flink's `fs.memory-threshold`. Smaller state
 /// is not worth a file's overhead.
 pub(super) const INLINE_BYTES_MAX: usize = 1024;
 
@@ -34,7 +34,7 @@ impl CheckpointFile {
         Self::of(storage, format!("{checkpoint}/{process}"), 0)
     }
 
-    /// Prepares the file for a sub-task's final snapshot, which belongs to no checkpoint.
+    /// Prepares the file for a subtask's final snapshot, which belongs to no checkpoint.
     pub(super) fn last(storage: JobStorage, name: &str) -> Self {
         Self::of(storage, format!("{FINAL_SNAPSHOTS}/{name}"), 0)
     }
@@ -59,7 +59,7 @@ impl CheckpointFile {
         Self::of(self.storage.clone(), self.stem.clone(), self.number + 1)
     }
 
-    /// Returns a sibling file for one file of a sub-task's store.
+    /// Returns a sibling file for one file of a subtask's store.
     pub(super) fn beside(&self, ExecutionVertexId { vertex, subtask }: ExecutionVertexId, name: &str) -> Self {
         Self::of(self.storage.clone(), format!("{}-{vertex}-{subtask}-{name}", self.stem), 0)
     }
@@ -94,7 +94,7 @@ impl CheckpointFile {
     }
 }
 
-/// The byte range that one sub-task adds to the file.
+/// The byte range that one subtask adds to the file.
 pub(super) struct Range {
     begin: u64,
     length: u64,

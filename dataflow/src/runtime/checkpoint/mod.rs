@@ -4,7 +4,7 @@
 //! agent --trigger--> Notices --> source task -- barrier in band --> every task of the chain, operator by operator
 //!                                                                    | frozen states (shared, not copied)
 //!                                                                    v
-//! agent <--acknowledged-- SnapshotWriter: one file for all sub-tasks of this process
+//! agent <--acknowledged-- SnapshotWriter: one file for all subtasks of this process
 //! ```
 
 mod file;
@@ -75,7 +75,7 @@ pub(crate) enum Error {
     Shape { state: StateName, old: Box<StateShape>, new: Box<StateShape> },
     #[error(
         "cannot restore vertex of operator {operator:?}: the savepoint distributes keys among {old} key groups, the \
-         program among {new}; unset pipeline.max-parallelism, and give the operator at most {old} sub-tasks"
+         program among {new}; unset pipeline.max-parallelism, and give the operator at most {old} subtasks"
     )]
     KeyGroups { operator: String, old: u32, new: u32 },
     #[error(
@@ -85,16 +85,16 @@ pub(crate) enum Error {
     InFlight { state: StateName, reason: String },
     #[error(
         "cannot restore {state}: the checkpoint holds RocksDB files; set state.backend.type to rocksdb, then take a \
-         savepoint if you want to change the back-end"
+         savepoint if you want to change the backend"
     )]
     OtherBackend { state: StateName },
-    #[error("cannot encode the sub-task's state: the program panicked: {0}")]
+    #[error("cannot encode the subtask's state: the program panicked: {0}")]
     Panicked(String),
     #[error("cannot keep checkpoints: {0}")]
     Start(std::io::Error),
-    #[error("cannot read or write a file of the sub-task's store: {0}")]
+    #[error("cannot read or write a file of the subtask's store: {0}")]
     StoreFile(std::io::Error),
-    #[error("cannot keep the sub-task's store: {0}")]
+    #[error("cannot keep the subtask's store: {0}")]
     Store(String),
     #[error("cannot keep the first {length} bytes of {path}: {source}")]
     Text { path: PathBuf, length: u64, source: std::io::Error },
@@ -165,7 +165,7 @@ fn waiting_runtime() -> Result<tokio::runtime::Runtime, Error> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Error::Start)
 }
 
-/// One state of a sub-task, for a snapshot.
+/// One state of a subtask, for a snapshot.
 pub(crate) struct StatePart {
     pub(crate) id: StateId,
     /// Names of the state's component types.
@@ -186,7 +186,7 @@ pub(crate) enum Content {
     File(Box<dyn FrozenValue>, FileText, Option<KeptText>),
     /// A non-keyed value and staged bytes. Each piece is stored once, and later checkpoints refer to it.
     Pieces(Box<dyn FrozenValue>, Vec<Piece>),
-    /// The sub-task's in-flight input, in wire form.
+    /// The subtask's in-flight input, in wire form.
     InFlight(Bytes),
 }
 
@@ -197,7 +197,7 @@ pub(crate) struct FileText {
     pub(crate) length: u64,
 }
 
-/// A sub-task's handles for writing snapshots and reporting on checkpoints.
+/// A subtask's handles for writing snapshots and reporting on checkpoints.
 #[derive(Clone)]
 pub(crate) struct TaskCheckpoints {
     pub(crate) checkpointing: Checkpointing,

@@ -1,4 +1,4 @@
-//! Checkpoint and drain notifications for a sub-task. The latest notification of each kind supersedes earlier ones, so
+//! Checkpoint and drain notifications for a subtask. The latest notification of each kind supersedes earlier ones, so
 //! slow tasks skip ahead and senders never block.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! Restores a sub-task from its predecessors' snapshots in a checkpoint or savepoint.
+//! Restores a subtask from its predecessors' snapshots in a checkpoint or savepoint.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -31,10 +31,10 @@ const WHOLE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 #[cfg(feature = "rocksdb")]
 const FETCHED_AT_ONCE: usize = 4;
 
-/// A snapshot of an earlier sub-task.
+/// A snapshot of an earlier subtask.
 #[derive(Debug, Clone)]
 pub(crate) struct EarlierState {
-    /// The earlier sub-task's index within its vertex.
+    /// The earlier subtask's index within its vertex.
     pub(crate) subtask: u32,
     pub(crate) parallelism: u32,
     pub(crate) state: SubtaskState,
@@ -90,21 +90,21 @@ impl Snapshot {
     }
 }
 
-/// The snapshots from which a sub-task restores.
+/// The snapshots from which a subtask restores.
 ///
-/// Keyed state is read from all snapshots, by key group. Each non-keyed value goes to exactly one new sub-task.
+/// Keyed state is read from all snapshots, by key group. Each non-keyed value goes to exactly one new subtask.
 pub(crate) struct Restored {
     storage: JobStorage,
     snapshots: Vec<Snapshot>,
-    /// Index of the restoring sub-task.
+    /// Index of the restoring subtask.
     subtask: u32,
     parallelism: u32,
     origin: Origin,
-    /// Whether state in earlier stores is restored through this sub-task's store.
+    /// Whether state in earlier stores is restored through this subtask's store.
     store_is_open: Cell<bool>,
 }
 
-/// An earlier sub-task's store, which this sub-task restores in whole or in part.
+/// An earlier subtask's store, which this subtask restores in whole or in part.
 #[cfg(feature = "rocksdb")]
 pub(crate) struct EarlierStore<'a> {
     pub(crate) range: KeyGroupRange,
@@ -128,7 +128,7 @@ impl Restored {
         let open = |EarlierState { subtask, parallelism, state: SubtaskState(handles) }| {
             let index = match handles.first() {
                 Some(handle) => SnapshotIndex::decode(&read(storage, handle)?)?,
-                // The sub-task had no state.
+                // The subtask had no state.
                 None => SnapshotIndex::default(),
             };
             Ok(Snapshot { subtask, parallelism, index, handles, read: RefCell::default() })
@@ -139,7 +139,7 @@ impl Restored {
         Ok(Self { storage: storage.clone(), snapshots, subtask, parallelism, origin, store_is_open })
     }
 
-    /// Opens one sub-task's final snapshot.
+    /// Opens one subtask's final snapshot.
     ///
     /// # Errors
     /// The snapshot cannot be read.
@@ -163,7 +163,7 @@ impl Restored {
         self.snapshots.iter().any(|snapshot| snapshot.index.state(id).is_some_and(|state| state.types == types))
     }
 
-    /// Returns whether this sub-task inherits the snapshot's non-keyed values.
+    /// Returns whether this subtask inherits the snapshot's non-keyed values.
     fn owns(&self, snapshot: &Snapshot) -> bool {
         snapshot.subtask % self.parallelism.max(1) == self.subtask
     }
@@ -191,7 +191,7 @@ impl Restored {
         states.filter(|state| state.id.name == name).filter_map(count).reduce(|all, one| all + one)
     }
 
-    /// Returns whether all earlier sub-tasks had reached the end of their input.
+    /// Returns whether all earlier subtasks had reached the end of their input.
     pub(crate) fn finished(&self) -> bool {
         !self.snapshots.is_empty() && self.snapshots.iter().all(|snapshot| snapshot.index.finished)
     }
@@ -223,7 +223,7 @@ impl Restored {
                     }
                 }
                 Some((_, ContentIndex::Value(_) | ContentIndex::File(_) | ContentIndex::Store(_))) => {
-                    return Err(other_kind(id, "a value of the sub-task", "values by key"));
+                    return Err(other_kind(id, "a value of the subtask", "values by key"));
                 }
                 // Restored with the store.
                 Some((_, ContentIndex::Stored(_))) if self.store_is_open.get() => {}
@@ -294,7 +294,7 @@ impl Restored {
         waiting_runtime()?.block_on(fetched.try_collect())
     }
 
-    /// Returns a state's value from each snapshot that this sub-task inherits.
+    /// Returns a state's value from each snapshot that this subtask inherits.
     ///
     /// # Errors
     /// A value cannot be read, or the state is incompatible.
@@ -336,7 +336,7 @@ impl Restored {
                     values.push(KeptValue { form, bytes: self.read(snapshot, id, *location)? });
                 }
                 Some((_, ContentIndex::Keyed(_) | ContentIndex::Stored(_) | ContentIndex::Store(_))) => {
-                    return Err(other_kind(id, "values by key", "a value of the sub-task"));
+                    return Err(other_kind(id, "values by key", "a value of the subtask"));
                 }
                 None => {}
             }

@@ -26,7 +26,7 @@ impl SavepointSource {
         Ok(Self { storage, savepoint })
     }
 
-    /// Returns the snapshots that a sub-task restores. With unchanged parallelism, a vertex contributes only the
+    /// Returns the snapshots that a subtask restores. With unchanged parallelism, a vertex contributes only the
     /// snapshot with the same index. Otherwise it contributes all snapshots, for redistribution.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! Checkpoints a sub-task's store file by file. Each table is written once, and later checkpoints refer to it.
+//! Checkpoints a subtask's store file by file. Each table is written once, and later checkpoints refer to it.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Writes one sub-task's snapshot: the changes since its last notified checkpoint, and references to unchanged state.
+//! Writes one subtask's snapshot: the changes since its last notified checkpoint, and references to unchanged state.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -59,7 +59,7 @@ pub(super) enum Occasion {
 }
 
 impl Occasion {
-    /// Returns whether state in a store is checkpointed as the store's files. Savepoints must work with any back-end,
+    /// Returns whether state in a store is checkpointed as the store's files. Savepoints must work with any backend,
     /// and final snapshots become part of savepoints.
     fn keeps_files(self) -> bool {
         self == Self::Barrier(CheckpointKind::Periodic)
@@ -75,7 +75,7 @@ impl Occasion {
     }
 }
 
-/// A sub-task's snapshot in progress.
+/// A subtask's snapshot in progress.
 struct Writing<'a> {
     vertex: ExecutionVertexId,
     occasion: Occasion,
@@ -95,7 +95,7 @@ struct Writing<'a> {
 /// Index of the handle for newly written bytes. Handle 0 is the snapshot index.
 const NEW: u32 = 1;
 
-/// Writes a sub-task's snapshot. Returns it and the base for later snapshots.
+/// Writes a subtask's snapshot. Returns it and the base for later snapshots.
 ///
 /// A snapshot in the described form is always full and is never a base, because checkpoints use the wire form.
 ///

@@ -1,4 +1,4 @@
-//! The background thread that writes the snapshots of this process's sub-tasks.
+//! The background thread that writes the snapshots of this process's subtasks.
 //!
 //! The writer scans queued messages before each write, so it skips aborted and superseded checkpoints.
 
@@ -26,7 +26,7 @@ use crate::runtime::spawn::{TaskKind, spawn_awaited};
 /// Capacity of the channel, and of the look-ahead queue, for commands. Queued messages hold frozen state.
 const MESSAGES: usize = 1024;
 
-/// Further capacity for each sub-task. All of them may leave snapshots before the writer gets a turn.
+/// Further capacity for each subtask. All of them may leave snapshots before the writer gets a turn.
 const MESSAGES_PER_SUBTASK: usize = 4;
 
 /// The writer's nice value, relative to task threads.

@@ -1,8 +1,8 @@
-//! A sub-task's input gate: reads its channels in turn and merges their control signals.
+//! A subtask's input gate: reads its channels in turn and merges their control signals.
 //!
 //! During an unaligned checkpoint (`engine/alignment.rs`), the gate reads ahead on channels whose barrier is missing.
 //! It copies those elements into the snapshot and queues them for processing. Barriers therefore arrive quickly even at
-//! a slow sub-task, and blocked producers reach their own snapshots.
+//! a slow subtask, and blocked producers reach their own snapshots.
 
 mod channel;
 mod checkpoints;
@@ -43,7 +43,7 @@ const LENT_BYTES_MAX: usize = 1024;
 /// Smaller batches belong to a slow stream, whose producer might not drop the records for a long time.
 const LENT_RECORDS_MIN: usize = 32;
 
-/// The input channels of one sub-task.
+/// The input channels of one subtask.
 pub struct InputGate {
     channels: Vec<InputChannel>,
     /// Name of the record type, for checkpoints.

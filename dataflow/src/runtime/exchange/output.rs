@@ -1,4 +1,4 @@
-//! A sub-task's output: one channel and one open batch per edge and consumer.
+//! A subtask's output: one channel and one open batch per edge and consumer.
 
 use std::time::Duration;
 
@@ -86,7 +86,7 @@ impl<T: Data> Consumers<T> {
         self.begun.first_from(0)
     }
 
-    /// Returns the records that a consumer's next batch holds so far, and the sub-task's meter.
+    /// Returns the records that a consumer's next batch holds so far, and the subtask's meter.
     pub(crate) fn unsent(&self, consumer: usize) -> (&[T], &Meter) {
         (&self.channels[consumer].batch.records, self.context.meter())
     }

@@ -53,7 +53,7 @@ struct KeyRoutes {
 
 impl KeyRoutes {
     fn new(consumers: usize, max_parallelism: u32) -> Self {
-        let consumers = u32::try_from(consumers).expect("at most MAX_PARALLELISM_LIMIT sub-tasks");
+        let consumers = u32::try_from(consumers).expect("at most MAX_PARALLELISM_LIMIT subtasks");
         if max_parallelism.is_multiple_of(consumers) {
             return Self { ranges: consumers, owners: Vec::new() };
         }
@@ -160,7 +160,7 @@ pub(crate) struct Shuffle {
 }
 
 impl Shuffle {
-    /// Seeds each sub-task differently.
+    /// Seeds each subtask differently.
     pub(crate) fn new(context: &TaskContext) -> Self {
         Self { state: u64::from(context.subtask().0) }
     }

@@ -52,7 +52,7 @@ impl SendingHalf {
             Control::Ending => WireElement::Ending,
             Control::EndOfInput => WireElement::EndOfInput,
             Control::FinishedBefore => {
-                // This sub-task finished before the restored checkpoint, so the channel ends immediately.
+                // This subtask finished before the restored checkpoint, so the channel ends immediately.
                 self.control(Control::Ending, context)?;
                 self.control(Control::Watermark(END_OF_TIME), context)?;
                 return self.control(Control::EndOfInput, context);

@@ -44,7 +44,7 @@ impl Executor {
         Ok(Some(RestoreSource { earlier, storage: source.storage.clone(), origin: Origin::Savepoint }))
     }
 
-    /// Returns a new sub-task's checkpoint handles, starting the writer if needed. `None` if checkpointing is disabled.
+    /// Returns a new subtask's checkpoint handles, starting the writer if needed. `None` if checkpointing is disabled.
     pub(super) fn checkpoints(
         &mut self,
         attempt: AttemptNumber,

@@ -76,7 +76,7 @@ impl Executor {
         result
     }
 
-    /// Opens the snapshots of the sub-tasks that run an operator.
+    /// Opens the snapshots of the subtasks that run an operator.
     fn snapshots_of(&self, uid: &str, last: &RestoreFrom) -> Result<Vec<Restored>, Failure> {
         let Some(checkpointing) = self.checkpointing.as_ref().map_err(Failure::clone)? else { return Ok(Vec::new()) };
         let runs = |subtask: &ExecutionVertexId| {
@@ -145,7 +145,7 @@ fn call_user(uid: &str, step: &str, commit: impl FnOnce() -> Result<(), UserErro
 
 fn unnamed(path: &Path, named: usize, subtasks: usize) -> Failure {
     let message = format!(
-        "cannot publish {}: the leader named attempts of {named} of its {subtasks} sub-tasks; coordinators and task \
+        "cannot publish {}: the leader named attempts of {named} of its {subtasks} subtasks; coordinators and task \
          managers need compatible releases",
         path.display()
     );

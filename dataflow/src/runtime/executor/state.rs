@@ -8,7 +8,7 @@ use tidemill_model::job_graph::Partitioning;
 use super::Executor;
 use crate::runtime::task::StatePlace;
 
-/// Minimum memory that RocksDB needs for a sub-task's store.
+/// Minimum memory that RocksDB needs for a subtask's store.
 const STORE_BYTES_MIN: u64 = 1024 * 1024;
 
 /// Memory per store in the embedded cluster, where no task manager sets a budget.
@@ -25,7 +25,7 @@ impl Executor {
         StatePlace::RocksDb { folder, memory_bytes: usize::try_from(memory).unwrap_or(usize::MAX) }
     }
 
-    /// Divides the memory of this process, or of its slots, evenly among the local keyed sub-tasks.
+    /// Divides the memory of this process, or of its slots, evenly among the local keyed subtasks.
     fn store_bytes(&self, slot_memory_bytes: Option<u64>, schedule: &Schedule) -> u64 {
         let here = schedule.attempts.iter().filter(|(_, at)| at.slot.task_manager == self.task_manager);
         let mut slots: Vec<_> = here.clone().map(|(_, scheduled)| scheduled.slot).collect();
@@ -40,7 +40,7 @@ impl Executor {
         }
     }
 
-    /// Divides the managed memory among the local sub-tasks' outputs. RocksDB may use all of it too, so
+    /// Divides the managed memory among the local subtasks' outputs. RocksDB may use all of it too, so
     /// beside RocksDB they get a quarter.
     pub(super) fn output_bytes(&self, schedule: &Schedule) -> Option<usize> {
         let here = schedule.attempts.iter().filter(|(_, at)| at.slot.task_manager == self.task_manager);

@@ -1,4 +1,4 @@
-//! The body of a sub-task's thread.
+//! The body of a subtask's thread.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -11,7 +11,7 @@ use crate::runtime::figures::Activity;
 use crate::runtime::task::{StopReason, Task, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
 use crate::user_error::panic_message;
 
-/// Runs a sub-task and reports each of its state changes.
+/// Runs a subtask and reports each of its state changes.
 pub(super) fn run_subtask(flow: &Flow, environment: TaskEnvironment, resources: TaskResources, reporter: &Reporter) {
     reporter.report(ExecutionState::Initializing, Vec::new());
     let context = TaskContext::new(environment);

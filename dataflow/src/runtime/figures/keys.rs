@@ -20,7 +20,7 @@ const KEY_CHARS_MAX: usize = 80;
 const KEYS_MAX: usize = 4;
 const PERMILLE_MIN: usize = 100;
 
-/// The newest sampled keys of a sub-task's output.
+/// The newest sampled keys of a subtask's output.
 #[derive(Debug, Default)]
 pub(crate) struct KeySamples {
     /// The mean number of records between two samples; 0 while no thread reads them.

@@ -1,4 +1,4 @@
-//! The counts and times of one sub-task.
+//! The counts and times of one subtask.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use super::keys::KeySamples;
 use crate::operator_name::OperatorName;
 use crate::runtime::clock::Stopwatch;
 
-/// What a sub-task's thread does.
+/// What a subtask's thread does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Activity {
     /// Before the first record and after the last. This time is not counted.
@@ -135,7 +135,7 @@ impl Meter {
         self.records_sent.load(Ordering::Relaxed)
     }
 
-    /// Returns `None` unless the sub-task is busy, and `Some(None)` outside its operators' functions. Operators call
+    /// Returns `None` unless the subtask is busy, and `Some(None)` outside its operators' functions. Operators call
     /// those after them, so the last one with a mark is running.
     pub(super) fn busy_operator(&self) -> Option<Option<u32>> {
         let is_busy = matches!(lock(&self.times).activity, Activity::Busy | Activity::Waiting);

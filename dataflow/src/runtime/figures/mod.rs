@@ -1,4 +1,4 @@
-//! Measures an executor's sub-tasks: each task updates its meter, and one thread reads them all.
+//! Measures an executor's subtasks: each task updates its meter, and one thread reads them all.
 //!
 //! Tasks count per batch and read the clock per wait. Only the mark of the running operator is set per record.
 

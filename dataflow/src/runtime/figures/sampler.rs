@@ -1,4 +1,4 @@
-//! Turns the meters of an executor's sub-tasks into figures with recent rates.
+//! Turns the meters of an executor's subtasks into figures with recent rates.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -46,7 +46,7 @@ impl Sampler {
         Self { counters, watch: Stopwatch::start(), tasks: BTreeMap::new(), last, has_warned: false }
     }
 
-    /// Samples each sub-task; call it several times a second. Returns new figures once an interval has passed.
+    /// Samples each subtask; call it several times a second. Returns new figures once an interval has passed.
     pub(crate) fn tick(&mut self, progress: &ProgressWatch) -> Option<ExecutorFigures> {
         let tasks = progress.tasks();
         for (attempt, task) in &tasks {
@@ -74,7 +74,7 @@ impl Sampler {
 
     fn add_metrics(&mut self, figures: &mut SubtaskFigures, mut metrics: Vec<UserMetric>) {
         if metrics.len() > METRICS_MAX && !std::mem::replace(&mut self.has_warned, true) {
-            eprintln!("warning: only {METRICS_MAX} of a sub-task's {} metrics are shown while it runs", metrics.len());
+            eprintln!("warning: only {METRICS_MAX} of a subtask's {} metrics are shown while it runs", metrics.len());
         }
         metrics.truncate(METRICS_MAX);
         figures.metrics = metrics;

@@ -22,7 +22,7 @@ pub(crate) enum Error {
 }
 
 impl Error {
-    /// Returns whether the socket's read or write time-out has expired.
+    /// Returns whether the socket's read or write timeout has expired.
     pub(crate) fn is_time_out(&self) -> bool {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::WouldBlock)
     }

@@ -1,4 +1,4 @@
-//! Channels between sub-tasks, and the connections that carry them between processes.
+//! Channels between subtasks, and the connections that carry them between processes.
 //!
 //! ```text
 //!  RemoteSender --element--> Link (outbox) --writer--> TCP --reader--> Link --> RemoteReceiver
@@ -41,13 +41,13 @@ pub struct ConnectionLost {
 
 /// An executor's connections to the other executors of its job and attempt number.
 pub trait Network: Send + Sync {
-    /// Opens a channel to a sub-task on `peer` without blocking. Credits become available once the peer is connected.
+    /// Opens a channel to a subtask on `peer` without blocking. Credits become available once the peer is connected.
     ///
     /// # Errors
     /// The job has no such channel to this peer, the channel is already open, or the connection is lost.
     fn sender(&self, peer: TaskManagerId, channel: ChannelId) -> Result<RemoteSender, ConnectionLost>;
 
-    /// Opens a channel from a sub-task on `peer` without blocking.
+    /// Opens a channel from a subtask on `peer` without blocking.
     ///
     /// # Errors
     /// The job has no such channel from this peer, the channel is already open, or the connection is lost.

@@ -23,10 +23,10 @@ use crate::runtime::spawn::{AtPanic, TaskKind, spawn};
 /// Time for which a dialler waits for a peer that takes its connections, but does not answer their handshakes.
 const DIAL_LIMIT: Duration = Duration::from_secs(30);
 
-/// Time-out for each connection attempt.
+/// Timeout for each connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time-out for a handshake answer. On expiry, the dialler drops the connection and dials again.
+/// Timeout for a handshake answer. On expiry, the dialler drops the connection and dials again.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Initial pause between dials. It doubles up to `BACKOFF_MAX`.

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::engine::credit::CREDITS_PER_CHANNEL;
 
-/// Time-out that no passing test reaches.
+/// Timeout that no passing test reaches.
 const LIMIT: Duration = Duration::from_secs(60);
 
 const ATTEMPT: AttemptNumber = AttemptNumber(3);
@@ -67,7 +67,7 @@ fn graph(parallelism: u32) -> JobGraph {
     JobGraph { vertices: vec![vertex(0), vertex(1)], edges: vec![edge] }
 }
 
-/// Places sub-task i on executor i modulo the executor count.
+/// Places subtask i on executor i modulo the executor count.
 fn schedule(parallelism: u32, addresses: &[String]) -> Schedule {
     let executors = u32::try_from(addresses.len()).expect("few");
     let place = |subtask: u32| SlotId { task_manager: task_manager(subtask % executors), index: subtask / executors };

@@ -1,4 +1,4 @@
-//! Opens local or remote channels between sub-tasks, according to the schedule.
+//! Opens local or remote channels between subtasks, according to the schedule.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -36,7 +36,7 @@ impl Wiring {
         Self { task_manager, schedule, network, half_open: Mutex::default() }
     }
 
-    /// Returns a sub-task's task manager, or `None` if the sub-task is local or not scheduled.
+    /// Returns a subtask's task manager, or `None` if the subtask is local or not scheduled.
     fn peer(&self, vertex: ExecutionVertexId) -> Option<TaskManagerId> {
         let peer = self.schedule.attempts.get(&vertex)?.slot.task_manager;
         (peer != self.task_manager).then_some(peer)

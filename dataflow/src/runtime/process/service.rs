@@ -27,7 +27,7 @@ use crate::runtime::spawn::{TaskKind, spawn};
 /// Capacity of the event queue to the agent. Tasks block when it is full.
 const EVENTS: usize = 256;
 
-/// Interval between progress reports, and between samples of the sub-tasks. Unchanged progress is not sent.
+/// Interval between progress reports, and between samples of the subtasks. Unchanged progress is not sent.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Maximum data connections held before the first deployment. Further connections are closed, and their peers retry.

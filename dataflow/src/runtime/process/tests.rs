@@ -82,7 +82,7 @@ fn spec(graph: &JobGraph) -> JobSpec {
     JobSpec { id: id(1), name: "greatest".into(), graph: graph.clone(), program: Program::InProcess, settings }
 }
 
-/// Builds the deployment for executor `index`. Sub-tasks are assigned to executors round robin.
+/// Builds the deployment for executor `index`. Subtasks are assigned to executors round robin.
 fn deployment(graph: &JobGraph, addresses: &[String], index: usize) -> JobDeployment {
     let mut schedule = Schedule::default();
     let mut start = Vec::new();

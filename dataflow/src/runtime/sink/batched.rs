@@ -57,7 +57,7 @@ impl<F, I> Drop for Lane<F, I> {
 /// A lane's index, its sink and the number of skipped items; or the task's failure.
 type Outcome<F> = Result<(usize, F, i64), (FailureKind, String)>;
 
-/// The lanes of one sub-task.
+/// The lanes of one subtask.
 pub struct BatchWriter<T, F: BatchSink<T>> {
     function: F,
     unused: Arc<F>,

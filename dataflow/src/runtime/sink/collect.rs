@@ -15,7 +15,7 @@ use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, Timestamp, batch_capacity, decode, encode};
 use crate::runtime::task::{TaskContext, TaskSetup};
 
-/// Limit on one sub-task's encoded records, which are held in memory and sent in one message.
+/// Limit on one subtask's encoded records, which are held in memory and sent in one message.
 const COLLECTED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Size of each encoded batch's little-endian length prefix.
@@ -35,7 +35,7 @@ pub enum Error {
     Record(#[from] crate::record::Error),
 }
 
-/// Collects up to 64 MiB of encoded records per sub-task.
+/// Collects up to 64 MiB of encoded records per subtask.
 pub struct CollectSink<T> {
     collect_index: u32,
     operator: OperatorIndex,
@@ -63,7 +63,7 @@ const COLLECTED: &str = "collected";
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Collected(Bytes);
 
-/// Collects one sub-task's records.
+/// Collects one subtask's records.
 pub struct CollectWriter<T> {
     collect_index: u32,
     state: StateId,
@@ -104,7 +104,7 @@ impl<T: Data> CollectWriter<T> {
         let length = u32::try_from(encoded.len()).unwrap_or(u32::MAX);
         if self.bytes.len() + LENGTH_BYTES + encoded.len() > COLLECTED_BYTES_MAX {
             return Err(self.fail(format!(
-                "cannot collect records: a sub-task has more than {COLLECTED_BYTES_MAX} bytes of them; write them to \
+                "cannot collect records: a subtask has more than {COLLECTED_BYTES_MAX} bytes of them; write them to \
                  a file instead, with write_as_csv() or write_as_text()"
             )));
         }
@@ -143,7 +143,7 @@ impl<T: Data> Push<T> for CollectWriter<T> {
     }
 }
 
-/// Decodes one sub-task's collected records.
+/// Decodes one subtask's collected records.
 ///
 /// # Errors
 /// The bytes are damaged, or of another record type.

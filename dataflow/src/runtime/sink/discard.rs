@@ -11,7 +11,7 @@ use crate::runtime::task::{TaskContext, TaskSetup};
 #[derive(Debug, Clone, Copy, Default)]
 pub struct DiscardSink;
 
-/// Counts one sub-task's discarded records and publishes the count periodically.
+/// Counts one subtask's discarded records and publishes the count periodically.
 pub struct DiscardWriter {
     taken: u64,
     context: TaskContext,

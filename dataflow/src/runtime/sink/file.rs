@@ -23,7 +23,7 @@ use crate::runtime::task::{TaskContext, TaskSetup};
 const TEXT_BYTES: usize = 128 * 1024;
 
 impl FileOutput {
-    /// Opens one sub-task's files and restores their state.
+    /// Opens one subtask's files and restores their state.
     fn open(&self, state: &StateId, has_heading: bool, setup: &TaskSetup) -> Result<Files, Failure> {
         let context = setup.context();
         let id = (context.attempt().job, context.attempt_number(), context.subtask());
@@ -48,7 +48,7 @@ impl FileOutput {
     }
 }
 
-/// Appends an earlier sub-task's staged text to `part`, from the snapshot or from the file that it names.
+/// Appends an earlier subtask's staged text to `part`, from the snapshot or from the file that it names.
 fn go_on(
     part: &mut StagedPart,
     position: &StagedPosition,
@@ -80,7 +80,7 @@ fn failure(context: &TaskContext, error: staged::Error) -> Failure {
 /// Name of a file sink's state.
 pub(crate) const FILES: &str = "files";
 
-/// The files of one sub-task.
+/// The files of one subtask.
 enum Files {
     Staged(StagedPart),
     Rolling(Box<RollingParts>),
@@ -142,7 +142,7 @@ impl Files {
     }
 }
 
-/// Writes the records of each sub-task to files of its own.
+/// Writes the records of each subtask to files of its own.
 pub struct FileSink<T, F> {
     output: OutputIndex,
     format: F,
@@ -163,7 +163,7 @@ impl<T, F: Clone> Clone for FileSink<T, F> {
     }
 }
 
-/// The open files of one sub-task.
+/// The open files of one subtask.
 pub struct FileWriter<T, F> {
     files: Files,
     state: StateId,

@@ -10,7 +10,7 @@ use crate::record::{Control, Data, Timestamp};
 use crate::runtime::task::{TaskContext, TaskSetup};
 use crate::user_error::{UserError, failure_kind};
 
-/// Writes records to an external destination. Each sub-task has its own clone.
+/// Writes records to an external destination. Each subtask has its own clone.
 ///
 /// After a failure, the next attempt may write records again. Use transactions to avoid duplicates.
 pub trait SinkFunction<T>: Clone + Send + Sync + 'static {
@@ -74,7 +74,7 @@ impl<F> FunctionSink<F> {
     }
 }
 
-/// The user's function in one sub-task.
+/// The user's function in one subtask.
 pub struct FunctionWriter<F> {
     function: F,
     operator: OperatorName,

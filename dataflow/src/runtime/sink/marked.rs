@@ -84,8 +84,8 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkSink<F> {
                  write; set execution.checkpointing.interval and execution.checkpointing.dir",
             )));
         }
-        // No checkpoint completes before every sub-task has opened. Old records therefore precede new records with the
-        // same key, even if the key has moved to another sub-task.
+        // No checkpoint completes before every subtask has opened. Old records therefore precede new records with the
+        // same key, even if the key has moved to another subtask.
         let state = context.operator_uid(self.operator).state(UNWRITTEN);
         if let Some(restored) = setup.restored() {
             for (earlier, snapshot) in writers(restored, &state).map_err(failed)? {
@@ -141,13 +141,13 @@ fn failure(context: &TaskContext, operator: &str, error: &UserError) -> Failure 
     context.failure(commit_failure_kind(error), Some(operator), error.to_string())
 }
 
-/// The user's sink in one sub-task.
+/// The user's sink in one subtask.
 pub struct MarkWriter<F> {
     function: F,
     staging: Staging,
 }
 
-/// The part of a sub-task's work that is independent of the record type.
+/// The part of a subtask's work that is independent of the record type.
 struct Staging {
     staged: Vec<u8>,
     backlog: Backlog,

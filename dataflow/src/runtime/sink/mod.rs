@@ -40,10 +40,10 @@ pub use transactional::{SinkAttempt, TransactionSink, TransactionWriter, Transac
 
 /// Consumes records at the end of a chain.
 pub trait Sink<T>: Clone + Send + Sync + 'static {
-    /// The writer for one sub-task.
+    /// The writer for one subtask.
     type Writer: Push<T> + 'static;
 
-    /// Opens the output of one sub-task.
+    /// Opens the output of one subtask.
     ///
     /// # Errors
     /// The output is not usable.

@@ -54,7 +54,7 @@ impl FileOutput {
         }
     }
 
-    /// Commits the prepared parts in a sub-task's final snapshot.
+    /// Commits the prepared parts in a subtask's final snapshot.
     pub(crate) fn commit_last(&self, job: JobId, state: &StateId, restored: &Restored) -> Result<(), Failure> {
         let Self::Rolling(output) = self else { return Ok(()) };
         let failure = |kind, message| Failure { kind, vertex: None, operator: None, message };

@@ -20,7 +20,7 @@ const TEXT_BYTES: usize = 32 * 1024;
 /// The failure message when a reader, such as `head`, closes standard output. The user expects this failure.
 pub const OUTPUT_CLOSED: &str = "cannot print to standard output: its reader has closed it";
 
-/// Prints records in `Debug` form. With several sub-tasks, each line starts with `i> `, counting sub-tasks from 1.
+/// Prints records in `Debug` form. With several subtasks, each line starts with `i> `, counting subtasks from 1.
 pub struct PrintSink<T> {
     operator: OperatorIndex,
     records: PhantomData<fn(T)>,
@@ -40,7 +40,7 @@ impl<T> Clone for PrintSink<T> {
     }
 }
 
-/// Buffers and prints one sub-task's lines.
+/// Buffers and prints one subtask's lines.
 pub struct PrintWriter {
     prefix: String,
     text: String,

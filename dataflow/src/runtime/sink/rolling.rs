@@ -91,7 +91,7 @@ struct OpenPart {
     due_at: Timestamp,
 }
 
-/// The parts of one sub-task.
+/// The parts of one subtask.
 pub(super) struct RollingParts {
     output: RollingOutput,
     job: JobId,
@@ -114,7 +114,7 @@ impl RollingParts {
         (job, attempt, subtask): (JobId, AttemptNumber, SubtaskIndex),
     ) -> Result<Self, Error> {
         let mut parts = Self::begin(output, (job, attempt, subtask))?;
-        // Only one attempt of a sub-task runs at a time, so unfinished parts of earlier attempts can be deleted.
+        // Only one attempt of a subtask runs at a time, so unfinished parts of earlier attempts can be deleted.
         parts.remove_older(job, attempt)?;
         parts.number = parts.number.max(parts.free_number()?);
         Ok(parts)
@@ -155,7 +155,7 @@ impl RollingParts {
         Ok(Self { output, job, prefix, suffix, heading, number: 0, open: None, publishing })
     }
 
-    /// Removes the hidden parts of this sub-task's earlier attempts. Later attempts' parts stay, because this attempt
+    /// Removes the hidden parts of this subtask's earlier attempts. Later attempts' parts stay, because this attempt
     /// may be stale without knowing it.
     fn remove_older(&self, job: JobId, attempt: AttemptNumber) -> Result<(), Error> {
         let infix = self.output.infix(job);
@@ -166,7 +166,7 @@ impl RollingParts {
         })
     }
 
-    /// Returns a number above those of this sub-task's published parts.
+    /// Returns a number above those of this subtask's published parts.
     fn free_number(&self) -> Result<u64, Error> {
         let number = |name: &String| name.strip_prefix(&self.prefix)?.parse::<u64>().ok();
         Ok(self.output.names()?.iter().filter_map(number).max().map_or(0, |last| last.saturating_add(1)))

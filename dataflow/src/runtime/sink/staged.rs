@@ -2,12 +2,12 @@
 //!
 //! ```text
 //! <dir>/.<name>.tidemill-<job>-<attempt>/1 2 3 ..   while the job runs: each attempt's parts
-//! <dir>/.<name>.tidemill-<job>-commit/1 2 3 ..      during a commit: one file of each sub-task, moved here
+//! <dir>/.<name>.tidemill-<job>-commit/1 2 3 ..      during a commit: one file of each subtask, moved here
 //! <dir>/<name>                                       afterwards: the folder, or its single file
 //! ```
 //! A name too long for these suffixes is truncated and extended with a hash of the full name (`places.rs`).
 //!
-//! Failover regions restart some sub-tasks and not others, so a commit names the attempt of each sub-task.
+//! Failover regions restart some subtasks and not others, so a commit names the attempt of each subtask.
 //!
 //! Any executor may repeat a commit after a crash at any point:
 //! - The named attempts' files are complete, and only a commit moves them. An abort never follows the decision to
@@ -53,7 +53,7 @@ impl StagedOutput {
         Places::of(&self.path).ok_or_else(|| Error::NoFileName { path: self.path.clone() })
     }
 
-    /// Opens the file of one sub-task.
+    /// Opens the file of one subtask.
     ///
     /// # Errors
     /// The output exists and may not be replaced, or a file system operation fails.
@@ -77,7 +77,7 @@ impl StagedOutput {
         Ok(StagedPart::new(path, file))
     }
 
-    /// Removes the parts of a sub-task's earlier attempts. Only for jobs without checkpoints, which never restore them.
+    /// Removes the parts of a subtask's earlier attempts. Only for jobs without checkpoints, which never restore them.
     ///
     /// # Errors
     /// A file system operation fails.
@@ -125,7 +125,7 @@ impl StagedOutput {
         Claim::new(&self.places().ok()?, job)
     }
 
-    /// Publishes the part of each sub-task's named attempt, and removes the parts of other attempts.
+    /// Publishes the part of each subtask's named attempt, and removes the parts of other attempts.
     ///
     /// Any executor may repeat the call after a crash at any point. The files on disk show which steps remain.
     ///
@@ -226,7 +226,7 @@ impl StagedOutput {
     }
 }
 
-/// Moves each sub-task's part into the assembly, and returns the number of parts there.
+/// Moves each subtask's part into the assembly, and returns the number of parts there.
 ///
 /// Only the named attempts' files are ever moved, so a part already in the assembly is correct.
 fn gather(job: JobId, places: &Places, assembly: &Path, attempts: &[AttemptNumber]) -> Result<u32, Error> {

@@ -23,9 +23,9 @@ use crate::user_error::{UserError, failure_kind};
 pub struct SinkAttempt {
     /// The job.
     pub job: JobId,
-    /// The sub-task's index, from 0.
+    /// The subtask's index, from 0.
     pub subtask: u32,
-    /// The number of sub-tasks.
+    /// The number of subtasks.
     pub parallelism: u32,
     /// The attempt number. Later attempts have higher numbers.
     pub attempt: u32,
@@ -43,13 +43,13 @@ pub struct SinkAttempt {
 ///
 /// - Once `prepare` returns, another process must be able to commit the transaction, after any crash.
 /// - `commit` must be idempotent: it may be called again for a committed transaction.
-/// - `abort_abandoned` must touch only transactions of the same job and sub-task with lower attempt numbers. A later
+/// - `abort_abandoned` must touch only transactions of the same job and subtask with lower attempt numbers. A later
 ///   attempt may already be running.
 pub trait TransactionalSink<T>: Clone + Send + Sync + 'static {
     /// A handle that identifies a transaction. Checkpoints store it.
     type Transaction: Data;
 
-    /// Called once per sub-task, before any other method except `commit`.
+    /// Called once per subtask, before any other method except `commit`.
     ///
     /// # Errors
     /// The destination cannot be used.
@@ -87,7 +87,7 @@ pub trait TransactionalSink<T>: Clone + Send + Sync + 'static {
         String::new()
     }
 
-    /// Aborts all uncommitted transactions of this sub-task's earlier attempts. Called after a restart, once the
+    /// Aborts all uncommitted transactions of this subtask's earlier attempts. Called after a restart, once the
     /// restored checkpoint's transactions are committed.
     ///
     /// # Errors
@@ -97,7 +97,7 @@ pub trait TransactionalSink<T>: Clone + Send + Sync + 'static {
     }
 }
 
-/// Commits what the sink with this uid has left in a sub-task's final snapshot.
+/// Commits what the sink with this uid has left in a subtask's final snapshot.
 pub(crate) type Committer = Arc<dyn Fn(&str, &Restored) -> Result<(), UserError> + Send + Sync>;
 
 /// Classifies an error that comes from a user's sink, or from reading the sink's snapshot.
@@ -144,7 +144,7 @@ pub(super) const OPEN: &str = "open transactions";
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct OpenTransactions(pub(super) Vec<(Option<u64>, String)>);
 
-/// The transactions of one sub-task.
+/// The transactions of one subtask.
 pub struct TransactionWriter<T, F: TransactionalSink<T>> {
     function: F,
     open: Option<F::Transaction>,

@@ -11,7 +11,7 @@ use crate::push::{Push, Stopped};
 use crate::record::{Data, NO_TIME, batch_capacity};
 use crate::runtime::task::TaskContext;
 
-/// Emits a collection's records. Sub-task p of P emits indices p, p + P, p + 2P and so on.
+/// Emits a collection's records. Subtask p of P emits indices p, p + P, p + 2P and so on.
 pub struct CollectionSource<T> {
     // The lock avoids a `Sync` bound on the record type.
     records: Arc<Mutex<Vec<T>>>,
@@ -31,7 +31,7 @@ impl<T> Clone for CollectionSource<T> {
     }
 }
 
-/// The records of one sub-task.
+/// The records of one subtask.
 pub struct CollectionReader<T> {
     /// Indices of the remaining records.
     share: Share,

@@ -1,4 +1,4 @@
-//! The hidden sub-task that discovers a source's splits and assigns them to readers.
+//! The hidden subtask that discovers a source's splits and assigns them to readers.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -44,7 +44,7 @@ pub(super) fn count_unread(context: &TaskContext, splits: usize) {
 type Position<E> = EnumeratorPosition<<E as SplitEnumerator>::State, <E as SplitEnumerator>::Split>;
 type Upgrade<E> = Option<StateUpgrade<<E as SplitEnumerator>::Split, <E as SplitEnumerator>::State>>;
 
-/// The hidden sub-task of a source.
+/// The hidden subtask of a source.
 ///
 /// Splits stay in this task's checkpointed state until a reader has capacity. Checkpoints continue during the wait.
 pub(crate) struct EnumeratorTask<E: SplitEnumerator> {

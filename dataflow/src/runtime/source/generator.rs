@@ -25,7 +25,7 @@ impl<F> GeneratorSource<F> {
     }
 }
 
-/// Generates one sub-task's records.
+/// Generates one subtask's records.
 pub struct Generator<R, F> {
     numbers: R,
     function: F,

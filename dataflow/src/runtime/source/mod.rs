@@ -51,14 +51,14 @@ use crate::push::{Push, Stopped};
 use crate::record::Data;
 use crate::runtime::task::TaskContext;
 
-/// A source without a split enumerator: each sub-task computes its own share of the input.
+/// A source without a split enumerator: each subtask computes its own share of the input.
 pub trait PlainSource: Clone + Send + Sync + 'static {
     /// The record type.
     type Out: Data;
-    /// The reader for one sub-task.
+    /// The reader for one subtask.
     type Reader: PlainReader<Self::Out> + 'static;
 
-    /// Opens one sub-task's share of the unread input.
+    /// Opens one subtask's share of the unread input.
     ///
     /// # Errors
     /// The input cannot be opened.
@@ -69,14 +69,14 @@ pub trait PlainSource: Clone + Send + Sync + 'static {
     ) -> Result<Self::Reader, Failure>;
 }
 
-/// The start position of a plain source's sub-task.
+/// The start position of a plain source's subtask.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Begin<P> {
     /// The first record.
     New,
-    /// This sub-task's restored position.
+    /// This subtask's restored position.
     Resumed(P),
-    /// The positions of all earlier sub-tasks, after a change of parallelism.
+    /// The positions of all earlier subtasks, after a change of parallelism.
     Rescaled(Vec<P>),
 }
 
@@ -91,7 +91,7 @@ pub enum Reading {
     Ended,
 }
 
-/// Reads one sub-task's share of a plain source.
+/// Reads one subtask's share of a plain source.
 pub trait PlainReader<T> {
     /// The read position that checkpoints store.
     type Position: Data;

@@ -1,4 +1,4 @@
-//! The sub-task of a source without splits.
+//! The subtask of a source without splits.
 
 use std::marker::PhantomData;
 
@@ -53,7 +53,7 @@ struct SourceTask<T, R, N> {
 
 impl<T, R: PlainReader<T>, N: Push<T>> SourceTask<T, R, N> {
     /// Adds the read position to the current snapshot. Final snapshots include it too, because rescaling needs every
-    /// sub-task's position.
+    /// subtask's position.
     fn keep_position(&self) {
         self.context.keep_value(self.context.first_uid().state(POSITION), self.reader.position());
     }

@@ -1,4 +1,4 @@
-//! The sub-task that reads splits: it schedules their readers and tracks idleness and event time.
+//! The subtask that reads splits: it schedules their readers and tracks idleness and event time.
 
 mod confirm;
 mod event_time;
@@ -104,7 +104,7 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
             watermarks.clear();
         }
         if matches!(scope, Scope::All) {
-            // Every sub-task sees all splits in the same order.
+            // Every subtask sees all splits in the same order.
             let (first, step) = (context.subtask().0 as usize, context.parallelism() as usize);
             splits = splits.into_iter().skip(first).step_by(step).collect();
             watermarks = watermarks.into_iter().skip(first).step_by(step).collect();
@@ -119,7 +119,7 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
     }
 }
 
-/// Name of the state that holds a sub-task's splits and their read positions.
+/// Name of the state that holds a subtask's splits and their read positions.
 const SPLITS: &str = "splits";
 
 /// Name of the state that holds the last positions of ended splits, if the source confirms them.
@@ -228,7 +228,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         }
     }
 
-    /// Returns whether a sub-task that had finished gets new splits, because the program names further input.
+    /// Returns whether a subtask that had finished gets new splits, because the program names further input.
     fn resumes(&mut self) -> Result<bool, Stopped> {
         while !self.input.ended() && self.waiting.borrow().resumes.is_none() && self.input.take_reached().is_none() {
             self.input.step_early()?;

@@ -17,7 +17,7 @@ const NUMBERS_PER_READ: u64 = 1024;
 /// Numbers emitted between mailbox checks. Small, because chained operators may be slow.
 const NUMBERS_PER_LOOK: u64 = 64;
 
-/// Emits the numbers of a range: sub-task p of P takes `start + p`, `start + p + P` and so on, in order.
+/// Emits the numbers of a range: subtask p of P takes `start + p`, `start + p + P` and so on, in order.
 #[derive(Debug, Clone)]
 pub struct SequenceSource {
     start: u64,
@@ -28,17 +28,17 @@ pub struct SequenceSource {
 
 impl SequenceSource {
     /// Creates a source of `start..end`, unbounded if `end` is `None`. `per_second` limits the total rate of all
-    /// sub-tasks.
+    /// subtasks.
     #[must_use]
     pub fn new(start: u64, end: Option<u64>, per_second: Option<u64>) -> Self {
         Self { start, end, per_second }
     }
 }
 
-/// Returns a sub-task's remaining share of a range.
+/// Returns a subtask's remaining share of a range.
 ///
 /// # Errors
-/// After rescaling, the positions of some earlier sub-tasks are missing.
+/// After rescaling, the positions of some earlier subtasks are missing.
 pub(super) fn share(range: Range<u64>, begin: Begin<Share>, context: &TaskContext) -> Result<Share, Failure> {
     let subtask = context.subtask().0;
     let parallelism = context.parallelism();
@@ -49,7 +49,7 @@ pub(super) fn share(range: Range<u64>, begin: Begin<Share>, context: &TaskContex
             let known = former.len();
             Share::of_former(former, range.end, subtask, parallelism).ok_or_else(|| {
             let message = format!(
-                "cannot restore source: the positions of only {} of its former sub-tasks are known; use the previous \
+                "cannot restore source: the positions of only {} of its former subtasks are known; use the previous \
                  parallelism",
                 known
             );
@@ -59,7 +59,7 @@ pub(super) fn share(range: Range<u64>, begin: Begin<Share>, context: &TaskContex
     }
 }
 
-/// The numbers of one sub-task.
+/// The numbers of one subtask.
 pub struct SequenceReader {
     share: Share,
     /// Numbers emitted by this attempt, for rate limiting.

@@ -15,7 +15,7 @@ use crate::runtime::task::TaskContext;
 
 const READ_BYTES: usize = 64 * 1024;
 
-/// Time-out for each connection attempt, during which the task handles no mail.
+/// Timeout for each connection attempt, during which the task handles no mail.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Polling interval while the socket has no data.
@@ -30,7 +30,7 @@ pub struct Reconnect {
     pub delay: Duration,
 }
 
-/// Emits the lines that `host:port` sends, in one sub-task.
+/// Emits the lines that `host:port` sends, in one subtask.
 #[derive(Debug, Clone)]
 pub struct SocketTextSource {
     host: String,
@@ -61,11 +61,11 @@ impl SocketTextSource {
     }
 }
 
-/// One sub-task's socket reader.
+/// One subtask's socket reader.
 pub struct SocketReader {
     source: SocketTextSource,
     operator: OperatorName,
-    /// Whether this sub-task is unused. Only sub-task 0 reads.
+    /// Whether this subtask is unused. Only subtask 0 reads.
     spare: bool,
     stream: Option<TcpStream>,
     /// Consecutive retries so far.

@@ -17,9 +17,9 @@ pub enum Boundedness {
     Unbounded,
 }
 
-/// A split-based source. An enumerator discovers the input's splits, and one sub-task reads each split.
+/// A split-based source. An enumerator discovers the input's splits, and one subtask reads each split.
 ///
-/// The enumerator runs in a hidden sub-task. Each split goes to the reader with the fewest queued splits.
+/// The enumerator runs in a hidden subtask. Each split goes to the reader with the fewest queued splits.
 ///
 /// # To ensure correctness
 ///
@@ -43,7 +43,7 @@ pub trait Source: Clone + Send + Sync + 'static {
         None
     }
 
-    /// Returns the most splits that a sub-task reads round robin. Further splits wait until an open split ends.
+    /// Returns the most splits that a subtask reads round robin. Further splits wait until an open split ends.
     ///
     /// The default is 1 for a bounded source and unlimited for an unbounded source.
     fn open_splits_max(&self) -> usize {
@@ -55,7 +55,7 @@ pub trait Source: Clone + Send + Sync + 'static {
 
     /// Returns whether splits are in event-time order, like consecutive parts of one file.
     ///
-    /// This matters when a sub-task reads splits sequentially and
+    /// This matters when a subtask reads splits sequentially and
     /// [`WatermarkGenerator`](crate::function::WatermarkGenerator)s run after the source. With ordered splits, event
     /// time advances while splits are queued. Otherwise it is held back until the last split is opened.
     fn splits_are_in_order(&self) -> bool {
@@ -69,7 +69,7 @@ pub trait Source: Clone + Send + Sync + 'static {
         false
     }
 
-    /// Creates the enumerator for `readers` sub-tasks. A restored enumerator must skip the splits already found in
+    /// Creates the enumerator for `readers` subtasks. A restored enumerator must skip the splits already found in
     /// `restored`.
     ///
     /// # Errors

@@ -15,7 +15,7 @@ pub trait Times<T>: Clone + Send + Sync + 'static {
     /// Creates the state for a new split, given the job's highest parallelism.
     fn begin(&self, parallelism: u32) -> Self::Split;
 
-    /// Returns the watermark interval and idle time-out.
+    /// Returns the watermark interval and idle timeout.
     fn clock(&self) -> WatermarkClock;
 
     /// Returns whether the program has declared that the splits are in event-time order.
@@ -104,7 +104,7 @@ pub struct WithTimes<F, G> {
 }
 
 impl<F, G> WithTimes<F, G> {
-    /// Creates the strategy. A split that exceeds `clock`'s idle time-out does not hold back the watermark.
+    /// Creates the strategy. A split that exceeds `clock`'s idle timeout does not hold back the watermark.
     pub fn new(assigner: F, generator: G, clock: WatermarkClock) -> Self {
         Self { assigner, generator, clock, splits_in_order: false }
     }

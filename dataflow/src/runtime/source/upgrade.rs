@@ -12,7 +12,7 @@ pub(super) type EnumeratorPosition<State, Split> = (State, Vec<Split>, bool);
 /// Reads a state's values. Returns `None` if they do not have the earlier type.
 type Read<T> = Box<dyn Fn(&TaskSetup, &StateId, Scope) -> Result<Option<Vec<T>>, Failure>>;
 
-/// The earlier sub-tasks whose values are read.
+/// The earlier subtasks whose values are read.
 #[derive(Clone, Copy)]
 pub(super) enum Scope {
     Inherited,

@@ -1,4 +1,4 @@
-//! A running sub-task's context: identity, mailbox, clock and stop reason.
+//! A running subtask's context: identity, mailbox, clock and stop reason.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
@@ -40,7 +40,7 @@ pub(crate) enum StopReason {
     Failed(Failure),
 }
 
-/// The resources that the executor passes to a sub-task's thread.
+/// The resources that the executor passes to a subtask's thread.
 pub(crate) struct TaskEnvironment {
     pub(crate) attempt: ExecutionAttemptId,
     pub(crate) plan: Arc<Plan>,
@@ -58,7 +58,7 @@ pub(crate) struct TaskEnvironment {
     pub(crate) checkpoints: Option<TaskCheckpoints>,
 }
 
-/// A sub-task's view of its job. The handle is cheap to clone and stays on the sub-task's thread.
+/// A subtask's view of its job. The handle is cheap to clone and stays on the subtask's thread.
 #[derive(Clone)]
 pub struct TaskContext {
     inner: Rc<Inner>,
@@ -71,7 +71,7 @@ struct Inner {
     /// Earliest processing time at which an operator requested a wake-up, if any.
     wake_at: Cell<Option<Timestamp>>,
     checkpoints: checkpoints::Progress,
-    /// Unset until the sub-task is set up.
+    /// Unset until the subtask is set up.
     backend: OnceCell<StateBackend>,
     sends_splits: bool,
     flushes_all: Cell<bool>,
@@ -109,13 +109,13 @@ impl TaskContext {
         self.attempt().vertex.subtask
     }
 
-    /// Returns the vertex's number of sub-tasks.
+    /// Returns the vertex's number of subtasks.
     pub(crate) fn parallelism(&self) -> u32 {
         let vertex = self.plan().graph.vertex(self.attempt().vertex.vertex);
         vertex.map_or(1, |vertex| vertex.parallelism)
     }
 
-    /// Returns the key groups that this sub-task owns.
+    /// Returns the key groups that this subtask owns.
     pub(crate) fn key_groups(&self) -> KeyGroupRange {
         self.inner.environment.key_groups.clone()
     }
@@ -181,7 +181,7 @@ impl TaskContext {
         self.meter().during(Activity::Idle, || self.wait_for_signal(&never(), Some(duration))).map(drop)
     }
 
-    /// Waits for a signal or one mail, and handles the mail. Returns false after the time-out.
+    /// Waits for a signal or one mail, and handles the mail. Returns false after the timeout.
     pub(crate) fn wait_for_signal(&self, signal: &Receiver<()>, timeout: Option<Duration>) -> Result<bool, Stopped> {
         let mut select = Select::new();
         let (mail, _) = (select.recv(self.mailbox()), select.recv(signal));
@@ -259,13 +259,13 @@ impl TaskContext {
         self.stop(StopReason::Failed(failure))
     }
 
-    /// Builds a failure attributed to this sub-task.
+    /// Builds a failure attributed to this subtask.
     #[cold]
     pub(crate) fn failure(&self, kind: FailureKind, operator: Option<&str>, message: String) -> Failure {
         Failure { kind, vertex: Some(self.attempt().vertex), operator: operator.map(str::to_owned), message }
     }
 
-    /// Describes a channel for error messages, with both vertex names and sub-task indices.
+    /// Describes a channel for error messages, with both vertex names and subtask indices.
     #[cold]
     pub(crate) fn describe(&self, channel: ChannelId) -> String {
         let name = |vertex| self.plan().graph.vertex(vertex).map(JobVertex::name).unwrap_or_default();

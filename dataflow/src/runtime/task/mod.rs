@@ -1,4 +1,4 @@
-//! A sub-task's two phases: its chain is opened from a [`TaskSetup`], and then runs with a [`TaskContext`].
+//! A subtask's two phases: its chain is opened from a [`TaskSetup`], and then runs with a [`TaskContext`].
 
 mod context;
 mod setup;
@@ -11,7 +11,7 @@ pub(crate) use self::setup::{OutputEdge, RestoreSource, SideOutput, SidePort, St
 pub(crate) use self::turn::TakeTurns;
 use crate::push::Stopped;
 
-/// One sub-task's chain, ready to run.
+/// One subtask's chain, ready to run.
 pub trait Task {
     /// Runs until the end of input.
     ///

@@ -1,4 +1,4 @@
-//! Resources needed only to open a sub-task's chain: restored state, channels, tables and side outputs.
+//! Resources needed only to open a subtask's chain: restored state, channels, tables and side outputs.
 
 mod in_flight;
 mod restored;
@@ -28,7 +28,7 @@ use crate::runtime::network::local_channel::Producer;
 use crate::runtime::network::wiring::{ReceivingHalf, SendingHalf, Wiring};
 use crate::state::{KeyedTable, StateBackend};
 
-/// Opens the parts of one sub-task's chain. It is dropped before the first record, and the restored snapshot with it.
+/// Opens the parts of one subtask's chain. It is dropped before the first record, and the restored snapshot with it.
 pub struct TaskSetup {
     context: TaskContext,
     wiring: Arc<Wiring>,
@@ -36,7 +36,7 @@ pub struct TaskSetup {
     output_bytes: Option<usize>,
     backend: StateBackend,
     local_folder: PathBuf,
-    /// `None`: the sub-task starts without state.
+    /// `None`: the subtask starts without state.
     restored: Option<Restored>,
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct TaskResources {
     pub(crate) output_bytes: Option<usize>,
     pub(crate) state: StatePlace,
     pub(crate) local_folder: PathBuf,
-    /// `None`: the sub-task starts without state.
+    /// `None`: the subtask starts without state.
     pub(crate) restore: Option<RestoreSource>,
 }
 

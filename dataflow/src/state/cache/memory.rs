@@ -1,9 +1,9 @@
-//! The memory of the caches of one sub-task.
+//! The memory of the caches of one subtask.
 
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// The memory that the caches of one sub-task share evenly.
+/// The memory that the caches of one subtask share evenly.
 #[derive(Debug)]
 pub(crate) struct CacheMemory {
     bytes: usize,

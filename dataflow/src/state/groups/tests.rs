@@ -10,7 +10,7 @@ use crate::engine::snapshot::Form;
 use crate::state::kept::tests::sections;
 use crate::state::{FrozenState, decode_entries};
 
-/// Total number of key groups. The tested sub-task owns a range in the middle.
+/// Total number of key groups. The tested subtask owns a range in the middle.
 const MAX_PARALLELISM: u32 = 7;
 
 fn range() -> KeyGroupRange {
@@ -21,7 +21,7 @@ fn groups() -> Groups<u64, u64> {
     Groups::of(&range(), MAX_PARALLELISM)
 }
 
-/// Keys of the sub-task's groups.
+/// Keys of the subtask's groups.
 fn keys() -> impl Iterator<Item = u64> {
     (0..).filter(|key: &u64| range().contains(KeyGroup::of(key.key_hash(), MAX_PARALLELISM)))
 }

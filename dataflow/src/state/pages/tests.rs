@@ -1,4 +1,4 @@
-//! Compares paged maps and lists with the heap back-end, and checks the cost of large collections.
+//! Compares paged maps and lists with the heap backend, and checks the cost of large collections.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -40,7 +40,7 @@ impl Bench {
         both.map(|tables| new(&tables, self.expiry.clone()))
     }
 
-    /// Applies `step` to both back-ends. Periodically restores each from the other's savepoint.
+    /// Applies `step` to both backends. Periodically restores each from the other's savepoint.
     fn compare<S: AnyState<u64>>(
         &self,
         new: fn(&Tables<'_>, Option<Expiry>) -> S,

@@ -1,4 +1,4 @@
-//! The database of one sub-task: its states by number, and its files at barriers.
+//! The database of one subtask: its states by number, and its files at barriers.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -63,7 +63,7 @@ impl StoreFolder {
         self.0.join("db")
     }
 
-    /// Returns the temporary location for the files of another sub-task's store.
+    /// Returns the temporary location for the files of another subtask's store.
     pub(crate) fn earlier(&self) -> PathBuf {
         self.0.join("earlier")
     }
@@ -91,14 +91,14 @@ impl Drop for StoreFolder {
     }
 }
 
-/// A database and its folder, shared by the sub-task and the snapshot writer.
+/// A database and its folder, shared by the subtask and the snapshot writer.
 pub(super) struct Opened {
     pub(super) db: DB,
     /// Declared after `db`, so that the database closes before its folder is deleted.
     folder: StoreFolder,
 }
 
-/// A sub-task's store, used only on the sub-task's thread.
+/// A subtask's store, used only on the subtask's thread.
 pub(crate) struct RocksStore {
     pub(super) opened: Arc<Opened>,
     pub(super) range: KeyGroupRange,

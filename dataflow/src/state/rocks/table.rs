@@ -25,7 +25,7 @@ use crate::user_error::UserError;
 /// Number of entries decoded at a time when converting a state to the heap's snapshot format.
 const ENTRIES_AT_ONCE: usize = 1024;
 
-/// One state in the store of its sub-task.
+/// One state in the store of its subtask.
 pub(super) struct RocksTable<K, V> {
     store: Rc<RocksStore>,
     number: u32,

@@ -45,7 +45,7 @@ fn explain(patient: &Patient<'_>, input: &InputFigures) -> Option<Cause> {
         return None;
     }
     let (name, seconds) = (patient.name(source), input.unchanged_ms / 1000);
-    let holder = format!("sub-task {} of {name}", input.subtask);
+    let holder = format!("subtask {} of {name}", input.subtask);
     let idleness = "give its watermark strategy with_idleness(), or check why it has no records";
     let (reason, remedy) = match producer.figures.slowest_split.as_ref().filter(|split| split.silent_ms >= SILENT_MS) {
         Some(split) => (format!("split {} in {holder} has no records", split.name), idleness),

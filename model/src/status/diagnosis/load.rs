@@ -7,15 +7,15 @@ use crate::id::JobVertexId;
 use crate::job_graph::Partitioning;
 use crate::status::{Spread, VertexFigures};
 
-/// Busy time per second from which a sub-task has no reserve.
+/// Busy time per second from which a subtask has no reserve.
 const BUSY_MS: f64 = 850.0;
 
-/// Median busy time of the other sub-tasks, below which the busiest one stands out.
+/// Median busy time of the other subtasks, below which the busiest one stands out.
 const RELAXED_MS: f64 = 500.0;
 
 const CONGESTED_MS: f64 = 500.0;
 
-/// A busy sub-task that gets this many times its share of the records is overloaded rather than slow.
+/// A busy subtask that gets this many times its share of the records is overloaded rather than slow.
 const OVERLOAD: f64 = 1.3;
 
 const BOTTLENECKS_MAX: usize = 3;
@@ -68,7 +68,7 @@ fn explain(patient: &Patient<'_>, vertex: JobVertexId, busiest: &Measured<'_>) -
             return cause(CauseKind::Skewed, finding + &describe(&keys), SPLIT_KEYS);
         }
         let remedy = if all.iter().all(|it| it.figures.recent.records_in + it.figures.recent.records_out == 0) {
-            "its function may hang: give its calls a time-out"
+            "its function may hang: give its calls a timeout"
         } else {
             "make it faster, make its calls asynchronous, or raise its parallelism"
         };
@@ -77,8 +77,8 @@ fn explain(patient: &Patient<'_>, vertex: JobVertexId, busiest: &Measured<'_>) -
     let share = if rate > 0.0 { input_rate(busiest) / rate } else { 0.0 };
     let place = busiest.attempt.task_manager.as_ref().map_or(String::new(), |name| format!(" on {name}"));
     let finding = format!(
-        "{operator} is busy {percent:.0} % of the time in sub-task {index}{place}, and {:.0} % in the others; that \
-         sub-task gets {:.0} % of the records",
+        "{operator} is busy {percent:.0} % of the time in subtask {index}{place}, and {:.0} % in the others; that \
+         subtask gets {:.0} % of the records",
         others / 10.0,
         share * 100.0
     );
@@ -89,10 +89,9 @@ fn explain(patient: &Patient<'_>, vertex: JobVertexId, busiest: &Measured<'_>) -
     cause(CauseKind::Skewed, finding + &describe(&keys), remedy)
 }
 
-const SPLIT_KEYS: &str =
-    "more sub-tasks will not help: choose a finer key, or aggregate in two steps with a salted key";
+const SPLIT_KEYS: &str = "more subtasks will not help: choose a finer key, or aggregate in two steps with a salted key";
 
-/// Names the operator in which the sub-tasks spend most of their busy time, or else the chain.
+/// Names the operator in which the subtasks spend most of their busy time, or else the chain.
 fn busy_operator(patient: &Patient<'_>, vertex: JobVertexId, subtasks: &[Measured<'_>]) -> String {
     let chain = patient.name(vertex);
     let operators = patient.job.graph.vertex(vertex).map_or(&[][..], |vertex| &vertex.operators);
@@ -110,7 +109,7 @@ fn busy_operator(patient: &Patient<'_>, vertex: JobVertexId, subtasks: &[Measure
     }
 }
 
-/// Returns the hottest keys that go to one sub-task, each with its share of the vertex's keyed input.
+/// Returns the hottest keys that go to one subtask, each with its share of the vertex's keyed input.
 fn hot_keys<'a>(patient: &Patient<'a>, vertex: JobVertexId, subtask: u32) -> Vec<(&'a str, f64)> {
     let edges = patient.job.graph.edges.iter();
     let keyed = edges.filter(|edge| edge.target == vertex && edge.partitioning == Partitioning::Hash);
@@ -146,7 +145,7 @@ pub(super) fn congestion(patient: &Patient<'_>) -> Option<Cause> {
         patient.vertices.keys().copied().find(|vertex| pressure(*vertex) >= CONGESTED_MS && is_last(*vertex))?;
     let (name, percent) = (patient.name(vertex), pressure(vertex) / 10.0);
     let finding =
-        format!("{name} is back-pressured {percent:.0} % of the time, but no later sub-task is busy all the time");
+        format!("{name} is back-pressured {percent:.0} % of the time, but no later subtask is busy all the time");
     let remedy = "check the network and the processors' load, and whether checkpoints wait for a slow input";
     Some(Cause { kind: CauseKind::Congested, vertex: Some(vertex.0), finding, remedy: Some(remedy.to_owned()) })
 }

@@ -15,7 +15,7 @@ use crate::execution::{ExecutionState, FailureKind};
 use crate::id::JobVertexId;
 use crate::job::JobStatus;
 
-/// Shorter periods mostly show a sub-task's start.
+/// Shorter periods mostly show a subtask's start.
 const PERIOD_MIN_MS: u64 = 4000;
 
 /// Age at which an executor's figures no longer describe it.
@@ -50,7 +50,7 @@ pub enum CauseKind {
     SilentExecutor,
     /// A vertex is busy all the time.
     Busy,
-    /// One sub-task is busy, and its siblings are not.
+    /// One subtask is busy, and its siblings are not.
     Skewed,
     /// A sink or an async operator waits for a slow system.
     SlowSystem,
@@ -69,14 +69,14 @@ impl std::fmt::Display for Cause {
     }
 }
 
-/// A running sub-task with current figures.
+/// A running subtask with current figures.
 #[derive(Clone, Copy)]
 struct Measured<'a> {
     attempt: &'a AttemptDetails,
     figures: &'a SubtaskFigures,
 }
 
-/// A job with the measured sub-tasks of each vertex.
+/// A job with the measured subtasks of each vertex.
 struct Patient<'a> {
     job: &'a JobDetails,
     vertices: BTreeMap<JobVertexId, Vec<Measured<'a>>>,

@@ -11,7 +11,7 @@ use crate::job_graph::{JobEdge, JobGraph, JobVertex, OperatorDescriptor, Partiti
 use crate::status::{ExecutorDetails, HotKey, InputFigures, OperatorTime, SplitFigures, Work};
 use crate::time::Timestamp;
 
-/// Builds a healthy job: vertices 0 and 1 feed vertex 2 by key, which feeds vertex 3. Each has two sub-tasks.
+/// Builds a healthy job: vertices 0 and 1 feed vertex 2 by key, which feeds vertex 3. Each has two subtasks.
 fn job() -> JobDetails {
     let chains: [&[&str]; 4] = [&["Orders"], &["Refunds"], &["Count", "Map", "Score", "Map"], &["Out"]];
     let vertices = (0..).zip(chains).map(|(id, names)| JobVertex {
@@ -119,7 +119,7 @@ fn a_hot_key_is_named_unless_hidden() {
     check(
         &job,
         expect![[r#"
-        Skewed: "Count -> Map -> Score -> Map" is busy 99 % of the time in sub-task 1 on w1, and 10 % in the others; that sub-task gets 75 % of the records; key 7 has about 40 % of them; more sub-tasks will not help: choose a finer key, or aggregate in two steps with a salted key
+        Skewed: "Count -> Map -> Score -> Map" is busy 99 % of the time in subtask 1 on w1, and 10 % in the others; that subtask gets 75 % of the records; key 7 has about 40 % of them; more subtasks will not help: choose a finer key, or aggregate in two steps with a salted key
     "#]],
     );
     job.hide_keys();
@@ -133,7 +133,7 @@ fn a_slow_sub_task_is_told_from_a_hot_one() {
     check(
         &job,
         expect![[r#"
-        Skewed: "Out" is busy 99 % of the time in sub-task 0 on w0, and 10 % in the others; that sub-task gets 50 % of the records; check its machine, and whether some records take much longer
+        Skewed: "Out" is busy 99 % of the time in subtask 0 on w0, and 10 % in the others; that subtask gets 50 % of the records; check its machine, and whether some records take much longer
     "#]],
     );
 }
@@ -152,7 +152,7 @@ fn a_waiting_sink_is_told_from_a_hanging_one() {
     check(
         &job,
         expect![[r#"
-        Busy: "Out" is busy 100 % of the time, at 0 records/s; its function may hang: give its calls a time-out
+        Busy: "Out" is busy 100 % of the time, at 0 records/s; its function may hang: give its calls a timeout
     "#]],
     );
 }
@@ -166,7 +166,7 @@ fn back_pressure_without_a_busy_consumer_is_congestion() {
     check(
         &job,
         expect![[r#"
-        Congested: "Count -> Map -> Score -> Map" is back-pressured 80 % of the time, but no later sub-task is busy all the time; check the network and the processors' load, and whether checkpoints wait for a slow input
+        Congested: "Count -> Map -> Score -> Map" is back-pressured 80 % of the time, but no later subtask is busy all the time; check the network and the processors' load, and whether checkpoints wait for a slow input
     "#]],
     );
     let (task_manager, figures_age) = (TaskManagerName("w1".to_owned()), Duration::from_secs(30));
@@ -194,7 +194,7 @@ fn only_the_first_stuck_input_is_named() {
     check(
         &job,
         expect![[r#"
-        StuckWatermark: event time has stood still for 15 s, because sub-task 1 of "Refunds" sends no records; give its watermark strategy with_idleness(), or check why it has no records
+        StuckWatermark: event time has stood still for 15 s, because subtask 1 of "Refunds" sends no records; give its watermark strategy with_idleness(), or check why it has no records
     "#]],
     );
     let split = SplitFigures { name: "refunds-3".to_owned(), watermark: Some(60), silent_ms: 15_000 };
@@ -202,7 +202,7 @@ fn only_the_first_stuck_input_is_named() {
     check(
         &job,
         expect![[r#"
-        StuckWatermark: event time has stood still for 15 s, because split refunds-3 in sub-task 1 of "Refunds" has no records; give its watermark strategy with_idleness(), or check why it has no records
+        StuckWatermark: event time has stood still for 15 s, because split refunds-3 in subtask 1 of "Refunds" has no records; give its watermark strategy with_idleness(), or check why it has no records
     "#]],
     );
 }
@@ -216,7 +216,7 @@ fn coarse_timestamps_and_a_pause_of_all_inputs_are_healthy() {
     check(
         &job,
         expect![[r#"
-        StuckWatermark: event time has stood still for 130 s, because sub-task 1 of "Orders" sends records, but no later watermark; check that timestamps are milliseconds, and that none lay far in the future
+        StuckWatermark: event time has stood still for 130 s, because subtask 1 of "Orders" sends records, but no later watermark; check that timestamps are milliseconds, and that none lay far in the future
     "#]],
     );
     (0..4).for_each(|vertex| edit(&mut job, vertex, &[0, 1], |it| it.recent = work(0, 0, 0)));

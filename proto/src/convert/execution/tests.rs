@@ -168,8 +168,7 @@ fn finalizations_round_trip_and_an_unspecified_one_is_refused() {
         assert_eq!(finalization_from_pb(action.into(), attempts, checkpoint, keeps_staged), Ok(finalization));
     }
     let nameless = vec![pb::StagedAttempt { vertex: None, attempt: 1 }];
-    let refused =
-        finalization_from_pb(pb::Finalization::Commit.into(), nameless, None, false).expect_err("no sub-task");
+    let refused = finalization_from_pb(pb::Finalization::Commit.into(), nameless, None, false).expect_err("no subtask");
     assert_eq!(refused, Error::Missing { field: "StagedAttempt.vertex" });
     let refused = finalization_from_pb(0, Vec::new(), None, false).expect_err("unspecified");
     assert_eq!(refused, Error::UnknownEnum { field: "Finalization.action", value: 0 });

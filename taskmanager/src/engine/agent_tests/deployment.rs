@@ -60,7 +60,7 @@ fn a_lower_attempt_number_is_refused() {
     check(
         bench.deploy(2, &[0, 1]),
         expect![
-            "refuse: deploy attempt 2 of job 00000000000000000000000000000004: attempt 3 of sub-task v0[0] is or was here\n"
+            "refuse: deploy attempt 2 of job 00000000000000000000000000000004: attempt 3 of subtask v0[0] is or was here\n"
         ],
     );
 }

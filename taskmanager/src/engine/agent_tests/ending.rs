@@ -79,7 +79,7 @@ fn refused_collected_records_fail_the_attempt() {
     let refused = Event::CollectedRefused { attempt: id(1, 0), failure };
     check(
         bench.step(refused.clone()),
-        expect!["tell leader: v0[1]#0 FAILED (invalid input (vertex v0, sub-task 1): too large)\n"],
+        expect!["tell leader: v0[1]#0 FAILED (invalid input (vertex v0, subtask 1): too large)\n"],
     );
     check(bench.step(refused), expect![""]);
 }

@@ -102,7 +102,7 @@ fn the_output_of_a_superseded_attempt_is_not_published() {
     check(
         bench.finalize(commit(1)),
         expect![
-            "refuse: cannot publish attempt 1 of sub-task v0[0] of job 00000000000000000000000000000004: superseded by 2\n"
+            "refuse: cannot publish attempt 1 of subtask v0[0] of job 00000000000000000000000000000004: superseded by 2\n"
         ],
     );
 }

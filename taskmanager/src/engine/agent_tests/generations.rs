@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Runs sub-task 0 as attempt 0 and sub-task 1 as attempt 1. Attempt 0 of sub-task 1 is still cancelling.
+/// Runs subtask 0 as attempt 0 and subtask 1 as attempt 1. Attempt 0 of subtask 1 is still cancelling.
 fn two_generations() -> (Bench, String) {
     let mut bench = Bench::running();
     bench.directed(TaskManagerCommand::Cancel { attempts: vec![id(1, 0)] });
@@ -133,13 +133,13 @@ fn an_attempt_that_is_ended_and_acknowledged_is_not_run_again_when_its_generatio
     check(
         bench.deploy(0, &[0]),
         expect![[r#"
-        refuse: deploy attempt 0 of job 00000000000000000000000000000004: attempt 0 of sub-task v0[0] is or was here
+        refuse: deploy attempt 0 of job 00000000000000000000000000000004: attempt 0 of subtask v0[0] is or was here
     "#]],
     );
     check(
         bench.deploy(0, &[1]),
         expect![[r#"
-        refuse: deploy attempt 0 of job 00000000000000000000000000000004: attempt 1 of sub-task v0[1] is or was here
+        refuse: deploy attempt 0 of job 00000000000000000000000000000004: attempt 1 of subtask v0[1] is or was here
     "#]],
     );
     check(
@@ -165,7 +165,7 @@ fn a_lower_number_of_another_region_is_deployed_beside_a_higher_one() {
     check(
         bench.deploy(3, &[0]),
         expect![[r#"
-        refuse: deploy attempt 3 of job 00000000000000000000000000000004: attempt 4 of sub-task v0[0] is or was here
+        refuse: deploy attempt 3 of job 00000000000000000000000000000004: attempt 4 of subtask v0[0] is or was here
     "#]],
     );
 }

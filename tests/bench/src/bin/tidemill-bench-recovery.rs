@@ -14,7 +14,7 @@ use tidemill_model::id::{JobId, TaskManagerName};
 use tidemill_tests::cluster::{Submitted, TestCluster, until};
 
 /// Runs a stateful job on two of three task managers and repeatedly kills one with SIGKILL. Prints the time until every
-/// new sub-task produces output. Then takes savepoints and starts jobs from them.
+/// new subtask produces output. Then takes savepoints and starts jobs from them.
 #[derive(Parser)]
 struct Arguments {
     /// Number of kills. Half as many savepoints are taken.
@@ -28,7 +28,7 @@ struct Arguments {
     settings: Vec<String>,
 }
 
-/// Number of sub-tasks that produce output.
+/// Number of subtasks that produce output.
 const PARALLELISM: usize = 2;
 
 struct Bench {
@@ -52,7 +52,7 @@ async fn main() -> Result<()> {
     let mut starts = Figures::default();
     for kill in 1..=bench.arguments.repetitions {
         let took = bench.kill(submitted.job, &output).await?;
-        println!("kill {kill}: output of all sub-tasks after {took:.0} ms");
+        println!("kill {kill}: output of all subtasks after {took:.0} ms");
         kills.add(took);
     }
     let mut bytes = 0;
@@ -73,13 +73,13 @@ async fn main() -> Result<()> {
         let begin = bench.time()?;
         let (submitted, output) = bench.submit(&["-D", &from]).await?;
         let took = until_output(&output, &BTreeSet::new(), begin).await?;
-        println!("cannot start from savepoint {number}: output of all sub-tasks {took:.0} ms after the command");
+        println!("cannot start from savepoint {number}: output of all subtasks {took:.0} ms after the command");
         starts.add(took);
         bench.cancel(submitted.job).await?;
     }
     println!(
-        "summary: state of {} MB; task manager killed -> output of all sub-tasks {kills} ms, {} kills; savepoint \
-         {savepoints} MB/s (disk with fsync {disk:.0}); start from a savepoint -> output of all sub-tasks {starts} ms",
+        "summary: state of {} MB; task manager killed -> output of all subtasks {kills} ms, {} kills; savepoint \
+         {savepoints} MB/s (disk with fsync {disk:.0}); start from a savepoint -> output of all subtasks {starts} ms",
         bytes / 1_000_000,
         kills.count(),
     );
@@ -124,7 +124,7 @@ impl Bench {
         Ok(())
     }
 
-    /// Kills one of the job's task managers. Returns the milliseconds until all new sub-tasks produce output.
+    /// Kills one of the job's task managers. Returns the milliseconds until all new subtasks produce output.
     async fn kill(&mut self, job: JobId, output: &Path) -> Result<f64> {
         let details = self.cluster.client().get_job(job).await?;
         let victim = details.attempts.first().and_then(|attempt| attempt.task_manager.clone());

@@ -19,7 +19,7 @@ const PROBE_PAUSE: Duration = Duration::from_millis(2);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 /// Timeout, far longer than any takeover.
 const LIMIT: Duration = Duration::from_secs(60);
-/// The running job's sub-tasks: two vertices of parallelism four.
+/// The running job's subtasks: two vertices of parallelism four.
 const TASKS: u32 = 8;
 
 /// The job's client process, killed on drop.

@@ -39,7 +39,7 @@ pub fn text_field(text: &str) -> u64 {
     text.bytes().fold(0, |hash: u64, byte| hash.wrapping_mul(31).wrapping_add(u64::from(byte)))
 }
 
-/// A sink that reports its digest through the job's counters, wherever its sub-tasks run.
+/// A sink that reports its digest through the job's counters, wherever its subtasks run.
 #[derive(Clone)]
 pub struct DigestSink<F> {
     fields: F,

@@ -89,7 +89,7 @@ pub(super) const ROWS: &[Row] = &[
         run: |job| {
             job.write(job.events("left").connect_broadcast(job.events("right")).process(Seen::default()).uid("seen"))
         },
-        // Each sub-task emits its broadcast state at the end.
+        // Each subtask emits its broadcast state at the end.
         expected: |setting| {
             let numbers: BTreeSet<u64> = events().iter().map(|event| event.number).collect();
             let passed = lines(events().iter().map(|event| BTreeSet::from([event.number])));

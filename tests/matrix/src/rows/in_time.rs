@@ -12,7 +12,7 @@ use crate::events::{Event, events};
 use crate::reference::{by_key, lines, ms, regular};
 use crate::row::{ROW, Row};
 
-/// Lines of the ordered file, enough for several splits in each sub-task.
+/// Lines of the ordered file, enough for several splits in each subtask.
 const LINES: i64 = 3_000;
 
 /// Emits each key's events that have no successor within 100 ms.

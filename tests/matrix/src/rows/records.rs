@@ -162,7 +162,7 @@ impl ProcessFunction<Event> for AtTheEnd {
         Ok(Some(serde_json::to_vec(&(parallelism, &self.numbers))?))
     }
 
-    /// Restores this sub-task's share. After rescaling, every sub-task receives all snapshots.
+    /// Restores this subtask's share. After rescaling, every subtask receives all snapshots.
     fn restore(&mut self, snapshots: Vec<Vec<u8>>) -> Result<(), UserError> {
         let Subtask { index, parallelism } = self.subtask.ok_or("it was not opened")?;
         for snapshot in snapshots {

@@ -198,7 +198,7 @@ pub(super) const ROWS: &[Row] = &[
     },
 ];
 
-/// Appends a line to a file shared by sub-tasks in several processes.
+/// Appends a line to a file shared by subtasks in several processes.
 fn append(folder: &Path, event: &Event) -> Result<(), UserError> {
     let mut file = OpenOptions::new().create(true).append(true).open(folder.join("appended"))?;
     Ok(file.write_all((csv(event) + "\n").as_bytes())?)
@@ -270,7 +270,7 @@ impl MarkedSink<Event> for Marks {
 #[derive(Clone)]
 struct Transactions {
     folder: PathBuf,
-    /// File name prefix, unique per sub-task and attempt.
+    /// File name prefix, unique per subtask and attempt.
     name: String,
     count: u32,
 }

@@ -129,7 +129,7 @@ pub(super) const ROWS: &[Row] = &[
         ],
         run: |job| {
             job.env.ignore_watermarks();
-            // Event numbers serve as timestamps, since they ascend within a split. The skew between a sub-task's splits
+            // Event numbers serve as timestamps, since they ascend within a split. The skew between a subtask's splits
             // never exceeds the time span of all events.
             let source = Events { halt: job.halt("events", job.env.parallelism()) };
             let events = job.env.from_source(source).uid("events").share();

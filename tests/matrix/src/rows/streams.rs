@@ -65,7 +65,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "broadcast",
         tries: &["DataStream::broadcast"],
         run: |job| job.write(job.events("events").broadcast()),
-        // Each event is written once per sub-task of the job that reads it.
+        // Each event is written once per subtask of the job that reads it.
         expected: |setting| {
             let [before, after] = halves(setting);
             let often = |times: u32| move |event| std::iter::repeat_n(event, usize::try_from(times).unwrap_or(0));

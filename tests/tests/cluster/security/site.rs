@@ -21,7 +21,7 @@ use crate::JOB;
 /// Makes a server treat this test like a caller from another machine.
 pub(crate) const REMOTE: &str = "-Dsecurity.trust-own-user=false";
 
-/// Time-outs that a loaded machine does not reach, so that a restart is a finding.
+/// Timeouts that a loaded machine does not reach, so that a restart is a finding.
 const CALM: [&str; 6] = [
     "-Dcoordinator.raft.heartbeat-interval=200 ms",
     "-Dcoordinator.raft.election-timeout-min=1 s",

@@ -58,7 +58,7 @@ impl Copies {
     }
 
     /// Tells whether a copy may read this file. A savepoint consists of its own files and the final snapshots of
-    /// sub-tasks that finished earlier.
+    /// subtasks that finished earlier.
     pub(super) fn need(&self, now: Instant, path: &str) -> bool {
         let of = checkpoint_of(path);
         self.may_be_unknown(now) || self.live(now).any(|checkpoint| of.is_none_or(|of| of == checkpoint))

@@ -79,7 +79,7 @@ impl PendingCheckpoint {
         }
     }
 
-    /// Tells whether every sub-task has acknowledged the checkpoint or finished.
+    /// Tells whether every subtask has acknowledged the checkpoint or finished.
     pub(super) fn is_complete(&self, participants: &Participants) -> bool {
         let there = |vertex: &ExecutionVertexId| {
             self.acknowledged.contains_key(vertex) || participants.finished.contains_key(vertex)
@@ -95,7 +95,7 @@ impl PendingCheckpoint {
     pub(super) fn states(&self, participants: &Participants) -> BTreeMap<ExecutionVertexId, SubtaskState> {
         let finished = participants.finished.iter().map(|(&vertex, (_, state))| (vertex, state.clone()));
         let mut states: BTreeMap<ExecutionVertexId, SubtaskState> = finished.collect();
-        // An acknowledgement overrides the sub-task's final snapshot, which belongs to later checkpoints.
+        // An acknowledgement overrides the subtask's final snapshot, which belongs to later checkpoints.
         states.extend(self.acknowledged.iter().map(|(&vertex, state)| (vertex, state.clone())));
         states
     }

@@ -16,7 +16,7 @@ use crate::engine::replicated::{CommandBody, JobState};
 
 #[derive(Debug, Default)]
 pub(super) struct Attempts {
-    /// Last reported states. Invariant: the keys are the sub-tasks of the replicated schedule.
+    /// Last reported states. Invariant: the keys are the subtasks of the replicated schedule.
     executions: BTreeMap<ExecutionVertexId, ExecutionState>,
     /// Replaced attempts under cancellation. Their replacements wait while the task manager is registered.
     stopping: BTreeMap<ExecutionAttemptId, TaskManagerId>,
@@ -36,7 +36,7 @@ impl Attempts {
         Self { executions, ..Self::default() }
     }
 
-    /// Returns `None` for an unscheduled sub-task.
+    /// Returns `None` for an unscheduled subtask.
     pub(super) fn state(&self, vertex: ExecutionVertexId) -> Option<&ExecutionState> {
         self.executions.get(&vertex)
     }
@@ -209,7 +209,7 @@ impl JobMaster {
         }
     }
 
-    /// Returns the scheduled sub-tasks on a task manager that have not ended.
+    /// Returns the scheduled subtasks on a task manager that have not ended.
     pub(super) fn live_on(&self, task_manager: TaskManagerId) -> Vec<ExecutionVertexId> {
         let Some(schedule) = &self.job.schedule else { return Vec::new() };
         let live = |vertex: &ExecutionVertexId| self.attempts.is_live(*vertex);

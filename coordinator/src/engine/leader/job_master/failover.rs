@@ -20,7 +20,7 @@ impl Failing {
         self.0.push((vertex, failure));
     }
 
-    /// Takes the failed sub-tasks and the cause: the first unrecoverable failure, or else the first failure. An
+    /// Takes the failed subtasks and the cause: the first unrecoverable failure, or else the first failure. An
     /// unrecoverable failure outranks the lost connections that it caused elsewhere.
     pub(super) fn take(&mut self) -> Option<(BTreeSet<ExecutionVertexId>, Failure)> {
         let failures = std::mem::take(&mut self.0);

@@ -51,7 +51,7 @@ impl JobMaster {
         self.request_missing(missing, actions);
     }
 
-    /// Returns the live sub-tasks on draining task managers. Finished sub-tasks need not move.
+    /// Returns the live subtasks on draining task managers. Finished subtasks need not move.
     fn leaving(&self) -> BTreeSet<ExecutionVertexId> {
         let Some(schedule) = &self.job.schedule else { return BTreeSet::new() };
         let live = |vertex: &ExecutionVertexId| self.attempts.is_live(*vertex);
@@ -59,7 +59,7 @@ impl JobMaster {
         drains.map(|(&vertex, _)| vertex).filter(live).collect()
     }
 
-    /// Returns a message that names the task managers of the `leaving` sub-tasks.
+    /// Returns a message that names the task managers of the `leaving` subtasks.
     fn draining_names(&self, leaving: &BTreeSet<ExecutionVertexId>) -> String {
         let attempts = self.job.schedule.iter().flat_map(|schedule| &schedule.attempts);
         let hosts: BTreeSet<TaskManagerId> =

@@ -31,7 +31,7 @@ pub(super) struct Slots {
     /// Requested slots, in grant order; `None`: no pending request.
     requested: Option<Vec<SlotKey>>,
     last_request: SlotRequestId,
-    /// Last task manager of each slot's sub-tasks. It may still have their state.
+    /// Last task manager of each slot's subtasks. It may still have their state.
     former: BTreeMap<SlotKey, TaskManagerId>,
     /// Start of the current wait for slots; `None`: not waiting.
     waiting_since: Option<Instant>,
@@ -204,7 +204,7 @@ impl JobMaster {
         }
     }
 
-    /// Requests slots for the awaiting sub-tasks, then proposes a schedule. First waits for the restart delay and for
+    /// Requests slots for the awaiting subtasks, then proposes a schedule. First waits for the restart delay and for
     /// replaced attempts to stop.
     pub(super) fn drive_scheduling(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         if self.slots.start_at.is_some_and(|start_at| now < start_at) || self.attempts.are_stopping() {
@@ -262,7 +262,7 @@ impl JobMaster {
         actions.push(JobMasterAction::Ask(ResourceManagerEvent::SlotsRequested { job, request, requirements, former }));
     }
 
-    /// Returns the slots that the sub-tasks' next attempts need and the job lacks, ordered by slot sharing group.
+    /// Returns the slots that the subtasks' next attempts need and the job lacks, ordered by slot sharing group.
     pub(super) fn missing_slots(&self, vertices: &BTreeSet<ExecutionVertexId>) -> Vec<SlotKey> {
         let group = |id: &ExecutionVertexId| Some(self.job.spec.graph.vertex(id.vertex)?.slot_sharing_group.clone());
         let needed = vertices.iter().filter_map(|id| Some((group(id)?, id.subtask.0)));

@@ -195,7 +195,7 @@ fn granted_slots(request: SlotRequestId, slots: &[(u128, u32)]) -> JobMasterEven
     JobMasterEvent::SlotsGranted { request, slots, locations }
 }
 
-/// Sub-task i runs on task manager i + 1.
+/// Subtask i runs on task manager i + 1.
 fn host(subtask: u32) -> TaskManagerId {
     task_manager(u128::from(subtask) + 1).id
 }

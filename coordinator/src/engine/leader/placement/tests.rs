@@ -33,7 +33,7 @@ fn schedule(graph: &JobGraph, hosts: u128, count: u32) -> Schedule {
     place_all(graph, AttemptNumber(0), &grants[0].slots, &locations)
 }
 
-/// Returns the groups and sub-task indices in each slot.
+/// Returns the groups and subtask indices in each slot.
 fn tenants(graph: &JobGraph, schedule: &Schedule) -> BTreeMap<SlotId, BTreeSet<(SlotSharingGroup, SubtaskIndex)>> {
     let mut tenants: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
     for (vertex, scheduled) in &schedule.attempts {

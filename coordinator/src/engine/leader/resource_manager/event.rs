@@ -57,7 +57,7 @@ pub enum ResourceManagerEvent {
         request: SlotRequestId,
         /// Slots per slot sharing group. Empty requirements withdraw the pending request.
         requirements: SlotRequirements,
-        /// Last task manager of each slot's sub-tasks, in grant order; `None`: unknown.
+        /// Last task manager of each slot's subtasks, in grant order; `None`: unknown.
         former: Vec<Option<TaskManagerId>>,
     },
     /// A job returned some of its slots.

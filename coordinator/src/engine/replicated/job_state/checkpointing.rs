@@ -59,7 +59,7 @@ impl JobState {
         Response::Done
     }
 
-    /// Returns the final snapshots of the finished sub-tasks.
+    /// Returns the final snapshots of the finished subtasks.
     #[must_use]
     pub fn last_states(&self) -> BTreeMap<ExecutionVertexId, SubtaskState> {
         let last = |(&vertex, state): (&ExecutionVertexId, &TerminalState)| match state {
@@ -69,7 +69,7 @@ impl JobState {
         self.terminal.iter().filter_map(last).collect()
     }
 
-    /// Composes the final checkpoint from all sub-tasks' final snapshots. Returns false if the id cannot be used.
+    /// Composes the final checkpoint from all subtasks' final snapshots. Returns false if the id cannot be used.
     pub(super) fn complete_final_checkpoint(&mut self, id: CheckpointId, now: Timestamp) -> bool {
         let Some(settings) = &self.spec.settings.checkpointing else { return false };
         if !self.checkpoints.completable(id) {
@@ -224,7 +224,7 @@ impl JobState {
         Some(RestoreFrom { checkpoint, states: completed.states.clone() })
     }
 
-    /// Returns the state that scheduled sub-tasks of one attempt number restore; `None`: no checkpoint. They all
+    /// Returns the state that scheduled subtasks of one attempt number restore; `None`: no checkpoint. They all
     /// restore the same checkpoint (`last-completed`), because none can complete between voiding and replacing an
     /// attempt.
     ///

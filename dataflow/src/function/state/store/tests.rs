@@ -26,7 +26,7 @@ fn store() -> (StateStore<u64>, Arc<AtomicI64>) {
     (StateStore::of(KeyGroupRange::of(SubtaskIndex(0), 1, GROUPS), GROUPS, clock), time)
 }
 
-/// Returns one store per back-end, each with its settable time.
+/// Returns one store per backend, each with its settable time.
 fn stores() -> Vec<(StateStore<u64>, Arc<AtomicI64>)> {
     vec![
         store(),

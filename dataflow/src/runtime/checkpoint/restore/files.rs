@@ -1,4 +1,4 @@
-//! Restores the files that earlier sub-tasks were writing.
+//! Restores the files that earlier subtasks were writing.
 
 use bytes::Bytes;
 
@@ -6,7 +6,7 @@ use super::{
     ContentIndex, Error, FileIndex, KeptValue, Location, Origin, Restored, Snapshot, StateId, StateType, beyond,
 };
 
-/// A file that an earlier sub-task was writing.
+/// A file that an earlier subtask was writing.
 pub(crate) struct EarlierFile<'a> {
     /// The state value that names the file.
     pub(crate) value: KeptValue,
@@ -34,7 +34,7 @@ impl EarlierFile<'_> {
 }
 
 impl Restored {
-    /// Returns a state's file from each snapshot that this sub-task inherits. Each file has one new owner.
+    /// Returns a state's file from each snapshot that this subtask inherits. Each file has one new owner.
     ///
     /// # Errors
     /// A value that names a file cannot be read, or the state is incompatible.

@@ -65,7 +65,7 @@ impl Bench {
         (written.0, written.1, bytes)
     }
 
-    /// Restores a snapshot's entries from its sections, as either back-end would.
+    /// Restores a snapshot's entries from its sections, as either backend would.
     fn restored(&self, state: SubtaskState) -> BTreeMap<u64, String> {
         let restored = Restored::of_one(state, &self.storage).unwrap();
         let mut entries = BTreeMap::new();

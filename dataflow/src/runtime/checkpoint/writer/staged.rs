@@ -1,10 +1,10 @@
 //! Copies staged files into snapshots that may outlive them. These are savepoints, and final snapshots, which later
 //! savepoints include. The files may be large.
 //!
-//! At the end of input, the sub-task's otherwise idle thread makes the copy, so other snapshots are not delayed:
+//! At the end of input, the subtask's otherwise idle thread makes the copy, so other snapshots are not delayed:
 //!
 //! ```text
-//! sub-task   --AtEnd: final state-->               copies the text   --Last: text locations-->
+//! subtask   --AtEnd: final state-->               copies the text   --Last: text locations-->
 //! writer                          adds that state to checkpoints,                                 writes the rest
 //!                                 which need only the files' names
 //! ```
@@ -75,7 +75,7 @@ impl Writer {
         }
     }
 
-    /// Adds a finished sub-task to a checkpoint while its files are copied, which may outlast the checkpoint time-out.
+    /// Adds a finished subtask to a checkpoint while its files are copied, which may outlast the checkpoint timeout.
     /// A periodic checkpoint needs only the file names; a savepoint waits for the copy.
     pub(super) async fn take_part(&mut self, attempt: ExecutionAttemptId, checkpoint: CheckpointId) {
         let Some(Pending { wanted: Some((CheckpointKind::Periodic, expected)), states, acknowledged, .. }) =

@@ -11,7 +11,7 @@ use crate::record::Data;
 use crate::runtime::checkpoint::{Content, FileText};
 use crate::state::Frozen;
 
-/// A sub-task and its queued messages for the writer.
+/// A subtask and its queued messages for the writer.
 struct Subtask {
     attempt: ExecutionAttemptId,
     messages: Vec<Message>,
@@ -116,7 +116,7 @@ fn a_panic_in_the_code_that_encodes_state_fails_that_checkpoint_and_no_other() {
     let [(1, CheckpointOutcome::Declined(reason)), (2, CheckpointOutcome::Acknowledged(_))] = reports.as_slice() else {
         panic!("{reports:?}")
     };
-    assert_eq!(reason, "cannot encode the sub-task's state: the program panicked: it has no form");
+    assert_eq!(reason, "cannot encode the subtask's state: the program panicked: it has no form");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::runtime::checkpoint::{Content, StatePart};
 use crate::runtime::network::ChannelId;
 use crate::runtime::task::TaskContext;
 
-/// Limit on one sub-task's in-flight data. Channels hold less; the data exceeds their capacity only while a producer
+/// Limit on one subtask's in-flight data. Channels hold less; the data exceeds their capacity only while a producer
 /// keeps sending without reaching its snapshot.
 const IN_FLIGHT_BYTES_MAX: usize = 256 * 1024 * 1024;
 

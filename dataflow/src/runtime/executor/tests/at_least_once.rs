@@ -12,10 +12,10 @@ use tidemill_model::job::RuntimeMode;
 use super::checkpoints::{command, finish};
 use super::*;
 
-/// Total records. One sub-task emits the even numbers, the other the odd numbers.
+/// Total records. One subtask emits the even numbers, the other the odd numbers.
 const COUNT: u64 = 200_000;
 
-/// The even number at which its sub-task waits for the checkpoint trigger.
+/// The even number at which its subtask waits for the checkpoint trigger.
 const BEFORE: u64 = 2_000;
 
 fn until(condition: impl Fn() -> bool) {
@@ -27,7 +27,7 @@ fn until(condition: impl Fn() -> bool) {
 /// Synchronization points for the sources, and the count's progress.
 #[derive(Clone, Default)]
 struct Gates {
-    /// Number of sub-tasks that have reached a gate.
+    /// Number of subtasks that have reached a gate.
     waiting: Arc<AtomicUsize>,
     /// Set once the checkpoint is triggered.
     wanted: Arc<AtomicBool>,

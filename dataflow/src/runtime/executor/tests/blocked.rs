@@ -13,7 +13,7 @@ use crate::record::{Control, Timestamp};
 use crate::runtime::sink::Sink;
 use crate::user_error::UserError;
 
-/// Time-out that no passing test reaches.
+/// Timeout that no passing test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A sink whose first flush lets a call complete, then consumes the wake-up mail, as a blocked exchange would.
@@ -53,7 +53,7 @@ impl Push<u64> for MailReader {
     }
 }
 
-/// Waits for the next terminal state. Returns `None` on time-out.
+/// Waits for the next terminal state. Returns `None` on timeout.
 fn first_end(events: &Receiver<ExecutorEvent>) -> Option<TerminalState> {
     loop {
         let ExecutorEvent::Attempt { report, .. } = events.recv_timeout(PATIENCE).ok()? else { continue };

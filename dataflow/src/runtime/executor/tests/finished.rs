@@ -1,4 +1,4 @@
-//! Tests that a sub-task finished before a savepoint stays finished, unless it receives new input.
+//! Tests that a subtask finished before a savepoint stays finished, unless it receives new input.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -19,10 +19,10 @@ use crate::record::NO_TIME;
 use crate::runtime::source::{Begin, PlainReader, PlainSource, Reading};
 use crate::user_error::UserError;
 
-/// Number of records that the second sub-task emits.
+/// Number of records that the second subtask emits.
 const NUMBERS: u64 = 10;
 
-/// A source whose first sub-task ends immediately. The second emits `NUMBERS` records once released.
+/// A source whose first subtask ends immediately. The second emits `NUMBERS` records once released.
 #[derive(Clone)]
 struct Waiting {
     left: u64,
@@ -109,7 +109,7 @@ fn end<P: Pipe<Out = u64>>(builder: &mut FlowBuilder, vertex: VertexIndex, numbe
     builder.end_in_sink(vertex, counted, DiscardSink);
 }
 
-/// Takes a savepoint after a job's first sub-task finishes, then runs a second job from it to completion.
+/// Takes a savepoint after a job's first subtask finishes, then runs a second job from it to completion.
 fn gone_on_with(chained: Chained) -> Count {
     let folder = tempfile::tempdir().unwrap();
     let settings = settings(folder.path());
@@ -141,7 +141,7 @@ fn gone_on_with(chained: Chained) -> Count {
 
 #[test]
 fn a_sub_task_that_had_finished_before_a_savepoint_does_not_finish_again() {
-    assert_eq!(gone_on_with(Chained::Yes).ends.load(Ordering::Acquire), 2, "each sub-task finishes once");
+    assert_eq!(gone_on_with(Chained::Yes).ends.load(Ordering::Acquire), 2, "each subtask finishes once");
 }
 
 #[test]

@@ -22,7 +22,7 @@ use crate::runtime::source::{
 };
 use crate::user_error::UserError;
 
-/// The idle time-out, which `HELD_UP_MS` exceeds.
+/// The idle timeout, which `HELD_UP_MS` exceeds.
 const IDLE: Duration = Duration::from_secs(10);
 const HELD_UP_MS: i64 = 12_000;
 
@@ -74,7 +74,7 @@ impl Push<u64> for SeenWriter {
     }
 }
 
-/// A source that gives each sub-task a clone of one reader.
+/// A source that gives each subtask a clone of one reader.
 #[derive(Clone)]
 struct Plain<R>(R);
 
@@ -141,7 +141,7 @@ fn a_stream_whose_consumer_takes_long_is_not_idle() {
     assert_eq!((seen.records.load(Ordering::Acquire), seen.idle.load(Ordering::Acquire)), (5, false));
 }
 
-/// A reader whose first sub-task emits one record before the barrier and one after. The second sub-task emits nothing
+/// A reader whose first subtask emits one record before the barrier and one after. The second subtask emits nothing
 /// and blocks, without a barrier, until released.
 #[derive(Clone, Default)]
 struct BeforeAndBehind {
@@ -202,7 +202,7 @@ fn a_stream_whose_records_wait_for_a_barrier_is_not_idle() {
     }
     executor.checkpoint(&command(CheckpointAction::Trigger(CheckpointKind::Periodic), 1, &deployment));
     source.triggered.store(true, Ordering::Release);
-    // The second record waits for the barrier of the other sub-task.
+    // The second record waits for the barrier of the other subtask.
     assert!(matches!(ends(&events, 1)[..], [TerminalState::Finished { .. }]));
     // Advance time twice: between the two callbacks, the task must have run out of input.
     for time in [HELD_UP_MS, HELD_UP_MS + 1_000] {

@@ -1,4 +1,4 @@
-//! Tests that a sub-task busy with a long split does not keep new splits from other readers.
+//! Tests that a subtask busy with a long split does not keep new splits from other readers.
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;

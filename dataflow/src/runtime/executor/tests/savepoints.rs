@@ -27,7 +27,7 @@ const SPLIT: u64 = 1000;
 /// The number at which the reader waits until released. One split is then finished and the other half read.
 const GATE: u64 = SPLIT + SPLIT / 2;
 
-/// Long enough that one sub-task's output is restored in several pieces.
+/// Long enough that one subtask's output is restored in several pieces.
 const LINE_BYTES: usize = 5000;
 
 /// Two splits of numbers.
@@ -160,7 +160,7 @@ fn interrupt(folder: &Path, parallelism: u32, kind: CheckpointKind) -> (Executor
     while executor.watch().get().records_out < GATE {
         std::thread::yield_now();
     }
-    // Wait for all sub-tasks to finish, except the one at the gate.
+    // Wait for all subtasks to finish, except the one at the gate.
     let mut finished = BTreeMap::new();
     while finished.len() + 1 < deployment.start.len() {
         let ExecutorEvent::Attempt { report, .. } = events.recv().unwrap() else { continue };
@@ -211,11 +211,11 @@ fn a_suspended_job_goes_on_with_what_it_had_staged_in_any_number_of_sub_tasks() 
         let (executor, events, deployment) = resume(folder.path(), after, &savepoint);
         finish(&executor, &events, &deployment, BTreeMap::new());
         let published = published(&folder.path().join("out"));
-        assert!(published.into_iter().eq(0..2 * SPLIT), "each number is there once, {before} -> {after} sub-tasks");
+        assert!(published.into_iter().eq(0..2 * SPLIT), "each number is there once, {before} -> {after} subtasks");
     }
 }
 
-/// Waits for the first sub-task failure.
+/// Waits for the first subtask failure.
 fn failure(events: &Receiver<ExecutorEvent>) -> Failure {
     let failed = |end| match end {
         TerminalState::Failed(failure) => Some(failure),

@@ -162,7 +162,7 @@ fn checkpoint_of_full_channels(kind: CheckpointKind, unaligned_after: Option<Dur
 fn an_aligned_checkpoint_waits_until_all_that_was_under_way_is_processed() {
     let periodic = CheckpointKind::Periodic;
     let savepoint = CheckpointKind::Savepoint;
-    // Snapshots stay aligned until the time-out expires. Savepoints always stay aligned.
+    // Snapshots stay aligned until the timeout expires. Savepoints always stay aligned.
     let late = Some(Duration::from_secs(100_000));
     for (kind, unaligned_after) in [(periodic, None), (periodic, late), (savepoint, Some(Duration::ZERO))] {
         let taken = checkpoint_of_full_channels(kind, unaligned_after);

@@ -9,7 +9,7 @@ use crate::user_error::UserError;
 
 /// Sends records in batches, at least once. Items with the same key arrive in order.
 ///
-/// A sub-task has several lanes. Each lane has its own clone, and sends one batch at a time.
+/// A subtask has several lanes. Each lane has its own clone, and sends one batch at a time.
 pub trait BatchSink<T>: Clone + Send + Sync + 'static {
     /// A record as it is sent.
     type Item: Send + Sync + 'static;
@@ -26,7 +26,7 @@ pub trait BatchSink<T>: Clone + Send + Sync + 'static {
     /// Returns the bytes that the item adds to a request.
     fn size(item: &Self::Item) -> usize;
 
-    /// Sends a batch, and answers for each item in order. Runs on a Tokio runtime, and is dropped at the time-out.
+    /// Sends a batch, and answers for each item in order. Runs on a Tokio runtime, and is dropped at the timeout.
     ///
     /// # Errors
     /// The request failed. A new clone repeats it, unless the error is [`permanent`](crate::runtime::sink::permanent),
@@ -110,7 +110,7 @@ impl BatchOptions {
         Self { linger, ..self }
     }
 
-    /// Sets the concurrent requests of a sub-task, from 1 to 1024. The default is 4.
+    /// Sets the concurrent requests of a subtask, from 1 to 1024. The default is 4.
     pub fn lanes(self, lanes: usize) -> Self {
         Self { lanes: lanes.clamp(1, 1024), ..self }
     }

@@ -1,4 +1,4 @@
-//! A sub-task's pieces, from their sealing until the destination has them.
+//! A subtask's pieces, from their sealing until the destination has them.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use super::overflow::Overflow;
 use crate::record::Timestamp;
 use crate::runtime::checkpoint::{Piece, PieceBytes};
 
-/// Most bytes of pieces that a sub-task holds in memory. Further pieces go to the local disk.
+/// Most bytes of pieces that a subtask holds in memory. Further pieces go to the local disk.
 const MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 struct Entry {

@@ -13,7 +13,7 @@ use crate::user_error::UserError;
 /// its bytes. After a failure, the destination's mark tells which bytes are missing. No transaction stays open while
 /// the job is down, so an outage of any length loses nothing.
 ///
-/// With checkpoints, each attempt of a sub-task writes under a new name, with ascending marks.
+/// With checkpoints, each attempt of a subtask writes under a new name, with ascending marks.
 /// One clone stages, and other clones write.
 ///
 /// # To ensure correctness
@@ -47,7 +47,7 @@ pub trait MarkedSink<T>: Clone + Send + Sync + 'static {
     /// The transaction failed, or its outcome is unknown. The next attempt reads the mark.
     fn write(&mut self, staged: &[u8], mark: u64) -> Result<(), UserError>;
 
-    /// Tells the sink about its job, before a sub-task's clones stage and write.
+    /// Tells the sink about its job, before a subtask's clones stage and write.
     ///
     /// # Errors
     /// The sink cannot serve such a job.

@@ -1,4 +1,4 @@
-//! The thread that writes a sub-task's transactions, so that the task goes on meanwhile.
+//! The thread that writes a subtask's transactions, so that the task goes on meanwhile.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};

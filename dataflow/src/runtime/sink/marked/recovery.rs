@@ -8,7 +8,7 @@ use crate::engine::snapshot::StateId;
 use crate::runtime::checkpoint::{EarlierFile, Restored};
 use crate::user_error::{UserError, permanent};
 
-/// Name of the state that holds a sub-task's unwritten pieces.
+/// Name of the state that holds a subtask's unwritten pieces.
 pub(in crate::runtime::sink) const UNWRITTEN: &str = "unwritten pieces";
 
 const WITHOUT_STATE: &str = "give the sink another uid and start with --allow-non-restored-state";
@@ -33,7 +33,7 @@ struct Unwritten {
     marks: Vec<u64>,
 }
 
-/// Returns the writers that a sub-task inherits, each with its pieces.
+/// Returns the writers that a subtask inherits, each with its pieces.
 pub(super) fn writers<'a>(
     restored: &'a Restored,
     id: &'a StateId,

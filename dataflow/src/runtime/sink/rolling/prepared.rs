@@ -5,7 +5,7 @@
 //! cases:
 //!
 //! ```text
-//! <folder>/.folder.tidemill-<job>-<output>    contains the sub-task and attempt that created the mark
+//! <folder>/.folder.tidemill-<job>-<output>    contains the subtask and attempt that created the mark
 //! ```
 
 use std::fs::{self, File};
@@ -124,7 +124,7 @@ impl RollingOutput {
         file.write_all(attempt.as_bytes()).and_then(|()| sync_file(&file, &new)).map_err(io_error("write", &new))?;
         match rename(&new, &path, RenameFlags::NOREPLACE) {
             Ok(()) => Ok(attempt.to_owned()),
-            // Another sub-task was faster.
+            // Another subtask was faster.
             Err(Errno::EXIST) => {
                 fs::remove_file(&new).map_err(io_error("remove", &new))?;
                 fs::read_to_string(&path).map_err(io_error("read", &path))

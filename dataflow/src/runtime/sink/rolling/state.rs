@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::prepared::PreparedPart;
 use crate::engine::transactions::Transactions;
 
-/// One sub-task's checkpointed parts.
+/// One subtask's checkpointed parts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PartsState {
     pub(crate) prepared: Transactions<Vec<PreparedPart>>,

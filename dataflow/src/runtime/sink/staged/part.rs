@@ -1,4 +1,4 @@
-//! Writes one sub-task's staged file, and restores it in a later attempt.
+//! Writes one subtask's staged file, and restores it in a later attempt.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};

@@ -10,7 +10,7 @@ use crate::runtime::checkpoint::Restored;
 use crate::runtime::source::Source;
 use crate::user_error::UserError;
 
-/// Confirms the positions that the source with this uid has in the snapshots of all sub-tasks.
+/// Confirms the positions that the source with this uid has in the snapshots of all subtasks.
 pub(crate) type Confirmer = Arc<dyn Fn(JobId, &str, &[Restored]) -> Result<(), UserError> + Send + Sync>;
 
 pub(crate) fn confirmer<S: Source>(source: S) -> Confirmer {

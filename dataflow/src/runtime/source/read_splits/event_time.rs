@@ -51,7 +51,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         }
     }
 
-    /// Tells downstream operators whether the sub-task is vacant, and of which round that is said.
+    /// Tells downstream operators whether the subtask is vacant, and of which round that is said.
     pub(super) fn say_pending(&mut self) -> Result<(), Stopped> {
         let is_settled = self.waiting.borrow().is_settled();
         let mut said = Vec::new();

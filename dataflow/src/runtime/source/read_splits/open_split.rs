@@ -1,4 +1,4 @@
-//! A sub-task's state for one open split.
+//! A subtask's state for one open split.
 
 use crate::operator_name::OperatorName;
 use crate::push::blame;

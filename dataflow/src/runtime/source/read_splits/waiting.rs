@@ -1,4 +1,4 @@
-//! The queue of a sub-task's assigned, unopened splits.
+//! The queue of a subtask's assigned, unopened splits.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -23,7 +23,7 @@ pub(super) struct Waiting<S> {
     pub(super) resumes: Option<bool>,
     /// The watermarks of the restored splits, which are the first elements of `splits`.
     pub(super) restored: VecDeque<Timestamp>,
-    /// Whether the restored splits come from several sub-tasks.
+    /// Whether the restored splits come from several subtasks.
     is_mixed: bool,
     /// The enumerator's last round, until it is passed on.
     pub(super) round: Option<Round>,

@@ -1,4 +1,4 @@
-//! A sub-task's checkpoint operations: reading notifications, collecting state and submitting snapshots.
+//! A subtask's checkpoint operations: reading notifications, collecting state and submitting snapshots.
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::Ordering;
@@ -15,7 +15,7 @@ use crate::record::{Data, Timestamp};
 use crate::runtime::checkpoint::{Content, Error, FileText, Message, Notices, Piece, StatePart, TaskCheckpoints};
 use crate::state::{Frozen, FrozenState, StateBackend};
 
-/// Name of the state that holds a sub-task's counters, in its chain's first operator. A job started from a savepoint
+/// Name of the state that holds a subtask's counters, in its chain's first operator. A job started from a savepoint
 /// does not restore it.
 pub(in crate::runtime::task) const COUNTERS: &str = "$counters";
 
@@ -32,7 +32,7 @@ impl OperatorUid {
     }
 }
 
-/// A sub-task's checkpoint progress.
+/// A subtask's checkpoint progress.
 #[derive(Default)]
 pub(super) struct Progress {
     /// Whether there may be unread notifications.
@@ -41,7 +41,7 @@ pub(super) struct Progress {
     passed: Cell<u64>,
     /// Latest checkpoint whose completion was handled.
     confirmed: Cell<u64>,
-    /// Whether the sub-task had finished before the restored checkpoint.
+    /// Whether the subtask had finished before the restored checkpoint.
     had_finished: Cell<bool>,
     /// State that operators have added since the last snapshot.
     parts: RefCell<Vec<StatePart>>,
@@ -182,7 +182,7 @@ impl TaskContext {
         self.leave_snapshot(checkpoint, parts);
     }
 
-    /// Adds the sub-task's counters to the snapshot, after the operators' state.
+    /// Adds the subtask's counters to the snapshot, after the operators' state.
     fn keep_counters(&self) {
         if self.takes_checkpoints() {
             let counted = self.plan().counters.so_far(self.attempt());
@@ -212,7 +212,7 @@ impl TaskContext {
         }
     }
 
-    /// Reports that this sub-task cannot provide a snapshot for the checkpoint.
+    /// Reports that this subtask cannot provide a snapshot for the checkpoint.
     pub(crate) fn decline(&self, checkpoint: u64, reason: String) {
         if let Some(checkpoints) = self.checkpoints() {
             checkpoints.report(CheckpointReport {
@@ -223,7 +223,7 @@ impl TaskContext {
         }
     }
 
-    /// Durably writes the final snapshot, which represents this sub-task in every later checkpoint.
+    /// Durably writes the final snapshot, which represents this subtask in every later checkpoint.
     pub(crate) fn last_snapshot(&self) -> Result<SubtaskState, Stopped> {
         let Some(checkpoints) = self.checkpoints() else { return Ok(SubtaskState::default()) };
         self.keep_counters();
@@ -232,7 +232,7 @@ impl TaskContext {
         state.map_err(|error| self.fail(self.failure(error.kind(), None, format!("write the final snapshot: {error}"))))
     }
 
-    /// Tells the writer that the sub-task failed or was cancelled.
+    /// Tells the writer that the subtask failed or was cancelled.
     pub(crate) fn leave_checkpoints(&self) {
         if let Some(checkpoints) = self.checkpoints() {
             checkpoints.writer.tell_waiting(Message::Ended(self.attempt()));
@@ -258,7 +258,7 @@ impl TaskContext {
         self.inner.checkpoints.had_finished.set(had_finished);
     }
 
-    /// Returns whether the sub-task had reached the end of input in the restored checkpoint.
+    /// Returns whether the subtask had reached the end of input in the restored checkpoint.
     pub(crate) fn had_finished(&self) -> bool {
         self.inner.checkpoints.had_finished.get()
     }

@@ -1,4 +1,4 @@
-//! Restores a sub-task's in-flight data from an unaligned checkpoint.
+//! Restores a subtask's in-flight data from an unaligned checkpoint.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ impl TaskSetup {
         let known: Vec<StateId> = edges.map(|edge| self.context.in_flight_state(edge)).collect();
         for id in restored.states().filter(|id| id.name.starts_with(IN_FLIGHT)) {
             let reason = match restored.other_parallelism(id) {
-                Some(before) => format!("its {before} sub-tasks are {} now", self.context.parallelism()),
+                Some(before) => format!("its {before} subtasks are {} now", self.context.parallelism()),
                 None if known.contains(id) => continue,
                 None => "the program has no such edge any more".to_owned(),
             };
@@ -51,7 +51,7 @@ impl TaskSetup {
     #[cold]
     pub(crate) fn gone_producer(&self, edge: u32, from: u32) -> Failure {
         let state = self.context.in_flight_state(edge);
-        let reason = format!("the producer has no sub-task {from} any more");
+        let reason = format!("the producer has no subtask {from} any more");
         let error = Error::InFlight { state: StateName(state), reason };
         self.context.failure(FailureKind::InvalidInput, None, format!("cannot restore from checkpoint: {error}"))
     }

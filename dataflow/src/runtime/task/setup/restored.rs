@@ -1,4 +1,4 @@
-//! Reads the state that a sub-task is restored from.
+//! Reads the state that a subtask is restored from.
 
 use tidemill_model::execution::Failure;
 
@@ -20,7 +20,7 @@ impl TaskSetup {
         self.restored.as_ref().is_some_and(|restored| restored.is_stored_as::<T>(id))
     }
 
-    /// Passes each restored section in this sub-task's key groups to `take`.
+    /// Passes each restored section in this subtask's key groups to `take`.
     pub(crate) fn restore_keyed(
         &self,
         id: &StateId,
@@ -37,7 +37,7 @@ impl TaskSetup {
         self.restored.as_ref().and_then(|restored| restored.shape(id)).cloned()
     }
 
-    /// Returns a non-keyed state's values, one from each earlier sub-task that this sub-task inherits.
+    /// Returns a non-keyed state's values, one from each earlier subtask that this subtask inherits.
     pub(crate) fn restored_values<T: Data>(&self, id: &StateId) -> Result<Vec<T>, Failure> {
         self.decode_all(id, &self.kept_values(id, std::any::type_name::<T>())?)
     }
@@ -56,7 +56,7 @@ impl TaskSetup {
         Ok(())
     }
 
-    /// Returns the sub-task's restored snapshots. `None` on a fresh start.
+    /// Returns the subtask's restored snapshots. `None` on a fresh start.
     pub(crate) fn restored(&self) -> Option<&Restored> {
         self.restored.as_ref()
     }
@@ -72,7 +72,7 @@ impl TaskSetup {
         if self.ignores_watermarks() { Ok(Timestamp::MIN) } else { self.stored_watermark(id) }
     }
 
-    /// Returns the highest event time that the inherited sub-tasks had reached.
+    /// Returns the highest event time that the inherited subtasks had reached.
     pub(crate) fn restored_latest(&self, id: &StateId) -> Result<Timestamp, Failure> {
         let times =
             self.restored_values(id)?.into_iter().filter(|time| *time != END_OF_TIME && !self.ignores_watermarks());
@@ -85,15 +85,15 @@ impl TaskSetup {
         Ok(times.min().unwrap_or(Timestamp::MIN))
     }
 
-    /// Returns an operator's minimum stored watermark over the restored sub-tasks, even if the program ignores
+    /// Returns an operator's minimum stored watermark over the restored subtasks, even if the program ignores
     /// watermarks.
     pub(crate) fn stored_watermark(&self, id: &StateId) -> Result<Timestamp, Failure> {
-        // Skip finished sub-tasks' watermarks, because there may be new input now.
+        // Skip finished subtasks' watermarks, because there may be new input now.
         let watermarks = self.union_values(id)?.into_iter().filter(|time| *time != END_OF_TIME);
         Ok(watermarks.min().unwrap_or(Timestamp::MIN))
     }
 
-    /// Returns this sub-task's own restored value or, after rescaling, the values of all earlier sub-tasks.
+    /// Returns this subtask's own restored value or, after rescaling, the values of all earlier subtasks.
     pub(crate) fn union_values<T: Data>(&self, id: &StateId) -> Result<Vec<T>, Failure> {
         let Some(restored) = &self.restored else { return Ok(Vec::new()) };
         let values = restored.union_values(id, &[std::any::type_name::<T>()]);

@@ -1,4 +1,4 @@
-//! Opens the RocksDB store of a sub-task, with the files of the snapshot that it is restored from.
+//! Opens the RocksDB store of a subtask, with the files of the snapshot that it is restored from.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ use crate::runtime::checkpoint::Error;
 #[cfg(feature = "rocksdb")]
 use crate::state::{RocksStore, StoreFolder};
 
-/// The location of a sub-task's keyed state.
+/// The location of a subtask's keyed state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum StatePlace {
     /// In-memory tables.
@@ -23,13 +23,13 @@ pub(crate) enum StatePlace {
 }
 
 impl TaskSetup {
-    /// Returns whether the sub-task has a hash-partitioned input.
+    /// Returns whether the subtask has a hash-partitioned input.
     fn is_keyed(&self) -> bool {
         let mut edges = self.context.plan().input_edges(self.context.attempt().vertex.vertex);
         edges.any(|index| self.context.plan().edge(index).partitioning == Partitioning::Hash)
     }
 
-    /// Opens and restores the store, if the sub-task has keyed state on disk.
+    /// Opens and restores the store, if the subtask has keyed state on disk.
     ///
     /// # Errors
     /// The store cannot be opened or restored.
@@ -48,7 +48,7 @@ impl TaskSetup {
             let fetched = restored.as_ref().map_or(Ok(()), |restored| restored.fetch(store, folder));
             fetched.map_err(|error| self.context.restore_failure(&error))
         };
-        // Reuse a single store with identical key groups. Otherwise, copy this sub-task's key groups from each store.
+        // Reuse a single store with identical key groups. Otherwise, copy this subtask's key groups from each store.
         let begin = match earlier.as_slice() {
             [whole] if whole.range == range => {
                 fetch(whole, &folder.database())?;
@@ -69,10 +69,10 @@ impl TaskSetup {
         Ok(())
     }
 
-    /// Checks that the sub-task needs no store, in a build without RocksDB.
+    /// Checks that the subtask needs no store, in a build without RocksDB.
     ///
     /// # Errors
-    /// The job requests RocksDB for a keyed sub-task.
+    /// The job requests RocksDB for a keyed subtask.
     #[cfg(not(feature = "rocksdb"))]
     pub(super) fn open_store(&mut self, place: &StatePlace) -> Result<(), Failure> {
         match place {

@@ -7,7 +7,7 @@ use tidemill_workloads::events;
 use tidemill_workloads::options::Options;
 use tidemill_workloads::report::{Report, monotonic};
 
-/// Events per second, of all sub-tasks together.
+/// Events per second, of all subtasks together.
 const RATE: u64 = 100_000;
 const WARM_UP_SECONDS: u64 = 10;
 

@@ -1,4 +1,4 @@
-//! The time until all sub-tasks of a wide job run, and the number of its checkpoints. The job must run embedded.
+//! The time until all subtasks of a wide job run, and the number of its checkpoints. The job must run embedded.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -8,7 +8,7 @@ use tidemill_workloads::report::{Report, monotonic};
 
 use crate::running::count_twice;
 
-/// Events per second, of all sub-tasks together.
+/// Events per second, of all subtasks together.
 pub(crate) const RATE: u64 = 10_000;
 
 static BUILT_MS: AtomicU64 = AtomicU64::new(0);
@@ -30,7 +30,7 @@ pub(crate) fn add_figures(report: &mut Report) {
     report.add("checkpoints", COMMITS.load(Relaxed));
 }
 
-/// Notes the last opening of a sub-task, and counts the first sub-task's commits.
+/// Notes the last opening of a subtask, and counts the first subtask's commits.
 #[derive(Clone)]
 struct Commits {
     is_first: bool,

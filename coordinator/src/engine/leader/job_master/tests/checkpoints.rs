@@ -28,7 +28,7 @@ pub(super) fn checkpointed() -> JobSpec {
     spec
 }
 
-/// Returns a state with one file, unique to the sub-task and checkpoint.
+/// Returns a state with one file, unique to the subtask and checkpoint.
 fn state(vertex: u32, subtask: u32, id: u64) -> SubtaskState {
     let path = format!("{id}/{vertex}-{subtask}");
     SubtaskState(vec![StateHandle::File { path, offset: 0, length: 8, checksum: 7 }])
@@ -293,7 +293,7 @@ fn a_new_leader_aborts_what_some_attempts_had_not_acknowledged_and_uses_none_of_
 fn a_checkpoint_whose_trigger_may_be_lost_with_a_stream_is_given_up_and_the_next_one_begins_at_once() {
     let mut harness = Harness::run(checkpointed());
     ALL[..2].iter().for_each(|&place| drop(harness.acknowledge(place, 0, 1)));
-    // Sub-task 0 of vertex 1 is on the same task manager and has not acknowledged.
+    // Subtask 0 of vertex 1 is on the same task manager and has not acknowledged.
     let back = harness.register_with(1, 0, &[(0, 1)]);
     expect![[r#"
         tm-1 <- abort checkpoint 1 v0[0]#0 v1[0]#0

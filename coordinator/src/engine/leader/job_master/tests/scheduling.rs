@@ -117,7 +117,7 @@ fn a_lost_task_manager_restarts_the_region_with_a_slot_for_what_was_there() {
     harness.check(
         lost,
         expect![[r#"
-            propose failover of v0[1] v1[1]: task manager lost (vertex v0, sub-task 1): gone
+            propose failover of v0[1] v1[1]: task manager lost (vertex v0, subtask 1): gone
             tm-1 <- cancel v0[0]#0 v1[0]#0
             return tm-2/0
         "#]],
@@ -156,7 +156,7 @@ fn nothing_is_deployed_into_slots_that_were_lost_while_the_schedule_was_decided(
         expect![[r#"
             tm-1 <- deploy v0[0]#0 v1[0]#0
             return tm-2/0
-            propose failover of v0[1] v1[1]: task manager lost (vertex v0, sub-task 1): task manager tm-2 left before the deployment
+            propose failover of v0[1] v1[1]: task manager lost (vertex v0, subtask 1): task manager tm-2 left before the deployment
             tm-1 <- cancel v0[0]#0 v1[0]#0
             tm-2 <- acknowledge v0[1]#0 v1[1]#0
         "#]],

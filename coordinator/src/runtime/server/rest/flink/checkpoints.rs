@@ -155,7 +155,7 @@ impl History<'_> {
         })
     }
 
-    /// Only the newest checkpoint has each sub-task's own duration. The others show the whole checkpoint's.
+    /// Only the newest checkpoint has each subtask's own duration. The others show the whole checkpoint's.
     fn subtasks(&self, checkpoint: Checkpoint<'_>, vertex: &JobVertex) -> Value {
         let activity = self.overview.activity.as_ref().filter(|activity| activity.newest == Some(checkpoint.id()));
         let own =

@@ -96,7 +96,7 @@ async fn route_task_manager(context: &Context<'_>, manager: &TaskManagerStatus, 
 }
 
 fn no_threads() -> Value {
-    let note = "There is no JVM. `tidemill status JOB` names the operator in which a sub-task spends its time.\n";
+    let note = "There is no JVM. `tidemill status JOB` names the operator in which a subtask spends its time.\n";
     json!({ "threadInfos": [{ "threadName": "none", "stringifiedThreadInfo": note }] })
 }
 
@@ -146,7 +146,7 @@ fn zeros(names: &str) -> Value {
     names.split(' ').map(|name| (name.to_owned(), json!(0))).collect()
 }
 
-/// Returns the job and the number of sub-tasks of each used slot.
+/// Returns the job and the number of subtasks of each used slot.
 fn slots(context: &Context<'_>, manager: &TaskManagerStatus) -> Vec<(String, usize)> {
     let mut slots: std::collections::BTreeMap<_, usize> = std::collections::BTreeMap::new();
     for &job in &manager.jobs {

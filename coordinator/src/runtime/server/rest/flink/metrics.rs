@@ -145,7 +145,7 @@ pub(super) fn of_vertex(context: &Context<'_>, attempts: &[&AttemptDetails]) -> 
 pub(super) fn across_subtasks(context: &Context<'_>, attempts: &[&AttemptDetails]) -> Answer {
     let range = |text: &&str| -> Result<_, Status> {
         let (first, last) = text.split_once('-').unwrap_or((text, text));
-        Ok(parse::<u32>("a sub-task's index", first)?..=parse("a sub-task's index", last)?)
+        Ok(parse::<u32>("a subtask's index", first)?..=parse("a subtask's index", last)?)
     };
     let ranges = context.list("subtasks").iter().map(range).collect::<Result<Vec<_>, _>>()?;
     let wanted =

@@ -1,4 +1,4 @@
-//! Vertices and sub-tasks in Flink's forms.
+//! Vertices and subtasks in Flink's forms.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::jobs::{times, with};
 use super::metrics;
 use crate::runtime::server::rest::context::{Answer, Context, not_found, ok, parse, unsupported};
 
-/// Flink's states of a sub-task. A vertex has the first state that any of its sub-tasks has.
+/// Flink's states of a subtask. A vertex has the first state that any of its subtasks has.
 pub(super) const STATES: [&str; 10] = [
     "FAILED",
     "CANCELING",
@@ -116,7 +116,7 @@ fn host(attempt: &AttemptDetails) -> &str {
     attempt.task_manager.as_ref().map_or("(unassigned)", |name| &name.0)
 }
 
-/// The times of a sub-task's earlier states are not recorded, which Flink marks with -1.
+/// The times of a subtask's earlier states are not recorded, which Flink marks with -1.
 const TIMED_STATES: [&str; 5] = ["CREATED", "SCHEDULED", "DEPLOYING", "INITIALIZING", "RUNNING"];
 
 fn subtask(times: &Value, attempt: &AttemptDetails) -> Value {
@@ -250,9 +250,9 @@ pub(super) fn route(context: &Context<'_>, job: &JobDetails, vertex: &str, path:
             ok(json!({ "id": id(vertex.id), "parallelism": vertex.parallelism, "subtasks": subtasks }))
         }
         ["subtasks", index, rest @ ..] => {
-            let index: u32 = parse("a sub-task's index", index)?;
+            let index: u32 = parse("a subtask's index", index)?;
             let attempt = attempts.iter().find(|attempt| attempt.subtask() == index);
-            let attempt = attempt.ok_or_else(|| not_found(format!("cannot find an attempt of sub-task {index}")))?;
+            let attempt = attempt.ok_or_else(|| not_found(format!("cannot find an attempt of subtask {index}")))?;
             route_subtask(context, span(attempt), attempt, rest)
         }
         _ => Err(context.no_route()),

@@ -55,9 +55,9 @@ struct Vertex {
     id: u32,
     operators: Vec<String>,
     parallelism: u32,
-    /// The number of sub-tasks in each state.
+    /// The number of subtasks in each state.
     states: BTreeMap<&'static str, usize>,
-    /// `None` if no sub-task has sent figures.
+    /// `None` if no subtask has sent figures.
     figures: Option<VertexFigures>,
     /// The size in the newest checkpoint; `None` without one.
     state_bytes: Option<u64>,

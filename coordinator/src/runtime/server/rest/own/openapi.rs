@@ -42,7 +42,7 @@ pub(super) fn document() -> Value {
         ),
         (
             "/jobs/{job}/subtasks",
-            "A job's sub-tasks.",
+            "A job's subtasks.",
             types.subschema_for::<Page<subtasks::Subtask>>(),
             [paging, choice].concat(),
         ),

@@ -1,4 +1,4 @@
-//! A job's sub-tasks, the worst first.
+//! A job's subtasks, the worst first.
 
 use schemars::JsonSchema;
 use serde::Serialize;
