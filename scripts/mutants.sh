@@ -17,9 +17,9 @@ is_found_by() {
 }
 # A build failure must not count as a found bug.
 cargo test -q -p tidemill-dataflow --features mutants --lib --no-run
-is_found_by sink-commits-at-barrier what_is_restored_goes_on_exactly_where_the_checkpoint_was
-is_found_by sink-aborts-on-checkpoint-abort what_is_restored_goes_on_exactly_where_the_checkpoint_was
+is_found_by sink-commits-at-barrier heap_state_resumes_exactly_at_the_checkpoint
+is_found_by sink-aborts-on-checkpoint-abort heap_state_resumes_exactly_at_the_checkpoint
 is_found_by rename-without-sync no_part_is_renamed_before_it_is_on_the_disk
-is_found_by source-offset-off-by-one what_is_restored_goes_on_exactly_where_the_checkpoint_was
-is_found_by foreign-key-group what_is_restored_goes_on_exactly_where_the_checkpoint_was
-is_found_by in-flight-forgotten what_was_in_flight_at_an_unaligned_checkpoint_comes_again
+is_found_by source-offset-off-by-one heap_state_resumes_exactly_at_the_checkpoint
+is_found_by foreign-key-group heap_state_resumes_exactly_at_the_checkpoint
+is_found_by in-flight-forgotten unaligned_checkpoint_replays_in_flight_records

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn own_arguments_are_taken_out_and_the_rest_keeps_its_order() {
+    fn tidemill_arguments_are_removed_and_the_rest_keeps_its_order() {
         let parsed = parse("in --coordinators a:1,b:2 -p 3 out -D a.b=c --detached --overwrite -Dd=e").unwrap();
         assert_eq!(parsed.coordinators, ["a:1", "b:2"]);
         assert_eq!((parsed.parallelism, parsed.detached, parsed.plan), (Some(3), true, false));

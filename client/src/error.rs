@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_main_prints_of_an_error_is_its_message() {
+    fn error_debug_output_is_its_message() {
         let error = Error::Arguments("--parallelism wants a number".to_owned());
         assert_eq!(format!("{error:?}"), "invalid arguments: --parallelism wants a number");
         let error = Error::Arguments("\u{1b}[31m".to_owned());

@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_job_that_was_to_take_checkpoints_is_warned_of() {
+    fn batch_job_with_a_checkpoint_interval_gets_a_warning() {
         let pairs = ["execution.checkpointing.interval=1 s", "execution.checkpointing.dir=/checkpoints"];
         let wanted = Configuration::parse(Scope::Job, [], &pairs.map(str::to_owned)).unwrap().job_settings();
         let batch = JobSettings { checkpointing: None, ..wanted.clone() };
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_left_out_late_records_says_how_many() {
+    fn warning_counts_dropped_late_records() {
         let counted = |count| Accumulators::from([(LATE_RECORDS_DROPPED.to_owned(), count), ("seen".to_owned(), 9)]);
         let warning = dropped_records("totals", &counted(7)).unwrap();
         assert!(warning.contains("\"totals\" dropped 7 late records"), "{warning}");
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_read_lines_in_another_encoding_says_how_many() {
+    fn warning_counts_lines_with_invalid_utf8() {
         let counted = |count| Accumulators::from([(LINES_NOT_UTF_8.to_owned(), count)]);
         let warning = replaced_bytes("words", &counted(3)).unwrap();
         assert!(warning.contains("\"words\" has read 3 lines with invalid UTF-8"), "{warning}");
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_without_end_is_warned_of_files_that_appear_at_its_end() {
+    fn unbounded_job_with_final_only_files_gets_a_warning() {
         let output = |endless| {
             let mut builder = FlowBuilder::new(Counters::default());
             let vertex = builder.add_vertex(1);

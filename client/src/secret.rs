@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_gives_the_same_value_however_it_was_saved_or_names_the_cause() {
+    fn secret_file_tolerates_encodings_and_line_endings() {
         for saved in [" pä ", " pä \n", "\u{feff} pä \r\n"] {
             assert_eq!(revealed(saved.as_bytes()).unwrap(), " pä ");
         }
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn outside_an_executor_the_error_says_where_the_value_must_come_from() {
+    fn secret_outside_an_executor_explains_its_source() {
         let error = |role: Role| Secret::named("db-password", &role).reveal().unwrap_err().to_string();
         assert!(error(Role::Embedded).contains("TIDEMILL_SECRET_DB_PASSWORD"));
         assert!(error(Role::Plan).contains("only executors"));

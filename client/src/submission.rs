@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_failed_job_is_an_error_with_its_failure_and_a_detached_one_is_not_followed() {
+    async fn failed_job_returns_its_failure_unless_detached() {
         let standins = Standins::start(1, Leadership::Leader(0)).await;
         *standins.world.fate.lock().unwrap() = Status::Failed(pb::Failure {
             kind: pb::FailureKind::Panic.into(),
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn a_submission_without_an_answer_names_the_job_that_may_run() {
+    fn unconfirmed_submission_names_the_job() {
         let job = JobId(Uuid::from_u128(7));
         let silent =
             job_client::Error::NoLeader { coordinators: vec!["a:1".to_owned()], last: "a:1 is silent".to_owned() };
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn an_argument_that_is_no_text_is_refused_by_its_position() {
+    fn non_utf8_argument_is_refused_by_position() {
         let arguments = [OsString::from("in"), OsString::from_vec(vec![b'o', 0xff])];
         let error = recorded_arguments(arguments.into_iter()).unwrap_err();
         assert!(error.to_string().contains("argument 2 is not UTF-8"), "{error}");

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_was_taken_is_shown_if_it_owns_no_memory() {
+    fn consumed_record_is_shown_if_it_owns_no_memory() {
         fn record_of<T: Clone + Serialize>(record: T) -> Option<String> {
             let operator: OperatorName = OperatorName::new("operator");
             let user_code = |_: T| std::panic::resume_unwind(Box::new("on purpose"));

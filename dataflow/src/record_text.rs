@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_looks_as_debug_shows_it() {
+    fn record_text_matches_debug_output() {
         for state in [State::Open, State::Paid(-1), State::Sent { by: "ship \"Tide\"" }, State::Split(1, true)] {
             let order = Order { id: u64::MAX, lines: vec![("tea\n".to_owned(), 1.5)], state, note: Some('x') };
             assert_eq!(record_text(&order), format!("{order:?}"));
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_fails_or_panics_while_it_is_shown_does_no_harm_even_during_a_panic() {
+    fn failing_record_serialization_is_harmless_during_a_panic() {
         for fails in [true, false] {
             let mut text = String::new();
             let outer = catch_unwind(AssertUnwindSafe(|| {

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_read_back_and_places_differ() {
+    fn host_names_round_trip_and_addresses_differ() {
         let hosts = [Host::coordinator(3), Host::task_manager(3), Host::client()];
         for host in hosts {
             assert_eq!(host.to_string().parse(), Ok(host));

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_names_a_schedule_which_reads_back() {
+    fn seeded_schedule_round_trips() {
         assert_eq!(smoke(3), smoke(3));
         assert_ne!(smoke(3), smoke(4));
         let text = serde_json::to_string(&smoke(3)).expect("JSON");

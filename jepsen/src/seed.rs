@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_and_a_component_name_a_stream() {
+    fn seed_and_component_select_a_random_stream() {
         let numbers = |seed, component| -> Vec<u64> {
             let mut stream = Stream::new(seed, component);
             (0..4).map(|_| stream.number()).collect()
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_picked_from_nothing() {
+    fn choice_from_an_empty_list_is_none() {
         assert_eq!(Stream::new(0, "x").pick::<u8>(&[]), None);
         assert_eq!(Stream::new(0, "x").pick(&[7]), Some(&7));
     }

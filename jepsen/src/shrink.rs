@@ -102,7 +102,7 @@ mod tests {
     use crate::schedule::smoke;
 
     #[test]
-    fn only_the_needed_items_stay() {
+    fn shrinking_keeps_only_the_needed_items() {
         for needed in [&[0][..], &[39], &[3, 4], &[2, 17, 31]] {
             let fails = |rest: &[u32]| Ok(needed.iter().all(|item| rest.contains(item)));
             assert_eq!(minimise((0..40).collect(), fails).expect("nothing errs"), needed);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_and_empty_phases_go() {
+    fn shrinking_removes_gaps_and_empty_phases() {
         let schedule = smoke(1);
         let kills = &schedule.phases[1].faults;
         let shrunk = with_faults(&schedule, &[(1, kills[2])]);

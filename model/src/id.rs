@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_id_says_what_was_expected() {
+    fn invalid_id_error_gives_the_expected_form() {
         let error = "zz".parse::<JobId>().expect_err("not hexadecimal");
         assert_eq!(error.to_string(), "parse job id \"zz\": expected 32 hexadecimal digits");
         assert!("ab".parse::<BlobId>().is_err());

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn more_sub_tasks_than_there_are_key_groups_by_default_have_room_to_grow() {
+    fn default_max_parallelism_leaves_room_to_grow() {
         let groups = [1, 128, 129, 20_000, 40_000].map(max_parallelism);
         assert_eq!(groups, [128, 128, 258, 32_768, 40_000], "too many subtasks are refused with the graph");
     }

@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_mutant_is_found_by_its_name_and_says_what_is_wrong() {
+    fn every_mutant_has_a_name_and_a_description() {
         for &mutant in Mutant::ALL {
             assert_eq!(mutant.name().parse(), Ok(mutant));
             assert!(mutant.description().ends_with('.'), "{mutant}");
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_put_back_unless_it_is_asked_for() {
+    fn no_mutant_is_active_by_default() {
         assert!(Mutant::ALL.iter().all(|mutant| !active(*mutant)));
     }
 }

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fixed_delay_allows_so_many_restarts_for_good() {
+    fn fixed_delay_limits_the_total_restarts() {
         let strategy = RestartStrategy::FixedDelay { attempts: 2, delay: SECOND };
         assert_eq!(after(&strategy, &[1], 1_000_000), RestartDecision::After(SECOND));
         assert!(gives_up(&after(&strategy, &[1, 2], 1_000_000_000)));

@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_does_nothing_to_a_terminal() {
+    fn terminal_control_characters_are_escaped() {
         let text = "a \u{1b}[31mred\u{1b}[0m\tline\nü\u{202e}";
         assert_eq!(escape(text, |_| false), "a \\u001b[31mred\\u001b[0m\\u0009line\\u000aü\\u202e");
         assert_eq!(visible_lines("a\tb\n\u{7}"), "a\tb\n\\u0007");

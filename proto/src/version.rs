@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_client_is_refused_and_told_what_to_upgrade() {
+    fn newer_client_is_refused_with_upgrade_advice() {
         assert_eq!(call(None), Ok(()));
         assert_eq!(call(Some("1")), Ok(()));
         let refused = call(Some("2")).expect_err("newer");

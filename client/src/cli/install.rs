@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_come_from_where_this_program_came_from() {
+    fn install_hint_uses_the_clients_own_source() {
         let text = |text: &str| text.to_owned();
         let git = Source::Git { url: text("https://example.com/t.git"), revision: Some(text("c0ffee")) };
         let expected = [

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_is_found_by_its_name_or_the_beginning_of_its_id() {
+    fn job_is_found_by_name_or_id_prefix() {
         let jobs = [
             job("01a2b1", "count", JobStatus::Canceled),
             job("01a2b2", "count", JobStatus::Running),

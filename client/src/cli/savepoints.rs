@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_savepoint_is_taken_of_a_job_into_a_folder_or_looked_into() {
+    fn savepoint_command_takes_or_inspects_a_savepoint() {
         let job = "0190f3a1b2c37d4e8f00112233445566";
         let take = parse(&format!("tidemill savepoint {job} /backup")).unwrap();
         assert_eq!((take.job, take.directory.as_deref()), (job.parse().ok(), Some("/backup")));

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn people_see_what_waits_for_what() {
+    fn text_lists_pending_transactions_by_checkpoint() {
         expect![[r#"
             Job 0190f3a1b2c37d4e8f00112233445566 is RUNNING. Checkpoint 7 is completed, and not all sinks have confirmed that they have committed what waited for it.
 
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_get_the_same() {
+    fn json_lists_pending_transactions() {
         expect![[r#"{"confirmed":false,"job":"0190f3a1b2c37d4e8f00112233445566","newest":7,"status":"RUNNING","transactions":[{"sink":"sink","subtask":0,"transaction":"/out/part-0-3, now .part","vertex":2,"waits_for":7},{"sink":"sink","subtask":1,"transaction":"batch 5","vertex":2,"waits_for":null}]}"#]].assert_eq(&value(&pending(JobStatus::Running, false)).to_string());
     }
 }

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cargos_list_says_what_this_release_was_installed_from() {
+    fn install_source_is_read_from_cargo_install_list() {
         let installed = |source: &str| {
             let others = "\"ripgrep 14.0.0 (registry+https://github.com/rust-lang/crates.io-index)\" = [\"rg\"]";
             installed_from(&format!("[v1]\n{others}\n\"tidemill {VERSION} ({source})\" = [\"tidemill\"]\n"))
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn another_release_in_cargos_list_is_not_this_program() {
+    fn other_installed_releases_are_ignored() {
         assert_eq!(
             installed_from("[v1]\n\"tidemill 0.0.1 (git+https://example.com/t#c0ffee)\" = [\"tidemill\"]\n"),
             None
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkout_counts_while_it_is_there_and_is_no_copy_of_cargos() {
+    fn existing_checkout_outside_cargos_cache_is_used() {
         let dir = tempfile::tempdir().unwrap();
         let make = |name: &str| {
             let folder = dir.path().join(name);

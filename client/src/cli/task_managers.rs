@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_task_manager_that_cannot_be_left_is_said_to_wait_for_room() {
+    fn blocked_drain_reports_missing_slots() {
         let manager = |id: u128, draining, jobs: &[u128]| TaskManagerStatus {
             id: TaskManagerId(Uuid::from_u128(id)),
             name: TaskManagerName(format!("tm-{id}")),

@@ -177,7 +177,7 @@ fn a_job_without_a_name_is_a_usage_error() {
 }
 
 #[test]
-fn names_that_users_gave_stay_on_their_line_and_colour_nothing() {
+fn control_characters_in_user_names_are_escaped() {
     let job = details(JobStatus::Running);
     let name = "a\nb\u{1b}[31m\u{202e}é".to_owned();
     let summary = JobSummary { id: job.id, name, status: job.status, submitted: job.submitted, owner: None };
@@ -198,13 +198,13 @@ fn a_program_gets_our_options_before_its_own_arguments() {
 }
 
 #[test]
-fn help_teaches_with_examples() {
+fn help_contains_examples() {
     let help = parse("tidemill --help").unwrap_err().to_string();
     assert!(help.contains("tidemill cluster start") && help.contains("Exit codes"), "{help}");
 }
 
 #[test]
-fn exit_codes_tell_failure_usage_and_absence_apart() {
+fn exit_codes_separate_failure_usage_and_unreachability() {
     let coordinators = || vec!["a:1".to_owned()];
     let code = |error: Error| format!("{:?}", error.exit_code());
     let expected = |code: u8| format!("{:?}", std::process::ExitCode::from(code));
@@ -237,7 +237,7 @@ async fn the_status_of_a_cluster_includes_a_leader_that_was_not_given() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_leader_no_program_is_run_and_the_exit_code_says_why() {
+async fn run_without_a_leader_exits_before_starting_the_program() {
     let standins = Standins::start(1, Leadership::NoLeader).await;
     let line = format!("tidemill run --coordinators {} -D client.timeout=1ms /bin/true", standins.addresses()[0]);
     let Command::Run(run) = parse(&line).unwrap().command else { panic!("another command") };
@@ -247,7 +247,7 @@ async fn without_a_leader_no_program_is_run_and_the_exit_code_says_why() {
 }
 
 #[test]
-fn a_cluster_reads_well() {
+fn cluster_status_text_is_stable() {
     expect![[r#"
         Cluster 00000000000000000000000000000007: led by coordinator-2, epoch 12
 
@@ -273,7 +273,7 @@ fn a_cluster_reads_well() {
 }
 
 #[test]
-fn task_managers_are_listed_with_who_drains_and_who_is_there() {
+fn task_manager_list_shows_draining_and_absent_members() {
     let (_, status) = answers(Some(1)).remove(0);
     let mut managers = status.unwrap().task_managers;
     managers.push(TaskManagerStatus { jobs: vec![], draining: false, free_slots: 2, ..managers[0].clone() });
@@ -293,7 +293,7 @@ fn task_managers_are_listed_with_who_drains_and_who_is_there() {
 }
 
 #[test]
-fn a_job_reads_well() {
+fn job_status_text_is_stable() {
     let failure = Failure {
         kind: FailureKind::Panic,
         vertex: Some(ExecutionVertexId { vertex: JobVertexId(1), subtask: SubtaskIndex(0) }),
@@ -327,7 +327,7 @@ fn a_job_reads_well() {
 }
 
 #[test]
-fn a_list_of_jobs_reads_well() {
+fn job_list_text_is_stable() {
     let job = details(JobStatus::Running);
     let summary = JobSummary { id: job.id, name: job.name, status: job.status, submitted: job.submitted, owner: None };
     expect![[r#"
@@ -352,7 +352,7 @@ fn times_and_sizes_have_units() {
 }
 
 #[test]
-fn a_stale_answer_says_how_old_it_may_be() {
+fn stale_answer_shows_its_age() {
     let stale = read(());
     expect![[r"
 
@@ -367,7 +367,7 @@ fn a_stale_answer_says_how_old_it_may_be() {
 }
 
 #[test]
-fn stale_is_short_for_a_consistency() {
+fn stale_flag_selects_stale_consistency() {
     let consistency = |line: &str| {
         let Command::List(list) = parse(line).unwrap().command else { panic!("another command") };
         list.read.consistency()

@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_backup_does_not_take_the_place_of_another() {
+    async fn backup_never_overwrites_a_file() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let error = JobClient::new(Vec::new()).backup(file.path()).await.unwrap_err();
         assert!(error.to_string().contains("the file exists"), "{error}");

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_and_a_folder_that_cannot_be_written_cost_nothing_but_time() {
+    fn broken_hash_cache_only_causes_rehashing() {
         let folder = tempfile::tempdir().unwrap();
         let program = folder.path().join("program");
         fs::write(&program, "one").unwrap();

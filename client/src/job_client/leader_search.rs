@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn the_remembered_leader_is_asked_first_and_no_coordinator_twice_in_a_round() {
+    fn search_asks_the_known_leader_first_and_others_once() {
         let mut search = search(Some("b:1"));
         assert_eq!(["b:1", "a:1", "c:1"].map(str::to_owned), [(); 3].map(|()| tried(&mut search)));
         assert_eq!(search.step(), Step::Pause(FIRST_PAUSE));
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn two_coordinators_that_name_each_other_end_in_a_pause() {
+    fn circular_leader_hints_cause_a_pause() {
         let mut search = search(None);
         let mut asked = 0;
         while let Step::Try(address) = search.step() {
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn one_uninitialized_coordinator_proves_nothing_but_all_of_them_do() {
+    fn cluster_is_uninitialized_only_if_all_coordinators_are() {
         let mut search = search(None);
         search.refused("a:1", Refusal::NotInitialized).unwrap();
         search.refused("b:1", unreachable()).unwrap();
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn giving_up_says_whether_any_coordinator_answered() {
+    fn search_failure_reports_whether_any_coordinator_answered() {
         let mut search = search(None);
         search.refused("a:1", unreachable()).unwrap();
         assert!(matches!(search.give_up(), Error::AllUnreachable { last, .. } if last == "a:1: connection refused"));
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn without_any_address_the_error_says_so() {
+    fn empty_address_list_is_reported() {
         let mut search = LeaderSearch::new(Vec::new(), None, 5);
         assert!(matches!(search.step(), Step::Pause(_)));
         assert!(search.give_up().to_string().contains("no addresses were given"));

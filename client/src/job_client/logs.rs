@@ -161,7 +161,7 @@ mod tests {
     use crate::job_client::tests::standin::{LOG, Leadership, Standins};
 
     #[test]
-    fn the_last_lines_are_found_with_and_without_a_last_break() {
+    fn tail_works_with_and_without_a_final_newline() {
         for text in [&b"one\ntwo\n\nfour\n"[..], b"one\ntwo\n\nfour"] {
             let last = |count| beginning_of_last(text, count).map(|beginning| &text[beginning..]);
             assert_eq!(last(0), Some(&b""[..]));
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_log_is_read_piece_by_piece_and_says_what_has_made_room() {
+    async fn paged_log_reports_discarded_bytes() {
         let standins = Standins::start(2, Leadership::Leader(1)).await;
         let client = JobClient::new(standins.addresses());
         let job = JobId(Uuid::nil());

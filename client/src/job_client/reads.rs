@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_consistency_is_named_as_it_is_printed() {
+    fn consistency_names_round_trip() {
         for consistency in [Consistency::Linearizable, Consistency::Lease, Consistency::Stale] {
             assert_eq!(consistency.to_string().parse(), Ok(consistency));
         }

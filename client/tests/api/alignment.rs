@@ -183,7 +183,7 @@ fn expected() -> usize {
 }
 
 #[test]
-fn a_fast_source_keeps_close_to_a_slow_one_and_goes_on_when_that_has_ended() {
+fn fast_source_waits_for_a_slow_one_until_that_ends() {
     for parallelism in 1..=3 {
         for sources in [[&[FAST][..], &[SLOW][..]], [&[SLOW][..], &[FAST][..]]] {
             let race = Race::new(Then::End);
@@ -196,7 +196,7 @@ fn a_fast_source_keeps_close_to_a_slow_one_and_goes_on_when_that_has_ended() {
 }
 
 #[test]
-fn splits_of_one_source_wait_for_each_other_in_one_sub_task_and_in_several() {
+fn splits_align_within_and_across_subtasks() {
     for parallelism in 1..=3 {
         let race = Race::new(Then::End);
         assert_eq!(run(parallelism, &race, Boundedness::Unbounded, &[&[SLOW, FAST]]).unwrap(), expected());
@@ -214,7 +214,7 @@ fn alignment_ignores_an_idle_split() {
 }
 
 #[test]
-fn the_failure_of_a_source_ends_the_job_while_another_one_waits_for_it() {
+fn source_failure_ends_a_job_with_a_waiting_source() {
     for sources in [&[&[FAST][..], &[SLOW][..]][..], &[&[SLOW, FAST][..]][..]] {
         let race = Race::new(Then::Error);
         let error = run(1, &race, Boundedness::Unbounded, sources).unwrap_err();

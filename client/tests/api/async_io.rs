@@ -51,7 +51,7 @@ fn ordered_calls_keep_the_order_and_unordered_ones_all_records() {
 }
 
 #[test]
-fn as_many_calls_run_as_there_is_room_for_and_no_more() {
+fn concurrent_calls_are_limited_by_the_capacity() {
     for options in [AsyncOptions::ordered(8), AsyncOptions::unordered(8)] {
         let env = environment(1, "streaming");
         let running = Arc::new(AtomicUsize::new(0));
@@ -130,7 +130,7 @@ impl tidemill::ProcessFunction<u64> for TimeAndWatermark {
 }
 
 #[test]
-fn no_record_is_overtaken_by_a_watermark_nor_overtakes_one() {
+fn records_and_watermarks_never_overtake_each_other() {
     for options in [AsyncOptions::ordered(25), AsyncOptions::unordered(25)] {
         let env = environment(1, "streaming");
         let strategy = WatermarkStrategy::new(|number: &u64| i64::try_from(*number).unwrap(), EveryTenth);
@@ -162,7 +162,7 @@ fn a_call_that_takes_too_long_fails_the_job() {
 }
 
 #[test]
-fn a_call_that_fails_is_made_again_as_often_as_was_asked_for() {
+fn failed_call_is_retried_as_configured() {
     for (retries, enough) in [(2, true), (1, false)] {
         let env = environment(2, "streaming");
         let attempts = Arc::new(Mutex::new(BTreeMap::new()));
@@ -225,7 +225,7 @@ fn a_failure_elsewhere_ends_a_task_whose_calls_never_end() {
 }
 
 #[test]
-fn room_for_any_number_of_calls_may_be_asked_for() {
+fn any_capacity_is_accepted() {
     for options in [AsyncOptions::ordered(usize::MAX), AsyncOptions::unordered(0)] {
         let env = environment(1, "batch");
         let numbers = env.generate_sequence(0..100, None).map_async(options, |number| async move { Ok(number) });

@@ -57,7 +57,7 @@ fn a_slow_sink_makes_the_sources_wait() {
 const SPINS: u32 = 40_000;
 
 #[test]
-fn little_waits_before_a_sink_that_has_not_shown_its_speed() {
+fn few_records_queue_before_a_sink_of_unknown_speed() {
     let env = environment(1);
     let emitted = Arc::new(AtomicU64::new(0));
     let ahead = Arc::new(AtomicU64::new(0));

@@ -57,7 +57,7 @@ impl KeyedProcessFunction<u64, u64> for Echo {
 }
 
 #[test]
-fn a_panic_in_code_that_only_looks_at_a_record_names_operator_subtask_and_record() {
+fn panic_names_operator_subtask_and_borrowed_record() {
     type Program = fn(&Environment);
     let cases: [(&str, &str, Program); 8] = [
         ("Filter", "4321", |env| {
@@ -113,7 +113,7 @@ impl End for tidemill::DataSink {}
 impl End for tidemill::FileSink {}
 
 #[test]
-fn a_panic_in_code_that_takes_its_record_shows_it_if_it_owns_no_memory() {
+fn panic_shows_a_consumed_record_without_heap_data() {
     type Program = fn(&Environment);
     let cases: [(&str, Option<&str>, Program); 6] = [
         ("Map", Some("4321"), |env| {
@@ -174,7 +174,7 @@ fn a_record_that_cannot_be_encoded_names_its_type() {
 }
 
 #[test]
-fn a_panic_on_a_record_that_cannot_be_shown_is_reported_all_the_same() {
+fn panic_is_reported_even_if_its_record_cannot_be_shown() {
     let bad = |number: &Unwritable| check(&number.0) > 0;
     let mut harness = TestHarness::new(|numbers: TestStream<Unwritable>| numbers.filter(bad)).unwrap();
     harness.push(Unwritable(1), None).unwrap();
@@ -185,7 +185,7 @@ fn a_panic_on_a_record_that_cannot_be_shown_is_reported_all_the_same() {
 }
 
 #[test]
-fn a_long_record_is_not_told_in_full() {
+fn long_record_is_truncated_in_the_message() {
     let mut harness = TestHarness::new(|words: TestStream<String>| {
         words.filter(|word| {
             assert!(word.len() < 1_000, "too long");
@@ -208,7 +208,7 @@ struct Secret {
 }
 
 #[test]
-fn a_type_that_cannot_be_read_again_is_refused_before_the_job_starts() {
+fn undeserializable_type_is_refused_before_the_start() {
     let refused = |program: fn(&Environment)| {
         let env = Environment::with_arguments(["-p", "2"]).unwrap();
         program(&env);
@@ -226,7 +226,7 @@ fn a_type_that_cannot_be_read_again_is_refused_before_the_job_starts() {
 }
 
 #[test]
-fn a_line_that_user_code_took_is_found_by_the_place_behind_it() {
+fn panic_on_a_consumed_line_reports_the_file_position() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("numbers");
     std::fs::write(&path, "1\n2\nthree\n4\n").unwrap();

@@ -66,7 +66,7 @@ fn a_job_that_has_finished_leaves_no_file_of_a_checkpoint() {
 }
 
 #[test]
-fn a_job_that_has_failed_leaves_its_newest_checkpoint_unless_none_is_wanted() {
+fn failed_job_retains_its_newest_checkpoint_unless_disabled() {
     let retain = "execution.checkpointing.externalized-checkpoint-retention";
     let [always, unless_cancelled] = ["retain", "delete"].map(|what| format!("{retain}={what}-on-cancellation"));
     for kept in [&[][..], &[always.as_str()], &[unless_cancelled.as_str()]] {
@@ -81,7 +81,7 @@ fn a_job_that_has_failed_leaves_its_newest_checkpoint_unless_none_is_wanted() {
 }
 
 #[test]
-fn a_folder_that_cannot_be_used_is_told_at_submission() {
+fn unusable_checkpoint_folder_fails_the_submission() {
     let folder = TempDir::new().unwrap();
     fs::write(folder.path().join("file"), "").unwrap();
     let error = run(&folder.path().join("file/checkpoints"), End::AfterAllNumbers, &[]).unwrap_err().to_string();
@@ -92,7 +92,7 @@ fn a_folder_that_cannot_be_used_is_told_at_submission() {
 }
 
 #[test]
-fn operators_without_a_uid_are_listed_with_one_to_paste() {
+fn missing_uids_are_listed_with_suggestions() {
     let folder = TempDir::new().unwrap();
     let directory = format!("execution.checkpointing.dir={}", folder.path().display());
     let settings = ["execution.runtime-mode=streaming", "execution.checkpointing.interval=1 s", &directory];
@@ -158,7 +158,7 @@ fn check_counts(folder: &Path) {
 }
 
 #[test]
-fn a_mended_program_goes_on_from_what_a_bad_record_has_left() {
+fn corrected_program_resumes_after_a_bad_record() {
     let folder = TempDir::new().unwrap();
     let failure = count(folder.path(), false, &["parallelism.default=2"]).unwrap_err();
     count(folder.path(), true, &["parallelism.default=2", &way_on(&failure)]).unwrap();

@@ -87,7 +87,7 @@ fn csv_and_json_files_are_read_in_parallel_as_they_were_written() {
 }
 
 #[test]
-fn every_file_of_a_folder_has_its_own_header_and_splits_know_it() {
+fn each_csv_file_of_a_folder_uses_its_own_header() {
     let folder = tempfile::tempdir().unwrap();
     let people = people(3000);
     let (first, second) = people.split_at(2000);
@@ -301,7 +301,7 @@ fn a_generator_makes_every_number_once() {
 }
 
 #[test]
-fn parts_appear_by_size_and_by_age_and_hold_everything() {
+fn rolling_parts_close_by_size_and_age_without_loss() {
     for parallelism in 1..=3 {
         let folder = tempfile::tempdir().unwrap();
         let output = folder.path().join("out");
@@ -326,7 +326,7 @@ fn parts_appear_by_size_and_by_age_and_hold_everything() {
 }
 
 #[test]
-fn a_part_that_is_old_enough_appears_while_the_job_runs_and_one_that_was_not_completed_never_does() {
+fn only_completed_rolling_parts_appear_while_the_job_runs() {
     let folder = tempfile::tempdir().unwrap();
     let output = folder.path().join("out");
     let env = environment(1);

@@ -9,7 +9,7 @@ const CHILD_VARIABLE: &str = "TIDEMILL_TEST_CHILD_PROGRAM";
 
 /// Entry point of the child process. Does nothing unless `CHILD_VARIABLE` is set.
 #[test]
-fn child_process_that_is_the_program() {
+fn child_process_entry_point() {
     let Some(program) = std::env::var_os(CHILD_VARIABLE) else { return };
     let env = Environment::with_arguments(["-p", "1"]).unwrap();
     let numbers = env.generate_sequence(0..10, None);
@@ -30,12 +30,12 @@ fn child_process_that_is_the_program() {
 /// Runs the child program and returns its standard error.
 fn complaints(program: &str) -> String {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", "endings::child_process_that_is_the_program", "--nocapture"]).env(CHILD_VARIABLE, program);
+    command.args(["--exact", "endings::child_process_entry_point", "--nocapture"]).env(CHILD_VARIABLE, program);
     String::from_utf8(command.output().unwrap().stderr).unwrap()
 }
 
 #[test]
-fn a_program_that_forgets_to_execute_is_told_so() {
+fn missing_execute_call_causes_a_warning() {
     let complaint = complaints("forgets");
     assert!(complaint.contains("without running its job") && complaint.contains("env.execute("), "{complaint}");
     for program in ["executes", "panics", "describes nothing"] {

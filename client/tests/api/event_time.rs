@@ -53,7 +53,7 @@ impl KeyedProcessFunction<i64, i64> for Reminders {
 }
 
 #[test]
-fn timers_that_timers_set_come_as_far_as_event_time_did_however_fast_the_job_was() {
+fn chained_timers_stop_at_the_last_event_time() {
     const ORDERS: usize = 300;
     let last_watermark = (ORDERS as i64 - 1) * MINUTE - 1;
     // A timer beyond the last watermark fires at the end of input, and its successor never fires.
@@ -107,7 +107,7 @@ fn logs(hosts: usize) -> TempDir {
 }
 
 #[test]
-fn files_of_the_same_hours_are_not_late_to_each_other() {
+fn files_with_overlapping_times_have_no_late_records() {
     let folder = logs(4);
     for (mode, parallelism) in [(RuntimeMode::Batch, 1), (RuntimeMode::Streaming, 1), (RuntimeMode::Streaming, 3)] {
         let env = environment(parallelism, mode);
@@ -140,7 +140,7 @@ impl ProcessFunction<i64> for Behind {
 }
 
 #[test]
-fn event_time_goes_on_within_one_file_and_from_file_to_file_where_they_are_said_to_be_in_order() {
+fn ordered_files_advance_event_time_within_and_across_files() {
     let strategy = || WatermarkStrategy::new(|time: &i64| *time, Punctuated);
     let folder = logs(2);
     let behind = |in_order: bool, file: &str| {

@@ -53,7 +53,7 @@ fn only_operators_with_state_need_a_uid() {
 }
 
 #[test]
-fn mistakes_are_named() {
+fn api_misuse_errors_name_the_mistake() {
     let env = environment("batch", 1);
     let error = || env.execute("mistake").unwrap_err().to_string();
     env.from_collection(vec!["x".to_owned()]).try_map(|text| text.parse::<u8>()).discard();
@@ -67,14 +67,14 @@ fn mistakes_are_named() {
 }
 
 #[test]
-fn a_stream_that_panics_has_not_ended() {
+fn panicking_stream_is_not_treated_as_ended() {
     let env = Environment::builder().option("restart-strategy.type", "none").with_arguments([""; 0]).unwrap();
     env.from_stream(|| futures::stream::iter((0..2).inspect(|number| assert_eq!(*number, 0, "on purpose")))).discard();
     assert!(env.execute("panic").unwrap_err().to_string().contains("on purpose"));
 }
 
 #[test]
-fn an_unpaired_record_is_in_time_behind_an_outer_join() {
+fn unpaired_outer_join_record_is_not_late_downstream() {
     let mut job = TestHarness::new(|rows: TestStream<Row>| {
         let (left, right) = rows.branch(|row| row.1 == 0);
         let joined = left.key_by(|_| ()).interval_join_within(right.key_by(|_| ()), ms(0), ms(10));
@@ -90,7 +90,7 @@ fn an_unpaired_record_is_in_time_behind_an_outer_join() {
 }
 
 #[test]
-fn a_pair_is_forgotten() {
+fn join_once_frees_a_matched_pair() {
     let mut job = TestJob::new().unwrap();
     let ((rides, first), (fares, second)) = (job.input::<Row>(), job.input::<Row>());
     let output =

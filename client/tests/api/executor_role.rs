@@ -22,7 +22,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 /// Entry point of the child process. Does nothing unless `CHILD_VARIABLE` is set.
 #[test]
-fn child_process_that_is_the_program() {
+fn child_process_entry_point() {
     let Some(environments) = std::env::var_os(CHILD_VARIABLE) else { return };
     let env = Environment::with_arguments(["-p", "1"]).unwrap();
     if environments == "2" {
@@ -85,7 +85,7 @@ fn answer(environments: &str) -> (Event, Option<i32>) {
     let mappings = [(OwnedFd::from(executor_control), 3), (executor_connections.into(), 4)];
     let mappings = mappings.map(|(parent_fd, child_fd)| FdMapping { parent_fd, child_fd });
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", "executor_role::child_process_that_is_the_program"]).env(CHILD_VARIABLE, environments);
+    command.args(["--exact", "executor_role::child_process_entry_point"]).env(CHILD_VARIABLE, environments);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command.fd_mappings(mappings.into()).unwrap();
     let mut child = command.spawn().unwrap();
@@ -101,7 +101,7 @@ fn answer(environments: &str) -> (Event, Option<i32>) {
 }
 
 #[test]
-fn a_program_with_arguments_of_its_own_is_an_executor_all_the_same() {
+fn program_with_its_own_arguments_becomes_an_executor() {
     let (Event::Refused(failure), status) = answer("1") else { panic!("the graph is another") };
     assert_eq!((failure.kind(), status), (pb::FailureKind::GraphMismatch, Some(70)));
     assert!(failure.message.contains("another graph"), "{}", failure.message);

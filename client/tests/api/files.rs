@@ -41,7 +41,7 @@ fn lines(files: impl IntoFiles, parallelism: u32) -> Vec<String> {
 }
 
 #[test]
-fn what_is_no_regular_file_is_read_to_its_end() {
+fn pipes_and_devices_are_read_to_the_end() {
     let version = fs::read_to_string("/proc/version").unwrap();
     assert_eq!(lines("/proc/version", 2), version.lines().collect::<Vec<_>>(), "it says that it has no bytes");
 
@@ -72,7 +72,7 @@ fn patterns_and_lists_of_paths_are_read_in_their_order() {
 }
 
 #[test]
-fn a_value_that_is_wrong_is_shown_with_its_place_and_the_option_that_helps() {
+fn invalid_value_error_has_position_and_helpful_option() {
     let cases: [(&[u8], &str); 7] = [
         (b"item,count,price\ntea,3,\"1,5\"\n", "line 2, byte 17, field \"price\": invalid float literal: \"1,5\""),
         (b"item;count\ntea;3\n", "the header has \"item;count\", and the record"),
@@ -118,7 +118,7 @@ fn options_that_make_no_sense_are_refused_before_the_job_starts() {
 }
 
 #[test]
-fn a_bad_first_line_takes_no_other_with_it() {
+fn bad_first_line_does_not_affect_later_lines() {
     let env = environment(2);
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("a"), "Sales 2026\ntea,3\n\"open,4\n\"rice\",5\n").unwrap();
@@ -275,7 +275,7 @@ fn table(chance: &mut Chance) -> Vec<Order> {
 }
 
 #[test]
-fn a_table_is_the_same_however_it_was_written_down() {
+fn csv_dialects_give_the_same_records() {
     let mut chance = Chance(0x7469_6465_6d69_6c6c);
     let mut tried = BTreeMap::<&str, usize>::new();
     for _ in 0..60 {

@@ -100,7 +100,7 @@ fn word_counts_agree_with_a_plain_program_at_every_parallelism() {
 }
 
 #[test]
-fn streaming_updates_end_with_the_totals_and_there_is_one_for_each_record() {
+fn streaming_emits_one_update_per_record_and_the_totals() {
     for parallelism in 1..=4 {
         let env = environment(parallelism, "streaming");
         let updates = env
@@ -123,7 +123,7 @@ fn streaming_updates_end_with_the_totals_and_there_is_one_for_each_record() {
 }
 
 #[test]
-fn many_keys_overflow_the_combiner_and_are_summed_all_the_same() {
+fn combiner_overflow_keeps_sums_correct() {
     for parallelism in [1, 3] {
         let env = environment(parallelism, "batch");
         let sums = env
@@ -239,7 +239,7 @@ fn explode(operator: &str, number: u64) -> u64 {
 }
 
 #[test]
-fn a_failure_ends_tasks_that_wait_for_room_and_tasks_that_wait_for_input() {
+fn failure_ends_tasks_blocked_on_input_or_output() {
     let env = environment(1, "streaming");
     // The consumer takes one record, then waits until the producer's counter shows that the queue is full.
     let sent = Arc::new(Mutex::new(0u64));
@@ -294,7 +294,7 @@ fn an_output_that_exists_is_refused_unless_it_may_be_overwritten() {
 }
 
 #[test]
-fn overwriting_spares_a_folder_with_other_things_in_it() {
+fn overwrite_refuses_a_folder_with_foreign_files() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("letter"), "dear").unwrap();
     let env = environment(2, "automatic");
@@ -320,7 +320,7 @@ fn collected_records_come_from_their_own_execute_only() {
 }
 
 #[test]
-fn too_much_to_collect_is_refused_with_advice() {
+fn oversized_collect_is_refused_with_advice() {
     let env = environment(1, "automatic");
     let _handle = env.generate_sequence(0..2000, None).map(|_| "x".repeat(64 * 1024)).collect();
     let failure = failure(env.execute("too much").unwrap_err());

@@ -5,7 +5,7 @@ use tidemill::{Environment, JobStatus};
 use crate::rows::{environment, ms};
 
 #[test]
-fn a_job_goes_on_from_its_savepoint() {
+fn job_resumes_from_its_savepoint() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).display().to_string();
     let (mut builder, mut counts) =

@@ -83,7 +83,7 @@ fn visible(folder: &Path) -> Vec<u64> {
 }
 
 #[test]
-fn the_last_transactions_are_committed_when_their_destination_is_back() {
+fn final_commit_is_retried_until_the_destination_returns() {
     let folder = TempDir::new().unwrap();
     // The failures outlast one commit's consecutive retries.
     run(folder.path(), Files::new(folder.path(), 8), &["restart-strategy.exponential-delay.initial-backoff=10 ms"])
@@ -92,7 +92,7 @@ fn the_last_transactions_are_committed_when_their_destination_is_back() {
 }
 
 #[test]
-fn what_could_not_be_published_is_published_by_a_program_that_starts_from_what_is_left() {
+fn restored_program_publishes_the_unpublished_output() {
     let folder = TempDir::new().unwrap();
     let once = ["restart-strategy.type=none"];
     let failure = run(folder.path(), Files::new(folder.path(), u32::MAX), &once).unwrap_err().to_string();

@@ -234,7 +234,7 @@ impl ProcessFunction<Pair> for Located {
 }
 
 #[test]
-fn partitioners_lead_each_record_where_they_say() {
+fn partitioners_route_records_as_documented() {
     with_seeds("partitioners", |random, env, _| {
         let pairs = random.pairs();
         let consumers = u32::try_from(1 + random.below(4)).unwrap();

@@ -38,7 +38,7 @@ impl ProcessFunction<u64> for FailOnce {
 
 /// Entry point of the child process. Does nothing unless `CHILD_VARIABLE` is set.
 #[test]
-fn child_process_that_is_the_program() {
+fn child_process_entry_point() {
     let Some(program) = std::env::var_os(CHILD_VARIABLE) else { return };
     let output = std::env::var_os(OUTPUT_VARIABLE).unwrap();
     let env = Environment::with_arguments(["-p", "1"]).unwrap();
@@ -68,7 +68,7 @@ fn child_process_that_is_the_program() {
 fn start(program: &str, folder: &Path) -> Child {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
-        .args(["--exact", "program::child_process_that_is_the_program", "--nocapture"])
+        .args(["--exact", "program::child_process_entry_point", "--nocapture"])
         .env(CHILD_VARIABLE, program)
         .env(OUTPUT_VARIABLE, folder.join("out"))
         .stdout(Stdio::piped())
@@ -103,14 +103,14 @@ fn a_program_that_is_terminated_leaves_nothing_staged() {
 }
 
 #[test]
-fn a_program_that_handles_signals_goes_on_doing_so() {
+fn programs_own_signal_handler_is_kept() {
     let folder = TempDir::new().unwrap();
     let ended = end(start("handles signals", folder.path()), folder.path(), Signal::TERM);
     assert_eq!(ended.code(), Some(ENDED_BY_ITSELF));
 }
 
 #[test]
-fn what_a_killed_program_has_staged_goes_with_the_next_run() {
+fn next_run_removes_a_killed_programs_staged_output() {
     let folder = TempDir::new().unwrap();
     let ended = end(start("writes long", folder.path()), folder.path(), Signal::KILL);
     assert_eq!(ended.signal(), Some(Signal::KILL.as_raw()));
@@ -120,7 +120,7 @@ fn what_a_killed_program_has_staged_goes_with_the_next_run() {
 }
 
 #[test]
-fn a_program_whose_output_is_not_read_on_ends_quietly() {
+fn closed_stdout_ends_the_program_quietly() {
     let folder = TempDir::new().unwrap();
     let mut child = start("prints long", folder.path());
     let mut printed = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
@@ -133,7 +133,7 @@ fn a_program_whose_output_is_not_read_on_ends_quietly() {
 }
 
 #[test]
-fn a_program_says_why_it_starts_a_job_again() {
+fn restart_is_reported_with_its_cause() {
     let folder = TempDir::new().unwrap();
     let ended = start("fails once", folder.path()).wait_with_output().unwrap();
     let told = String::from_utf8(ended.stderr).unwrap();

@@ -99,7 +99,7 @@ fn check<T: Data + Debug + Ord>(
 }
 
 #[test]
-fn connected_streams() {
+fn connected_streams_recover() {
     check(
         |env, fail_once| {
             let both =
@@ -111,7 +111,7 @@ fn connected_streams() {
 }
 
 #[test]
-fn keyed_connected_streams() {
+fn keyed_connected_streams_recover() {
     check(
         |env, fail_once| {
             let left = numbers(env, "left").key_by(|number| number % KEYS);
@@ -124,7 +124,7 @@ fn keyed_connected_streams() {
 }
 
 #[test]
-fn interval_joins() {
+fn interval_joins_recover() {
     check(
         |env, fail_once| {
             let left = numbers(env, "left").key_by(|number| number % KEYS);
@@ -137,7 +137,7 @@ fn interval_joins() {
 }
 
 #[test]
-fn window_joins_and_co_groups() {
+fn window_joins_and_co_groups_recover() {
     let window = || Windows::tumbling(Duration::from_millis(KEYS * 10));
     let keyed = |env: &Environment, uid: &str| numbers(env, uid).key_by(|number| number % KEYS);
     check(
@@ -188,7 +188,7 @@ impl Seen {
 }
 
 #[test]
-fn tagged_enums() {
+fn tagged_enum_state_recovers() {
     check(
         |env, fail_once| {
             let seen = numbers(env, "numbers").map(|number| Seen::new(number % KEYS, 1)).uid("seen");
@@ -202,7 +202,7 @@ fn tagged_enums() {
 }
 
 #[test]
-fn counts() {
+fn counts_recover() {
     check(
         |env, fail_once| {
             let counts = numbers(env, "numbers").key_by(|number| number % KEYS).count();
@@ -282,7 +282,7 @@ impl KeyedBroadcastProcessFunction<u64, u64, u64> for Once {
 }
 
 #[test]
-fn broadcast_state() {
+fn broadcast_state_recovers() {
     check(
         |env, fail_once| {
             let seen = numbers(env, "left").connect_broadcast(numbers(env, "right")).process(Once);
@@ -324,7 +324,7 @@ impl SinkFunction<u64> for InBatches {
 }
 
 #[test]
-fn what_a_sink_function_holds_back() {
+fn sink_function_buffers_recover() {
     run(|env, fail_once| {
         let sink = InBatches { held: Vec::new(), sent: Arc::default() };
         let numbers = env.generate_sequence(0..COUNT * 10, Some(rate(env) * 10)).uid("numbers");
@@ -335,7 +335,7 @@ fn what_a_sink_function_holds_back() {
 }
 
 #[test]
-fn counters() {
+fn counters_recover() {
     run(|env, fail_once| {
         let seen = env.counter("seen");
         let counted = numbers(env, "numbers").map(move |number| {

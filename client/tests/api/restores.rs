@@ -75,7 +75,7 @@ fn a_new_gap_applies_to_open_sessions() {
 }
 
 #[test]
-fn a_fold_may_begin_and_cease_to_slide() {
+fn fold_restores_between_tumbling_and_sliding_windows() {
     let fold = |slide| {
         move |rows: BoxedStream<Row>| {
             let windows = rows.window_all(Windows::sliding(ms(60), ms(slide))).with_window();
@@ -104,7 +104,7 @@ impl ProcessFunction<Row> for ShowWatermark {
 }
 
 #[test]
-fn a_quiet_input_gets_its_watermark_back() {
+fn quiet_input_regains_its_watermark_after_a_restore() {
     let mut job = TestHarness::new(|rows: TestStream<Row>| {
         let (quiet, busy) = rows.branch(|row| row.0 == 1000);
         timed(quiet).union(timed(busy)).process(ShowWatermark)
@@ -120,7 +120,7 @@ fn a_quiet_input_gets_its_watermark_back() {
 }
 
 #[test]
-fn lists_go_to_one_sub_task_each() {
+fn each_restored_list_element_goes_to_one_subtask() {
     let spread = |count| {
         move |rows: BoxedStream<Row>| {
             rows.rebalance_to(count).process(InBatches::default()).uid("list").map(|row| (row.0, 0, 0)).boxed()
@@ -224,7 +224,7 @@ fn inputs_without_files_or_watermarks_hold_nothing_back() {
 }
 
 #[test]
-fn an_empty_folder_holds_back_another_folder() {
+fn empty_watched_folder_holds_back_the_watermark() {
     for per_split in [false, true] {
         let (folders, env) = ([(); 2].map(|()| tempfile::tempdir().unwrap()), environment("streaming", 2));
         let [early, late] = folders.each_ref().map(|folder| {
@@ -276,7 +276,7 @@ fn an_outer_join_may_change_its_interval() {
 }
 
 #[test]
-fn two_assigners_behind_one_uid_need_their_own() {
+fn two_assigners_sharing_a_uid_are_refused() {
     let folder = tempfile::tempdir().unwrap();
     let builder = Environment::builder().checkpoints(ms(100), folder.path().to_str().unwrap());
     let env = builder.option("execution.runtime-mode", "streaming").with_arguments([""; 0]).unwrap();
@@ -287,7 +287,7 @@ fn two_assigners_behind_one_uid_need_their_own() {
 }
 
 #[test]
-fn a_union_needs_no_file_in_each_sub_task() {
+fn union_advances_with_subtasks_that_have_no_file() {
     let (folders, env) = ([(); 2].map(|()| tempfile::tempdir().unwrap()), environment("streaming", 4));
     let [one, other] = folders.each_ref().map(|folder| timed(env.read_csv(Files::new(folder.path()).watch(ms(5)))));
     let both = one.union(other).share();
@@ -349,7 +349,7 @@ fn a_stream_loses_nothing_at_a_stop_or_drain() {
 }
 
 #[test]
-fn a_drain_counts_the_files_that_it_leaves() {
+fn drain_counts_its_unread_files() {
     let (folder, env) = (tempfile::tempdir().unwrap(), environment("streaming", 1));
     (0..4).for_each(|file| put(folder.path(), &file.to_string(), 0..200_000));
     let (started, first) = crossbeam_channel::bounded(1);

@@ -25,7 +25,7 @@ fn nan_hides_no_maximum() {
 }
 
 #[test]
-fn an_initial_value_counts_once() {
+fn initial_fold_value_counts_once() {
     let env = environment("batch", 1);
     let windows = timed(env.from_collection(vec![(1, 1), (6, 1)])).window_all(Windows::sliding(ms(10), ms(5)));
     let sums =

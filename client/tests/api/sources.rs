@@ -198,7 +198,7 @@ fn a_source_has_side_outputs() {
 }
 
 #[test]
-fn splits_of_a_bounded_source_come_one_after_the_other_and_others_in_turn() {
+fn bounded_splits_are_sequential_and_unbounded_interleave() {
     let order = |boundedness| {
         let splits = vec![numbers('a', 100_000, 1, Then::End), numbers('b', 100_000, 1, Then::End)];
         let script = Script::new(boundedness, vec![splits]);
@@ -312,7 +312,7 @@ fn the_watermark_is_that_of_the_split_that_lags_behind() {
 }
 
 #[test]
-fn an_idle_split_and_a_reader_without_splits_hold_no_watermark_back() {
+fn idle_splits_and_readers_do_not_hold_back_the_watermark() {
     for parallelism in 1..=3 {
         let splits = vec![numbers('a', i64::MAX / 2, 1, Then::Silence), numbers('b', 5, 5, Then::Silence)];
         let seen = watermarks(parallelism, Some(Duration::from_millis(5)), 50, splits);

@@ -179,7 +179,7 @@ fn folders_of(job: JobId) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_state_that_is_asked_for_twice_fails_the_job() {
+fn duplicate_state_name_fails_the_job() {
     #[derive(Clone)]
     struct Twice;
 
@@ -255,7 +255,7 @@ impl BroadcastProcessFunction<u64, u64> for Echo {
 }
 
 #[test]
-fn every_subtask_sees_all_broadcast_records_and_its_share_of_the_others() {
+fn each_subtask_sees_all_broadcast_records() {
     for (parallelism, other) in [(1, 1), (2, 3), (3, 1), (3, 2)] {
         let env = environment(parallelism, "streaming");
         let rules = env.generate_sequence(0..2_000, None).set_parallelism(other);

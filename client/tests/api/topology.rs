@@ -102,7 +102,7 @@ fn chains_and_groups_are_in_the_plan() -> Result<(), Error> {
 }
 
 #[test]
-fn streams_may_part_and_meet_any_number_of_times() -> Result<(), Error> {
+fn streams_can_split_and_merge_repeatedly() -> Result<(), Error> {
     let env = environment("1")?;
     let mut numbers = env.generate_sequence(0..3, None).rebalance();
     for _ in 0..40 {
@@ -120,7 +120,7 @@ fn refusal(env: &Environment) -> String {
 }
 
 #[test]
-fn a_side_output_of_an_operator_that_has_none_is_refused_and_does_not_hang() -> Result<(), Error> {
+fn side_output_of_an_operator_without_one_is_refused() -> Result<(), Error> {
     let env = environment("2")?;
     let numbers = env.generate_sequence(0..10, None).map(|number| number);
     numbers.side_output(&OutputTag::<u64>::new("odd")).discard();
@@ -177,7 +177,7 @@ fn a_stream_may_be_co_located_with_several() -> Result<(), Error> {
 
 #[test]
 #[should_panic(expected = "a stream belongs to another Environment or an earlier job")]
-fn streams_of_two_environments_do_not_meet() {
+fn streams_of_two_environments_cannot_be_combined() {
     let [one, other] = ["1", "1"].map(|parallelism| environment(parallelism).expect("the arguments are right"));
     let both = one.generate_sequence(0..5, None).union(other.generate_sequence(0..5, None));
     both.discard();
@@ -185,7 +185,7 @@ fn streams_of_two_environments_do_not_meet() {
 
 #[test]
 #[should_panic(expected = "a stream belongs to another Environment or an earlier job")]
-fn a_stream_of_an_earlier_job_is_not_taken_into_the_next() {
+fn stream_of_an_earlier_job_is_refused() {
     let env = environment("1").expect("the arguments are right");
     let numbers = env.generate_sequence(0..5, None).share();
     numbers.stream().discard();

@@ -121,7 +121,7 @@ impl Aggregate<Event> for Mean {
 }
 
 #[test]
-fn tumbling_windows_fire_when_the_watermark_passes_their_end_whatever_the_order_within() {
+fn tumbling_windows_fire_at_the_watermark_despite_disorder() {
     let env = environment(2);
     let events = [event(1, 7, 1), event(1, 2, 2), event(1, 12, 3), mark(9), event(1, 11, 4), event(2, 15, 5)];
     let fired = timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(10))).process(Values);
@@ -142,7 +142,7 @@ fn an_offset_moves_windows() {
 }
 
 #[test]
-fn late_records_go_to_the_side_output_and_allowed_ones_fire_their_window_again() {
+fn late_records_are_diverted_or_refire_within_lateness() {
     let env = environment(2);
     let late = OutputTag::new("late");
     let events =
@@ -166,7 +166,7 @@ fn late_records_without_a_side_output_are_counted() {
 }
 
 #[test]
-fn sliding_windows_share_records_and_sessions_merge_when_a_record_closes_the_gap() {
+fn sliding_windows_overlap_and_sessions_merge() {
     let env = environment(2);
     let events = [event(1, 1, 10), event(1, 9, 20), mark(0), event(1, 5, 30), event(1, 40, 50)];
     let stream = timed(&env, &events).share();
@@ -194,7 +194,7 @@ fn each_record_may_bring_its_own_session_gap() {
 }
 
 #[test]
-fn count_windows_need_no_time_and_forget_what_is_left() {
+fn count_windows_need_no_time_and_drop_the_remainder() {
     let env = environment(2);
     let events: Vec<_> = (0..7).map(|value| event(value % 2, 0, value)).collect();
     let stream = untimed(&env, &events).share();
@@ -212,7 +212,7 @@ fn count_windows_need_no_time_and_forget_what_is_left() {
 }
 
 #[test]
-fn a_global_window_fires_by_its_trigger_only_and_an_evictor_bounds_what_it_sees() {
+fn global_window_fires_only_by_trigger_and_obeys_its_evictor() {
     let env = environment(1);
     let events: Vec<_> = (1..=5).map(|value| event(0, value, u64::try_from(value).unwrap())).collect();
     let stream = timed(&env, &events).share();
@@ -242,7 +242,7 @@ impl CustomTrigger<Event> for Again {
 }
 
 #[test]
-fn a_trigger_that_always_wants_another_look_does_not_keep_a_job_from_its_end() {
+fn endlessly_rearming_trigger_does_not_block_the_jobs_end() {
     let env = environment(2);
     // Each key's timers have different times.
     let time = |value: u64| i64::try_from(value % 3 * 1000).unwrap();
@@ -268,7 +268,7 @@ fn a_trigger_that_always_wants_another_look_does_not_keep_a_job_from_its_end() {
 }
 
 #[test]
-fn a_trigger_of_the_users_own_sees_each_of_its_times_until_the_window_is_forgotten() {
+fn custom_trigger_gets_its_timers_until_the_window_expires() {
     let env = environment(1);
     let events = [event(0, 10, 1), mark(99), event(0, 110, 2), event(0, 120, 3), mark(250), event(0, 320, 4)];
     let windows = timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(400)));
@@ -307,7 +307,7 @@ fn windows_of_processing_time_fire_at_the_end_of_input() {
 }
 
 #[test]
-fn window_all_sees_all_records_in_one_place() {
+fn window_all_sees_all_records_in_one_subtask() {
     let env = environment(4);
     let events: Vec<_> = (0..100).map(|value| event(value, i64::try_from(value).unwrap(), value)).collect();
     let counts = timed(&env, &events).rebalance().window_all(Windows::tumbling(ms(50)));
@@ -317,7 +317,7 @@ fn window_all_sees_all_records_in_one_place() {
 }
 
 #[test]
-fn windows_of_windows_go_by_the_end_of_the_first() {
+fn window_results_are_timestamped_at_the_window_end() {
     let env = environment(2);
     let events: Vec<_> = (0..40).map(|time| event(u64::try_from(time % 2).unwrap(), time, 1)).collect();
     let small = timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(10)));
@@ -349,7 +349,7 @@ fn thousands_of_windows_may_wait_for_their_end_at_once() {
 }
 
 #[test]
-fn a_record_without_a_time_is_refused_before_and_after_others() {
+fn record_without_a_timestamp_is_refused_at_any_position() {
     for others in [&[][..], &[5, i64::MIN + 1]] {
         let sum = |numbers: TestStream<u64>| {
             numbers.key_by(|number| *number).window(Windows::tumbling(ms(10))).sum(|number| number)

@@ -56,7 +56,7 @@ fn order(random: &mut fastrand::Rng) -> Order {
 }
 
 #[test]
-fn records_come_back_from_csv_files_whatever_text_they_have() {
+fn csv_round_trips_any_text() {
     for seed in 0..24 {
         let mut random = fastrand::Rng::with_seed(seed);
         let folder = TempDir::new().unwrap();
@@ -137,7 +137,7 @@ fn numbers(folder: &Path, parallelism: u64, is_mended: bool, settings: &[&str]) 
 }
 
 #[test]
-fn files_that_are_put_together_after_a_savepoint_have_one_header() {
+fn files_merged_after_a_savepoint_have_one_header() {
     let folder = TempDir::new().unwrap();
     let failure = numbers(folder.path(), 3, false, &[]).unwrap_err().to_string();
     let (_, way_on) = failure.split_once("start the corrected program with `-D ").unwrap();
@@ -150,7 +150,7 @@ fn files_that_are_put_together_after_a_savepoint_have_one_header() {
 }
 
 #[test]
-fn overwriting_keeps_permissions_and_links_and_a_slash_at_the_end_says_nothing() {
+fn overwrite_keeps_permissions_and_links() {
     for parallelism in [1, 2] {
         let folder = TempDir::new().unwrap();
         let link = folder.path().join("latest");

@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replay_after_a_crash_restores_a_torn_line_and_repeats_no_other() {
+    fn audit_replay_repairs_a_torn_line_without_duplicates() {
         let dir = tempfile::tempdir().unwrap();
         let name = "x\"}\n{\"caller\":\"bob";
         let origin = Origin { caller: "ann".into(), address: "::1".into() };

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_clusters_time_is_known_by_how_wrong_the_wall_clock_is() {
+    fn cluster_time_is_the_wall_clock_plus_its_offset() {
         let ahead = Ahead::default();
         assert_eq!(ahead.time(Timestamp(70_000)), Timestamp(70_000));
         ahead.note(Timestamp(10_000), Timestamp(15_000));

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_leader_counts_on_from_what_the_last_one_told_and_forgets_jobs_that_have_gone() {
+    fn failed_checkpoint_counts_survive_a_leader_change() {
         let [first, second] = [1, 2].map(|number| JobId(Uuid::from_u128(number)));
         let leader = FailedCheckpoints::default();
         let follower = FailedCheckpoints::default();

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn who_follows_hears_of_every_command_in_the_order_of_the_log_with_the_replicated_time() {
+    fn subscriber_gets_every_command_in_log_order() {
         let shared = SharedState::default();
         shared.apply(1, 1, &cancel(9));
         let mut commands = shared.follow(8);
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn who_cannot_keep_up_misses_nothing_silently() {
+    fn lagging_subscriber_is_closed_instead_of_skipping() {
         let shared = SharedState::default();
         let mut commands = shared.follow(1);
         for index in 1..=3 {
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_follower_ends_the_former_one() {
+    fn new_subscriber_replaces_the_former_one() {
         let shared = SharedState::default();
         let mut former = shared.follow(1);
         let _new = shared.follow(1);

@@ -67,7 +67,7 @@ async fn all_replicas_show_the_same_log_and_the_same_checksum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_question_and_a_waiting_coordinator_are_told_so() {
+async fn bad_query_and_unjoined_coordinator_return_errors() {
     let mut cluster = Cluster::of(1);
     cluster.run_all().await;
     let waiting = cluster.http(0, "/raft").await;

@@ -5,7 +5,7 @@ use tidemill_coordinator::runtime::server::{Coordinator, DataDirectoryError, Err
 use tidemill_proto::pb::{self, ErrorKind};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn making_a_cluster_again_answers_the_same_one() {
+async fn repeated_init_returns_the_same_cluster() {
     let (cluster, id) = Cluster::start(3).await;
     for index in [0, 1, 2, 0] {
         assert_eq!(cluster.init(index).await.expect("it is made"), id);
@@ -16,7 +16,7 @@ async fn making_a_cluster_again_answers_the_same_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_is_not_made_while_a_coordinator_is_missing() {
+async fn init_waits_for_all_coordinators() {
     let mut cluster = Cluster::of(3);
     cluster.run(0).await;
     cluster.run(1).await;
@@ -42,7 +42,7 @@ async fn a_cluster_is_not_made_while_a_coordinator_is_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_making_is_finished_by_the_next_one() {
+async fn interrupted_init_is_completed_by_the_next() {
     let mut cluster = Cluster::of(3);
     cluster.run_all().await;
     // Simulate an initialization interrupted after the first directory.

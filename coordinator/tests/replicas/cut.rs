@@ -59,7 +59,7 @@ async fn carry(mut near: TcpStream, to: String, mut open: watch::Receiver<bool>,
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_catches_up_over_a_healed_cut_although_the_connections_to_it_are_dead() {
+async fn replica_catches_up_after_a_partition_with_dead_connections() {
     let mut cluster = Cluster::of(3);
     cluster.places.iter_mut().for_each(|place| place.host = GATES);
     let mut gates = Vec::new();

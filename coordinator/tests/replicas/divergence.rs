@@ -7,7 +7,7 @@ use tidemill_proto::pb::ReplaceMember;
 use tidemill_proto::pb::membership_change::Change;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_coordinator_with_an_older_copy_of_its_folder_stops_and_is_replaced() {
+async fn rolled_back_coordinator_stops_and_is_replaced() {
     let (mut cluster, _) = Cluster::start(3).await;
     cluster.submit().await;
     let returning = cluster.follower().await;
@@ -41,7 +41,7 @@ async fn a_coordinator_with_an_older_copy_of_its_folder_stops_and_is_replaced() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_coordinator_that_has_applied_what_the_others_lost_says_so_and_they_go_on() {
+async fn coordinator_ahead_of_the_others_loss_stops_alone() {
     let (mut cluster, _) = Cluster::start(3).await;
     cluster.submit().await;
     cluster.assert_reached_by_all().await;

@@ -34,7 +34,7 @@ async fn register(client: &mut TaskManagerClient<Channel>, name: &str, id: &Byte
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn task_managers_are_asked_for_logs_and_one_that_does_not_serve_any_is_named() {
+async fn log_request_names_a_task_manager_that_serves_none() {
     let (cluster, _) = Cluster::start(1).await;
     cluster.leader().await;
     let mut client = TaskManagerClient::new(channel(&cluster.places[0].client_address()));

@@ -64,7 +64,7 @@ fn add(cluster: &Cluster, index: usize) -> Change {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_coordinator_that_died_while_it_was_adopted_is_added_after_all() {
+async fn coordinator_that_died_while_joining_is_added_on_retry() {
     let (mut cluster, id) = Cluster::start(1).await;
     let added = cluster.run_another().await;
     // The database is created before the identity is written, and a retry assigns a different node id.
@@ -76,7 +76,7 @@ async fn a_coordinator_that_died_while_it_was_adopted_is_added_after_all() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_grows_from_one_to_five_and_shrinks_to_another_one_under_load() {
+async fn cluster_grows_to_five_and_shrinks_to_one_under_load() {
     let (mut cluster, _) = Cluster::start(1).await;
     let artifact = put_blob(&cluster, "an artifact").await;
     for _ in 0..4 {
@@ -130,7 +130,7 @@ async fn a_node_id_is_never_given_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wiped_voter_is_refused_its_old_place_and_gets_a_new_number() {
+async fn wiped_voter_gets_a_new_node_id() {
     let (mut cluster, _) = Cluster::start(3).await;
     let wiped = cluster.follower().await;
     let name = cluster.places[wiped].name.clone();
@@ -166,7 +166,7 @@ async fn a_wiped_voter_is_refused_its_old_place_and_gets_a_new_number() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_member_learns_of_its_removal_and_does_not_disrupt_the_cluster() {
+async fn removed_member_does_not_disrupt_the_cluster() {
     let (mut cluster, _) = Cluster::start(3).await;
     let removed = cluster.follower().await;
     cluster.change(Change::Remove(cluster.places[removed].name.clone())).await.expect("two are a quorum of two");
@@ -228,7 +228,7 @@ async fn leadership_goes_to_the_named_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_stays_when_a_dead_coordinator_is_to_succeed_it() {
+async fn leadership_is_not_transferred_to_a_dead_coordinator() {
     let (mut cluster, _) = Cluster::start(3).await;
     let dead = cluster.follower().await;
     cluster.stop(dead).await;
@@ -250,7 +250,7 @@ async fn adding_a_client_address_fails_and_asks_for_the_raft_address() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_adoption_whose_caller_went_away_is_finished() {
+async fn join_completes_after_its_caller_disconnects() {
     let mut cluster = Cluster::of(1);
     cluster.run_all().await;
     let node = cluster.running[&0].node().clone();

@@ -6,7 +6,7 @@ use tidemill_model::job::JobSpec;
 use tidemill_proto::pb;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_leader_shows_each_coordinator_each_job_by_its_name_and_what_has_not_happened_yet() {
+async fn leader_metrics_cover_coordinators_and_jobs() {
     let (cluster, _) = Cluster::start(3).await;
     let spec = JobSpec { name: "a \"b\" \\ c\nd".to_owned(), ..job() };
     let request = pb::SubmitJobRequest { spec: Some(spec.clone().into()) };
@@ -37,7 +37,7 @@ async fn the_leader_shows_each_coordinator_each_job_by_its_name_and_what_has_not
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_knows_how_wrong_its_clock_is_and_how_much_room_it_has() {
+async fn follower_reports_clock_offset_and_free_disk_space() {
     let (cluster, _) = Cluster::start(3).await;
     let follower = cluster.follower().await;
     let page = cluster.http(follower, "/metrics").await;
@@ -52,7 +52,7 @@ async fn a_follower_knows_how_wrong_its_clock_is_and_how_much_room_it_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn followers_hear_how_many_checkpoints_have_failed_so_that_the_next_leader_counts_on() {
+async fn followers_learn_the_failed_checkpoint_count() {
     let (cluster, _) = Cluster::start(3).await;
     let job = cluster.submit().await;
     eventually("all know of a failed checkpoint", async || {

@@ -42,7 +42,7 @@ fn output(command: &mut Command) -> Output {
 }
 
 #[test]
-fn a_coordinator_says_where_it_listens_and_ends_well_on_sigterm() {
+fn coordinator_prints_its_addresses_and_exits_on_sigterm() {
     let dir = tempfile::tempdir().expect("a temporary folder");
     let mut running = start(&mut command(dir.path()));
     let ready = &running.ready;

@@ -24,7 +24,7 @@ fn read(job: JobId, consistency: ReadConsistency) -> pb::ReadJobRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_replica_knows_what_was_acknowledged_before_it_was_asked() {
+async fn replicas_read_previously_acknowledged_writes() {
     let (cluster, _) = Cluster::start(3).await;
     for _ in 0..30 {
         let submitted = cluster.submit().await;
@@ -46,7 +46,7 @@ async fn every_replica_knows_what_was_acknowledged_before_it_was_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_tells_what_only_the_leader_observes() {
+async fn follower_serves_the_leaders_observations() {
     let (cluster, _) = Cluster::start(3).await;
     let job = cluster.submit().await;
     let details = eventually("the leader's reason for waiting, told by a follower", async || {
@@ -95,7 +95,7 @@ async fn a_follower_is_watched_to_the_end_of_a_job() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_quorum_only_stale_reads_answer_and_they_age() {
+async fn only_stale_reads_answer_without_a_quorum() {
     let (mut cluster, _) = Cluster::start(3).await;
     let job = cluster.submit().await;
     let left = cluster.follower().await;
@@ -126,7 +126,7 @@ async fn without_a_quorum_only_stale_reads_answer_and_they_age() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_of_a_newer_protocol_is_refused_and_told_why() {
+async fn newer_client_protocol_is_refused_with_a_reason() {
     let (cluster, _) = Cluster::start(1).await;
     cluster.leader().await;
     let version = MetadataValue::<Ascii>::from(PROTOCOL_VERSION + 1);

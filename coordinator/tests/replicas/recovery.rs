@@ -13,7 +13,7 @@ async fn recover(dir: &Path) -> Begun {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recovery_that_was_interrupted_while_it_moved_the_database_is_repeated() {
+async fn interrupted_recovery_can_be_repeated() {
     let (mut cluster, _) = Cluster::start(1).await;
     let job = cluster.submit().await;
     cluster.stop_all().await;

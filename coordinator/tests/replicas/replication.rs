@@ -20,7 +20,7 @@ async fn three_replicas_hold_the_same_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_replica_leads_when_the_leader_is_lost_and_nothing_is_forgotten() {
+async fn leader_loss_elects_another_without_losing_entries() {
     let (mut cluster, _) = Cluster::start(3).await;
     let before = cluster.submit().await;
     let lost = cluster.leader().await;
@@ -39,7 +39,7 @@ async fn another_replica_leads_when_the_leader_is_lost_and_nothing_is_forgotten(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_was_stopped_has_everything_when_it_starts_again() {
+async fn stopped_cluster_restarts_with_all_its_state() {
     let (mut cluster, id) = Cluster::start(3).await;
     let mut jobs = Vec::new();
     for _ in 0..10 {
@@ -95,7 +95,7 @@ async fn a_replica_that_is_far_behind_gets_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_catches_up_over_more_large_entries_than_a_message_may_carry() {
+async fn replica_catches_up_across_the_message_size_limit() {
     // On a busy machine, unoptimised code needs seconds for a full message.
     let mut cluster = Cluster { slowdown: 10, ..Cluster::of(3) };
     cluster.run_all().await;
@@ -139,7 +139,7 @@ async fn a_leader_without_its_quorum_stops_leading() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_names_the_leader_for_what_only_the_leader_does() {
+async fn follower_redirects_leader_only_calls() {
     let (cluster, _) = Cluster::start(3).await;
     let follower = cluster.follower().await;
     let unknown = pb::JobId::from(job().id);

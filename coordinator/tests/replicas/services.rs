@@ -44,7 +44,7 @@ async fn get(cluster: &Cluster, index: usize, id: BlobId) -> Result<Vec<u8>, Sta
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_blob_is_on_a_majority_when_it_is_acknowledged_and_is_repaired() {
+async fn acknowledged_blob_is_on_a_majority_and_gets_repaired() {
     let (cluster, _) = Cluster::start(3).await;
     let (id, bytes) = blob(3 << 20);
     put(&cluster, id, &bytes).await.expect("it fits");
@@ -72,7 +72,7 @@ async fn a_blob_is_on_a_majority_when_it_is_acknowledged_and_is_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_blob_that_is_uploaded_again_is_as_good_as_new() {
+async fn reupload_renews_a_blob() {
     let (cluster, _) = Cluster::start(1).await;
     let (id, bytes) = blob(1000);
     put(&cluster, id, &bytes).await.expect("alone is enough");
@@ -98,7 +98,7 @@ async fn a_blob_without_a_majority_is_not_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_cannot_store_a_blob_says_who_it_is_where_and_what_to_do() {
+async fn blob_storage_error_names_leader_folder_and_remedy() {
     let (cluster, _) = Cluster::start(1).await;
     let folder = cluster.places[0].dir.path().join("blobs");
     std::fs::remove_dir_all(&folder).expect("it is there");

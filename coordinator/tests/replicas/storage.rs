@@ -102,7 +102,7 @@ async fn a_torn_last_record_is_cut_off() {
 
 /// A power cut may leave a file with its new length but without all of its content.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_last_record_of_which_a_part_never_reached_the_disk_is_cut_off() {
+async fn partly_written_last_record_is_cut_off() {
     const SECTOR_BYTES: usize = 512;
     let mut cluster = stopped(20).await;
     let wal = wal(&cluster);
@@ -182,7 +182,7 @@ fn size(folder: &Path) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_disk_that_a_log_needs_does_not_grow_with_it() {
+async fn compaction_bounds_the_logs_disk_use() {
     const JOBS: usize = 1200;
     const NAME_BYTES: usize = 256 << 10;
     const BOUND: u64 = 150 << 20;

@@ -4,7 +4,7 @@ use crate::support::{Cluster, eventually};
 use tidemill_proto::pb::membership_change::Change;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_coordinator_that_moved_says_both_addresses_and_is_added_with_the_new_one() {
+async fn moved_coordinator_is_readded_at_its_new_address() {
     let (mut cluster, _) = Cluster::start(3).await;
     let moving = cluster.follower().await;
     cluster.stop(moving).await;
@@ -59,7 +59,7 @@ async fn a_copy_of_a_machine_neither_votes_nor_leads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_only_coordinator_writes_down_its_new_address_and_the_cluster_grows_there() {
+async fn single_coordinator_records_its_new_address() {
     let (mut cluster, _) = Cluster::start(1).await;
     cluster.stop(0).await;
     cluster.places[0] = cluster.places[0].moved(cluster.places[0].copy());

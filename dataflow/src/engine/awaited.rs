@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_under_way_at_once_is_waited_for() {
+    fn concurrent_checkpoints_are_all_awaited() {
         let mut awaited = Awaited::new(2);
         assert_eq!(superseded(&mut awaited, 1), [0; 0]);
         assert_eq!(superseded(&mut awaited, 2), [0; 0]);

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_shared_stays_and_is_copied_only_while_it_is() {
+    fn value_is_copied_only_while_shared() {
         let mut value = CopyOnWrite::Own(vec![1]);
         let place = value.get().as_ptr();
         let one = value.share();

@@ -188,7 +188,7 @@ mod tests {
     const CHANNEL: ChannelId = ChannelId { edge: 0, from: SubtaskIndex(0), to: SubtaskIndex(1) };
 
     #[test]
-    fn a_producer_stops_after_its_credits_and_goes_on_with_the_next_ones() {
+    fn producer_blocks_without_credits_and_resumes() {
         let mut producer = OutboundAccount::new(CHANNEL);
         let mut consumer = InboundAccount::new(CHANNEL);
         for sequence in 0..8 {
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_credit_is_lent_to_a_producer_that_has_none_and_worked_off() {
+    fn lent_credit_is_repaid() {
         let mut producer = OutboundAccount::new(CHANNEL);
         let mut consumer = InboundAccount::new(CHANNEL);
         for sequence in 0..8 {

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_before_a_slow_consumer_is_worth_a_second() {
+    fn slow_consumer_queues_one_second_of_work() {
         for micros in [200, 2_000, 20_000] {
             let mut channel = Channel::new();
             let each = Duration::from_micros(micros);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fast_consumer_gets_full_batches_soon_and_again_after_a_pause() {
+    fn fast_consumer_gets_full_batches_even_after_a_pause() {
         let mut channel = Channel::new();
         let each = Duration::from_nanos(40);
         channel.send(12 * ROOM, each);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_that_becomes_slow_gets_less_with_the_first_batches_that_take_long() {
+    fn batches_shrink_when_the_consumer_slows_down() {
         let mut channel = Channel::new();
         channel.send(20 * ROOM, Duration::from_nanos(40));
         let slow = Duration::from_millis(1);

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_in_flight_comes_back_in_order() {
+    fn in_flight_data_round_trips_in_order() {
         let elements = [
             (channel(0), batch("a")),
             (channel(1), batch("")),
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_damaged_or_incomplete_is_refused() {
+    fn damaged_in_flight_data_is_refused() {
         let mut in_flight = InFlight::default();
         in_flight.push(channel(0), batch("a")).unwrap();
         let first = in_flight.len();

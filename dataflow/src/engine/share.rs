@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shares_of_all_sub_tasks_make_the_range() {
+    fn the_shares_of_all_subtasks_make_the_range() {
         for (start, end) in [(0, 0), (5, 5), (0, 10), (3, 100), (7, 5)] {
             for parallelism in 1..5 {
                 let mut shares: Vec<_> = (0..parallelism).map(|of| Share::new(start..end, of, parallelism)).collect();
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn every_number_comes_once_however_often_and_whenever_the_parallelism_changes() {
+    fn each_number_is_emitted_once_across_rescalings() {
         let many: [fn(usize) -> u64; 5] =
             [|_| 0, |_| 7, |index| if index == 0 { 200 } else { 0 }, |index| index as u64 * 11, |_| 1];
         for seed in 0..many.len() {
@@ -170,14 +170,14 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_share_is_no_share_without_numbers() {
+    fn missing_share_differs_from_an_empty_share() {
         let shares: Vec<_> = (0..3).map(|subtask| Share::new(0..100, subtask, 3)).collect();
         assert_eq!(Share::of_former(shares[..2].to_vec(), 100, 0, 1), None);
         assert_eq!(Share::of_former(Vec::new(), 100, 0, 1), None);
     }
 
     #[test]
-    fn a_range_may_end_later_or_earlier_than_the_one_that_is_gone_on_with() {
+    fn restored_range_may_have_another_end() {
         for end in [0, 3, 20, 50] {
             for parallelism in [1, 2, 3] {
                 let mut shares: Vec<_> = (0..2).map(|of| Share::new(0..20, of, 2)).collect();
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_without_end_ends_with_the_numbers() {
+    fn unbounded_range_ends_at_the_largest_number() {
         let mut share = Share::new(u64::MAX - 3..u64::MAX, 1, 2);
         assert_eq!(share.take(10).map(|run| run.numbers().collect()), Some(vec![u64::MAX - 2]));
         assert_eq!(share.take(10), None);

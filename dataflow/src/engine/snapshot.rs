@@ -331,7 +331,7 @@ mod tests {
 
     /// Durable bytes: the part that earlier releases read must come first.
     #[test]
-    fn the_shapes_of_states_stand_behind_what_earlier_releases_read() {
+    fn state_shapes_are_appended_compatibly() {
         let time_to_live = StoredTimeToLive { milliseconds: Some(86_400_000), reads_count: true, ended: -1 };
         let windowing = Windowing::<()>::new(Assigner::sliding(60, 20, 7).unwrap(), None, 5, Sharing::Panes).unwrap();
         let mut shaped = index();
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_of_a_handle_is_a_handle_and_nothing_lies_beyond_it() {
+    fn handle_ranges_are_bounds_checked() {
         let location = |offset, length| Location { handle: 1, offset, length, checksum: 7 };
         let inline = StateHandle::Inline(vec![1, 2, 3]);
         assert_eq!(location(1, 2).within(&inline), Some(StateHandle::Inline(vec![2, 3])));

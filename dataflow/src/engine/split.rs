@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_file_is_cut_into_several_ranges_for_each_reader_and_none_is_huge() {
+    fn large_file_is_split_into_bounded_ranges() {
         assert_eq!(ranges(&[1 << 20], 2).len(), 16);
         assert_eq!(ranges(&[100], 8).len(), 1);
         assert!(ranges(&[u64::MAX / 1_000_000], 1).iter().all(|(_, range)| range.end - range.start <= 64 << 20));

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn before_the_end_comes_how_far_event_time_got_in_any_split() {
+    fn highest_split_watermark_precedes_the_end() {
         let mut watermarks = SplitWatermarks::default();
         watermarks.open(1);
         watermarks.set_pending(true, false);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn having_no_split_is_idleness_only_when_none_is_on_its_way() {
+    fn reader_is_idle_only_if_no_split_is_pending() {
         let mut watermarks = SplitWatermarks::default();
         watermarks.open(1);
         assert_eq!(watermarks.close(1), []);

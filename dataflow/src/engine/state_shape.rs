@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_an_earlier_release_said_with_the_types_is_known() {
+    fn shape_is_derived_from_old_type_names() {
         let shape = |first: &str| StateShape::of_types(&[first.to_owned(), "u64".to_owned()]);
         assert_eq!(shape("map"), Some(StateShape::of(StateKind::Map)));
         let ending = shape("reducing with time to live").unwrap();
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_value_of_the_same_type_is_another_kind_of_value() {
+    fn only_same_typed_value_states_are_convertible() {
         let of = StateShape::of;
         assert!(of(StateKind::Value).becomes(&of(StateKind::Value), false));
         assert!(of(StateKind::Value).becomes(&of(StateKind::Reducing), true));

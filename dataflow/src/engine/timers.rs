@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn timers_agree_with_an_ordered_set_and_a_snapshot_shows_what_was_set() {
+    fn timers_and_their_snapshots_agree_with_an_ordered_set() {
         let mut timers = TimerQueue::default();
         let mut oracle = Oracle::new();
         let mut taken = Vec::new();
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn many_keys_of_one_place_stay_together() {
+    fn timers_of_many_keys_at_one_time_stay_together() {
         let mut timers = TimerQueue::default();
         for key in 0..1_000 {
             timers.set(7, KeyHash(7), key);

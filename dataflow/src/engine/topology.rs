@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_channel_of_another_edge_or_between_others_does_not_exist() {
+    fn unknown_channels_are_rejected() {
         let topology = topology(Partitioning::Hash);
         let channel = |edge| ChannelId { edge, from: SubtaskIndex(0), to: SubtaskIndex(0) };
         assert!(topology.has(channel(0), here(), elsewhere()));

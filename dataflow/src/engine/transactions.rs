@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_completed_checkpoint_commits_everything_up_to_it_and_the_end_of_the_job_the_rest() {
+    fn completed_checkpoint_commits_all_earlier_transactions() {
         let mut transactions = Transactions::default();
         for (checkpoint, name) in [(1, "a"), (2, "b"), (3, "c")] {
             transactions.prepared(checkpoint, name);

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_too_far_ahead_waits_until_the_lowest_has_come_close_enough() {
+    fn member_too_far_ahead_waits_for_the_slowest() {
         let (mut group, fast, slow) = group_of_two();
         assert_eq!(group.pace(fast, 10), Pace::Go, "no member is ahead");
         assert_eq!(group.advance(slow, 0), []);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_members_do_not_count_until_something_comes_again() {
+    fn idle_members_are_ignored_until_they_resume() {
         let (mut group, fast, slow) = group_of_two();
         assert_eq!(group.advance(slow, 0), []);
         assert_eq!(group.advance(fast, 100), []);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_a_group_goes_on_and_who_has_left_is_forgotten() {
+    fn last_member_of_a_group_never_waits() {
         let mut group = WatermarkGroup::default();
         let [lowest, middle, highest] = [(); 3].map(|()| group.join());
         for (member, watermark) in [(lowest, 0), (middle, 50), (highest, 100)] {
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_leaves_while_it_waits_is_released_no_more() {
+    fn departed_member_gets_no_release() {
         let (mut group, fast, slow) = group_of_two();
         assert_eq!(group.advance(fast, 100), []);
         assert_eq!(group.pace(fast, 10), Pace::Pause);

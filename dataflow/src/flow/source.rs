@@ -118,7 +118,7 @@ mod tests {
     use tidemill_model::job::RuntimeMode;
 
     #[test]
-    fn the_hidden_vertex_is_where_its_readers_are_and_its_uid_follows_theirs() {
+    fn enumerator_vertex_follows_its_readers_placement_and_uid() {
         let mut builder = FlowBuilder::new(Counters::default());
         let source = TextSource::new(FileSplits::once("in".into()), Counters::default());
         let (vertex, operator, pipe) = add_source(&mut builder, ("Source", Vec::new()), 3, source, NoTimes);

@@ -42,7 +42,7 @@ fn sinks_that_would_write_over_each_other_are_refused() {
 }
 
 #[test]
-fn sinks_whose_paths_are_one_through_a_link_are_refused_with_both() {
+fn sinks_with_linked_equal_paths_are_refused() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::create_dir(folder.path().join("a")).unwrap();
     std::os::unix::fs::symlink("a", folder.path().join("b")).unwrap();
@@ -54,7 +54,7 @@ fn sinks_whose_paths_are_one_through_a_link_are_refused_with_both() {
 }
 
 #[test]
-fn files_that_would_appear_at_the_end_of_an_endless_job_are_known() {
+fn final_only_files_of_an_unbounded_job_are_listed() {
     let unseen = |sinks| files(sinks).unwrap().unseen_outputs().map(|(sink, _)| sink.to_owned()).collect::<Vec<_>>();
     assert_eq!(unseen(&[("/a", false), ("/b", true)]), [""; 0]);
     let of_all_sources = unseen(&[("/a", false), ("/b", true), ("/endless", true)]);
@@ -63,7 +63,7 @@ fn files_that_would_appear_at_the_end_of_an_endless_job_are_known() {
 }
 
 #[test]
-fn files_that_a_cluster_cannot_find_are_known() {
+fn process_local_paths_are_detected() {
     let reads = |path: &str| {
         let mut builder = FlowBuilder::new(Counters::default());
         let vertex = builder.add_vertex(1);
@@ -83,7 +83,7 @@ fn files_that_a_cluster_cannot_find_are_known() {
 }
 
 #[test]
-fn where_a_link_leads_does_not_make_another_program() {
+fn link_targets_do_not_change_the_fingerprint() {
     let folder = tempfile::tempdir().unwrap();
     let link = folder.path().join("latest");
     let overwriting = || {

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_of_large_records_become_smaller_and_those_of_small_ones_do_not() {
+    fn only_batches_of_large_records_shrink() {
         let limit = crate::engine::width::Width(2).batch_bytes(None);
         assert_eq!(learned_capacity::<String>(limit, 30), 1365);
         assert_eq!(learned_capacity::<String>(limit, 10_000), 104);

@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_takes_nothing_that_others_counted() {
+    fn attempts_have_separate_counters() {
         let counters = Counters::default();
         let failed = attempt(0, 0);
         let healthy = attempt(1, 0);
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_goes_on_from_what_was_counted_at_a_checkpoint() {
+    fn counter_resumes_from_its_checkpointed_value() {
         let counters = Counters::default();
         let failed = attempt(0, 0);
         let next = attempt(0, 1);

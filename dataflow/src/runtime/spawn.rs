@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_holds_its_wait_group_while_its_resources_are_closed_even_if_it_panics() {
+    fn thread_holds_its_wait_group_until_its_resources_close() {
         for panics in [false, true] {
             let (seen, closed) = bounded(1);
             let witness = Witness { threads: WaitGroup::new(), seen };

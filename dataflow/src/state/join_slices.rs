@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_ends_at_a_late_record_and_where_its_partners_slices_change() {
+    fn run_ends_at_a_late_record_or_a_slice_change() {
         let mut slices = filled([0, 64, 128]);
         let mut run = |times: &[Timestamp], watermark| {
             let Neighbourhood { records, earlier, later, .. } = slices.start_run(times, watermark);

@@ -242,7 +242,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn values_come_back_in_either_form() {
+    fn values_round_trip_in_both_forms() {
         for form in FORMS {
             assert_eq!(form.decode::<Vec<Order>>(&form.encode(&orders()).unwrap().1).unwrap(), orders());
             assert_eq!(
@@ -314,7 +314,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_type_that_does_not_fit_is_an_error_that_says_why() {
+    fn incompatible_type_error_gives_the_reason() {
         #[derive(Debug, Serialize, Deserialize)]
         struct Other {
             amount: String,
@@ -334,7 +334,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_key_that_belongs_elsewhere_is_an_error_and_not_lost() {
+    fn key_of_another_key_group_is_an_error() {
         let mut table = KeyedTable::<u32, u8>::of(&KeyGroupRange::of(SubtaskIndex(0), 1, 16), 16);
         (0..100u32).for_each(|key| table.put(key.key_hash(), &key, 1));
         for (section, _) in sections(table.freeze().as_ref(), Form::Described, 16) {

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_was_stored_comes_back_whole() {
+    fn stored_table_round_trips() {
         let range = KeyGroupRange(0..1);
         let mut table = KeyedTable::of(&range, 1);
         (0..50_000u64).for_each(|key| table.put(key.key_hash(), &key, key + 1));

@@ -225,7 +225,7 @@ mod tests {
     use crate::state::rocks::tests::TestStore;
 
     #[test]
-    fn a_ring_that_is_read_for_each_record_moves_once_a_round() {
+    fn rotating_list_is_paged_once_per_round() {
         for length in [1_000, 1_024] {
             let disk = TestStore::of_groups(1);
             let mut lists = ListTable::<u64, u32>::new(&Tables::OnDisk(&disk, "ring".to_owned()), None);

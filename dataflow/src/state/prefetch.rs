@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn anything_can_be_asked_for() {
+    fn any_address_can_be_prefetched() {
         let values = vec![[7u8; 100]; 3];
         (0..5).for_each(|index| prefetch(values.as_ptr().wrapping_add(index)));
         prefetch(&());

@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_that_was_done_on_purpose_is_expected_and_other_damage_is_not() {
+    fn only_intentional_damage_is_expected_in_logs() {
         let fault = FaultRecord {
             phase: "damaged".to_owned(),
             fault: Fault::DamageCheckpoint,

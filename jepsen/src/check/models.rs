@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_register_answers_with_what_was_written() {
+    fn register_model_returns_the_last_write() {
         let write = CallKind::Write { value: 3 };
         let written = Register.step(&None, &write, Some(&Answer::Done));
         assert_eq!(written, Some(Some(3)));

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_word_wins() {
+    fn worst_verdict_wins() {
         let invalid = Verdict::invalid("lost", vec![], (1, 1));
         assert_eq!(Verdict::valid("x").worst(invalid.clone()), invalid);
         assert_eq!(invalid.clone().worst(Verdict::unknown("slow")), invalid);
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_proven_is_no_success() {
+    fn inconclusive_run_is_not_a_success() {
         assert_eq!(Totals::of(&[]).exit_code, 2);
         assert_eq!(Totals::of(&[finding(Verdict::skipped("no root"))]).exit_code, 2);
         let valid = finding(Verdict::valid("x"));

@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cut_takes_what_was_not_synced_and_nothing_else() {
+    fn power_cut_loses_only_unsynced_writes() {
         if let Some(missing) = crate::caps::lacks("disk") {
             writeln!(std::io::stderr(), "SKIPPED: {missing}").expect("standard error is open");
             return;

@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_other_file_system_stops() {
+    fn power_cut_affects_no_other_file_system() {
         // procfs does not implement the ioctl, so this call is harmless.
         assert!(cut(Path::new("/proc")).is_err());
     }

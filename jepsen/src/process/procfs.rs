@@ -120,14 +120,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_with_parentheses_does_not_confuse() {
+    fn process_name_with_parentheses_is_parsed() {
         let line = "42 (a ) S b) T 7 42 42 0 -1 4194304 1 0 0 0 0 0 0 0 20 0 1 0 12345 0 0\n";
         let stat = Stat::parse(line).expect("a line");
         assert_eq!((stat.key.id, stat.state, stat.parent, stat.key.started), (42, 'T', 7, 12345));
     }
 
     #[test]
-    fn this_process_lives() {
+    fn own_process_is_reported_alive() {
         let own = Stat::read(std::process::id()).expect("it is here");
         assert!(living().contains_key(&own.key.id));
         assert!(children(own.parent).contains(&own.key));

@@ -145,12 +145,12 @@ mod tests {
     }
 
     #[test]
-    fn only_later_copies_recur() {
+    fn only_later_duplicates_count_as_repeats() {
         assert_eq!(["aab cd", "ab abb", ""].map(|stages| lines(stages).recurring()), [0, 3, 0]);
     }
 
     #[test]
-    fn an_endless_run_lies_between_two_others() {
+    fn unbounded_output_is_bounded_by_two_reference_runs() {
         let between = |found| Differences::of(&lines("ab"), &lines(found), Some(&lines("abcd"))).is_empty();
         assert_eq!(["abc", "ac", "abcc", "abx"].map(between), [true, false, false, false]);
     }

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_file_becomes_no_device() {
+    fn ordinary_file_is_refused_as_a_network_device() {
         assert!(attach(&File::open("/dev/null").expect("it is there"), "tap").is_err());
     }
 }

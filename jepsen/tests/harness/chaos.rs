@@ -28,13 +28,13 @@ fn assert_says(printed: &str, parts: &[&str]) {
 }
 
 #[test]
-fn a_right_job_survives_every_fault() -> anyhow::Result<()> {
+fn correct_job_survives_every_fault() -> anyhow::Result<()> {
     assert_says(&chaos(&[], "--time 12s -- planted none {output}", 0)?, &["PASSED: after 8 faults"]);
     Ok(())
 }
 
 #[test]
-fn a_count_in_a_closure_is_caught() -> anyhow::Result<()> {
+fn unsnapshotted_closure_state_is_caught() -> anyhow::Result<()> {
     let printed = chaos(&[], &format!("--faults kill-taskmanager {FINITE} closure {{output}}"), 1)?;
     let when = "doubled lines, first after fault 1 (kill-taskmanager t";
     assert_says(&printed, &[when, "2 instead of 1: 1\n", "missing lines", "likely cause: state is kept in a closure"]);
@@ -57,28 +57,28 @@ fn a_source_without_a_position_is_caught() -> anyhow::Result<()> {
 }
 
 #[test]
-fn differing_undisturbed_runs_prove_nothing() -> anyhow::Result<()> {
+fn nondeterministic_job_is_inconclusive() -> anyhow::Result<()> {
     let printed = chaos(&[], &format!("--faults kill-leader {FINITE} clock {{output}}"), 2)?;
     assert_says(&printed, &["INCONCLUSIVE: two undisturbed runs differ"]);
     Ok(())
 }
 
 #[test]
-fn a_job_that_ends_first_proves_nothing() -> anyhow::Result<()> {
+fn job_ending_before_the_faults_is_inconclusive() -> anyhow::Result<()> {
     let words = "-D execution.runtime-mode=streaming -D execution.checkpointing.interval=1h -- planted --records=3";
     assert_says(&chaos(&[], &format!("{words} none {{output}}"), 2)?, &["the job ended before any fault fired"]);
     Ok(())
 }
 
 #[test]
-fn a_shared_destination_proves_nothing() -> anyhow::Result<()> {
+fn shared_destination_is_inconclusive() -> anyhow::Result<()> {
     let words = format!("--faults kill-executor {FINITE} sink {{output}}/..");
     assert_says(&chaos(&["--check", "sort -u {output}/../lines"], &words, 2)?, &["so it cannot show a loss"]);
     Ok(())
 }
 
 #[test]
-fn an_endless_job_with_repeating_lines_proves_nothing() -> anyhow::Result<()> {
+fn unbounded_job_with_duplicate_lines_is_inconclusive() -> anyhow::Result<()> {
     let printed = chaos(&["--check", "grep -o '.$' {output}/lines"], "--time 3s -- planted sink {output}", 2)?;
     assert_says(&printed, &["later records would hide lost ones"]);
     Ok(())

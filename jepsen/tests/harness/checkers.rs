@@ -277,7 +277,7 @@ fn each_way_of_spoiling_a_history_is_found() {
 }
 
 #[test]
-fn an_empty_history_proves_nothing() {
+fn empty_history_is_inconclusive() {
     for (checker, verdict) in verdicts(&[]) {
         assert_eq!(verdict.name(), "unknown", "{checker}");
     }

@@ -232,7 +232,7 @@ fn only_a_damaged_checkpoint_may_be_half_committed() {
 }
 
 #[test]
-fn what_the_power_took_may_come_back_as_it_was() {
+fn data_lost_in_a_power_cut_may_reappear_unchanged() {
     let mut run = good();
     run.sequences[0].store_loses_power = true;
     let before = run.sequences[0].output_looks[0].clone();
@@ -242,7 +242,7 @@ fn what_the_power_took_may_come_back_as_it_was() {
 }
 
 #[test]
-fn a_job_with_a_damaged_checkpoint_fails_by_it_and_by_nothing_else() {
+fn damaged_checkpoint_is_the_only_allowed_failure() {
     let mut run = good();
     let record = &mut run.sequences[0];
     record.form = Form::Damaged;

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_loses_records_and_says_how_many() {
+    fn full_queue_counts_its_dropped_records() {
         let (queue, records) = sync_channel(2);
         let (_end, ended) = sync_channel(0);
         let process = EventProcess {

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_part_of_a_state_counts() {
+    fn manifest_covers_every_state_part() {
         let file = |path: &str, offset| StateHandle::File { path: path.to_owned(), offset, length: 2, checksum: 3 };
         let states = [
             SubtaskState::default(),

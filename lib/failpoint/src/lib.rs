@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unknown_point_is_refused_with_the_names_that_there_are() {
+    fn unknown_fail_point_error_lists_the_known_ones() {
         let error = FailPoint::named("raft.append").expect_err("there is none").to_string();
         assert!(error.contains("raft.append.pre_sync") && error.contains("\"raft.append\""), "{error}");
         assert_eq!(FailPoint::named("raft.apply.pre"), Ok(FailPoint::RaftApplyPre));
@@ -252,7 +252,7 @@ mod tests {
 
     #[cfg(feature = "failpoints")]
     #[test]
-    fn a_point_does_what_it_is_told() {
+    fn fail_point_performs_its_action() {
         let point = FailPoint::SinkCommitPre;
         point.check().expect("nothing was said");
         point.set("1*error").expect("an action");

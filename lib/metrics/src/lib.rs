@@ -198,7 +198,7 @@ mill_grains_total{name="a \"b\" \\ c\nd"} 3
     }
 
     #[test]
-    fn a_disk_has_room_and_a_path_that_is_not_there_has_no_disk() {
+    fn free_space_is_reported_only_for_existing_paths() {
         assert!(free_bytes(Path::new("/")).is_some());
         assert_eq!(free_bytes(Path::new("/not/there")), None);
     }

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_server_ignores_a_reverse_proxys_credentials_but_not_a_wrong_token() {
+    fn open_server_ignores_proxy_credentials_but_not_wrong_tokens() {
         let guard = Guard::new(Settings { insecure: true, ..Settings::default() });
         assert_eq!(caller(&guard, false, "Bearer other"), Ok("anonymous".to_owned()));
         assert_eq!(caller(&guard, true, &format!("Bearer {}", token("bob"))), Err(Refusal::UnknownToken));

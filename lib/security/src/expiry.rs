@@ -100,7 +100,7 @@ mod tests {
     use crate::{ClusterKey, Keyring, Member, MemberRole, PemFiles, PrivateKey, Settings};
 
     #[test]
-    fn a_file_near_its_end_raises_an_alarm_and_an_issued_certificate_does_not() {
+    fn only_an_expiring_certificate_file_raises_an_alarm() {
         let (keyring, key) = (Keyring::generate(ClusterKey::generate()).unwrap(), PrivateKey::generate().unwrap());
         let member = Member { role: MemberRole::Coordinator, name: "c1".to_owned() };
         let files = (PemFiles { certificate: "c".into(), key: "k".into() }, "ca".into());

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_authority_vouches_for_five_successors_and_they_do_not_vouch_for_it() {
+    fn first_ca_signs_five_successors_but_not_the_reverse() {
         let first = keyring();
         let mut current = first.clone();
         for rotations in 1..=6 {

@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_newcomer_displaces_a_stranger_but_no_proven_caller_and_closing_ends_plain_connections() {
+    async fn new_connection_evicts_only_unauthenticated_callers() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let guard = Guard::default();

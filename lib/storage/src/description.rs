@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_checkpoint_is_read_by_its_own_folder_with_the_files_that_it_shares() {
+    async fn checkpoint_is_readable_from_its_own_folder() {
         let folder = tempfile::tempdir().unwrap();
         let storage = CheckpointStorage::open(folder.path().to_str().unwrap()).unwrap().job(JOB.parse().unwrap());
         take(&storage, 1).await;
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_newest_checkpoints_are_found_whose_files_are_all_there() {
+    async fn newest_complete_checkpoints_are_found() {
         let folder = tempfile::tempdir().unwrap();
         let storage = CheckpointStorage::open(folder.path().to_str().unwrap()).unwrap().job(JOB.parse().unwrap());
         assert_eq!(storage.find_checkpoints(3).await.unwrap().complete, []);

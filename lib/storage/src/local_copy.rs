@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_copy_is_read_first_and_a_damaged_or_missing_one_does_no_harm() {
+    async fn local_copy_is_preferred_and_its_damage_tolerated() {
         let folder = tempfile::tempdir().unwrap();
         let storage = storage(folder.path());
         let handle = write(&storage, "7/p", b"content").await;
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_disk_that_takes_no_copy_holds_up_nothing() {
+    async fn failing_local_copy_does_not_block_checkpoints() {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("local"), "a file where the folder should be").unwrap();
         let storage = storage(folder.path());
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn copies_go_with_their_checkpoints_unless_a_later_one_builds_on_them() {
+    async fn local_copies_are_deleted_unless_still_referenced() {
         let folder = tempfile::tempdir().unwrap();
         let storage = storage(folder.path());
         for path in ["6/p-1", "7/p-1", "7/p-1-1", "7/p-10", "8/p-1", "last/p-1"] {

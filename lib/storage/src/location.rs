@@ -270,7 +270,7 @@ mod tests {
 
     #[cfg(not(feature = "s3"))]
     #[test]
-    fn a_program_without_s3_says_how_to_have_it() {
+    fn missing_s3_feature_is_explained() {
         let error = CheckpointStorage::check_url("s3://bucket/folder").unwrap_err().to_string();
         assert!(error.contains("the feature `s3`"), "{error}");
     }

@@ -208,7 +208,7 @@ mod tests {
     use tidemill_model::time::Timestamp;
 
     #[tokio::test]
-    async fn of_two_stops_the_later_yields() {
+    async fn second_concurrent_stop_is_refused() {
         let folder = tempfile::tempdir().unwrap();
         let file = StateHandle::File { path: "7/p".to_owned(), offset: 0, length: 0, checksum: 0 };
         let subtasks = vec![SubtaskState(vec![file])];
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_reads_through_no_link() {
+    async fn server_follows_no_symlinks() {
         let folder = tempfile::tempdir().unwrap();
         let job = JobId(Uuid::nil());
         let (own, other) = (folder.path().join(job.to_string()), folder.path().join("other"));
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_savepoint_is_read_when_its_checkpoint_is_gone_and_damage_is_named() {
+    async fn savepoint_outlives_its_checkpoint_and_reports_damage() {
         let folder = tempfile::tempdir().unwrap();
         let job: JobId = "0190f3a1b2c37d4e8f00112233445566".parse().unwrap();
         let open = |name: &str| CheckpointStorage::open(folder.path().join(name).to_str().unwrap()).unwrap();

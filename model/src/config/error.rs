@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_key_is_answered_with_its_likes() {
+    fn misspelt_key_gets_suggestions() {
         let nearest = |key| {
             let Error::UnknownKey { nearest, .. } = Error::unknown_key(key) else { panic!("an unknown key") };
             nearest

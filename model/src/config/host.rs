@@ -18,7 +18,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ipv6_address_has_brackets_beside_a_port_and_none_alone() {
+    fn ipv6_host_has_brackets_only_with_a_port() {
         let addresses = ["::1", "[::1]", "127.0.0.1", "worker-1"].map(|host| (bare_host(host), with_port(host, 6121)));
         let expected = [("::1", "[::1]:6121"), ("::1", "[::1]:6121"), ("127.0.0.1", "127.0.0.1:6121")];
         assert_eq!(addresses[..3], expected.map(|(bare, dialled)| (bare, dialled.to_owned())));

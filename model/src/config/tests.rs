@@ -66,7 +66,7 @@ fn a_configuration_prints_the_options_of_its_scope() {
 }
 
 #[test]
-fn refusals_say_what_to_write_instead() {
+fn invalid_value_errors_give_the_allowed_form() {
     let cases: [(Scope, &[&str]); 15] = [
         (Scope::Job, &["heartbeat.intervall=1 s"]),
         (Scope::Job, &["number-of-beans=1"]),
@@ -105,14 +105,14 @@ fn refusals_say_what_to_write_instead() {
 }
 
 #[test]
-fn a_required_option_is_asked_for_only_where_it_is_read() {
+fn required_option_applies_only_to_its_scope() {
     let missing = parse(Scope::TaskManager, &[], &[]).expect_err("taskmanager.dir is missing");
     assert!(matches!(missing, Error::Required { key: "taskmanager.dir", .. }), "{missing}");
     assert!(parse(Scope::TaskManager, &[("taskmanager.dir", "/t")], &[]).is_ok());
 }
 
 #[test]
-fn what_contradicts_matters_only_to_its_own_scope() {
+fn conflicts_matter_only_in_their_own_scope() {
     assert!(parse(Scope::Job, &[], &["heartbeat.timeout=1 ms", "coordinator.raft.port=6123"]).is_ok());
 }
 
@@ -200,7 +200,7 @@ fn each_option_without_effect_gets_one_warning() {
 }
 
 #[test]
-fn a_coordinators_job_options_are_defaults_but_for_the_savepoint() {
+fn coordinator_job_options_are_defaults_except_the_savepoint() {
     let file = [("coordinator.dir", "/c"), ("state.backend", "ROCKSDB"), ("execution.savepoint.path", "/s")];
     assert_eq!(parse(Scope::Coordinator, &file, &[]).unwrap().job_options(), ["state.backend.type=rocksdb"]);
 }

@@ -17,7 +17,7 @@ fn record(event: Event) -> EventRecord {
 }
 
 #[test]
-fn a_line_has_who_when_and_what_at_one_level() {
+fn event_line_is_a_flat_object() {
     let call = EventCall {
         kind: "deploy".to_owned(),
         term: LeaderEpoch(7),

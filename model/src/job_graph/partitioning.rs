@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn rescale_joins_whom_flink_joins() {
+    fn rescale_wiring_matches_flink() {
         assert_eq!(consumers(Partitioning::Rescale, 2, 4), [0..2, 2..4]);
         assert_eq!(consumers(Partitioning::Rescale, 2, 3), [0..2, 2..3]);
         assert_eq!(consumers(Partitioning::Rescale, 4, 2), [0..1, 0..1, 1..2, 1..2]);

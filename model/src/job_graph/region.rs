@@ -81,14 +81,14 @@ mod tests {
     }
 
     #[test]
-    fn subtasks_that_are_only_forwarded_to_are_regions_of_their_own() {
+    fn forward_only_subtasks_form_separate_regions() {
         let graph = graph(&[3, 3], &[(0, 1, Partitioning::Forward)]);
         assert_eq!(region(&graph, 0, 1), "v0[1] v1[1]");
         assert_eq!(region(&graph, 1, 2), "v0[2] v1[2]");
     }
 
     #[test]
-    fn a_repartitioning_ties_everything_together() {
+    fn repartitioning_forms_one_region() {
         for partitioning in [Partitioning::Hash, Partitioning::Broadcast, Partitioning::Global, Partitioning::Custom] {
             let graph = graph(&[2, 3, 1], &[(0, 1, partitioning)]);
             assert_eq!(region(&graph, 0, 1), "v0[0] v0[1] v1[0] v1[1] v1[2]", "{partitioning}");
@@ -98,13 +98,13 @@ mod tests {
     }
 
     #[test]
-    fn rescaling_ties_the_parts_that_it_joins() {
+    fn rescale_joins_only_connected_subtasks_into_regions() {
         let graph = graph(&[2, 4], &[(0, 1, Partitioning::Rescale)]);
         assert_eq!(region(&graph, 1, 3), "v0[1] v1[2] v1[3]");
     }
 
     #[test]
-    fn parts_without_an_exchange_between_them_do_not_share_their_failures() {
+    fn unconnected_parts_form_separate_regions() {
         let graph = graph(&[2, 2, 1], &[(0, 1, Partitioning::Hash)]);
         assert_eq!(region(&graph, 2, 0), "v2[0]");
         let both = [(0, 0), (2, 0)]

@@ -139,7 +139,7 @@ fn co_located_vertices_share_slots_and_have_equal_parallelism() {
 }
 
 #[test]
-fn a_group_has_a_name_that_people_can_read() {
+fn unreadable_group_name_is_refused() {
     for name in ["", "a\nb", &"x".repeat(256)] {
         let mut bad = graph();
         bad.vertices[1].slot_sharing_group = sharing(name);
@@ -152,7 +152,7 @@ fn a_group_has_a_name_that_people_can_read() {
 }
 
 #[test]
-fn a_graph_that_would_expand_to_millions_of_sub_tasks_is_refused() {
+fn a_graph_that_would_expand_to_millions_of_subtasks_is_refused() {
     let wide = |vertices: u32, parallelism| {
         let vertex = |id| JobVertex { max_parallelism: 32_768, ..vertex(id, "Source", parallelism) };
         JobGraph { vertices: (0..vertices).map(vertex).collect(), edges: vec![] }

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_attempts_start_from_round_trips_and_names_no_sub_task_twice() {
+    fn restore_round_trips_and_refuses_duplicate_subtasks() {
         let states = BTreeMap::from([(attempt(0).vertex, state())]);
         let restore = RestoreFrom { checkpoint: CheckpointId(4), states };
         let mut message = pb::RestoreFrom::from(restore.clone());

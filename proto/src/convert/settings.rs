@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn checkpoint_settings_round_trip_and_senseless_ones_are_refused() {
+    fn checkpoint_settings_round_trip_and_invalid_ones_are_refused() {
         let settings = CheckpointSettings {
             mode: CheckpointingMode::AtLeastOnce,
             externalized: ExternalizedRetention::RetainOnEnd,

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_logs_make_room_and_those_that_are_too_old_go_in_any_case() {
+    fn logs_are_evicted_by_size_and_age() {
         let kept = [logs(0, 1 << 20, 3), logs(1, 1 << 20, 1), logs(2, 1 << 20, 2), logs(3, 1 << 20, 25)];
         assert_eq!(surplus(u64::MAX, &kept), [3]);
         assert_eq!(surplus(2 << 20, &kept), [3, 0]);
@@ -73,14 +73,14 @@ mod tests {
     }
 
     #[test]
-    fn logs_of_a_process_that_runs_stay_and_count() {
+    fn running_processes_logs_are_kept_and_counted() {
         let open = KeptLogs { open: true, ..logs(0, 5 << 20, 30) };
         assert_eq!(surplus(6 << 20, &[open, logs(1, 1 << 20, 2)]), [] as [u32; 0]);
         assert_eq!(surplus(5 << 20, &[open, logs(1, 1 << 20, 2)]), [1]);
     }
 
     #[test]
-    fn very_many_tiny_logs_do_not_stay() {
+    fn number_of_kept_logs_is_limited() {
         let kept: Vec<KeptLogs> = (0..100).map(|attempt| logs(attempt, 10, 100 - attempt)).collect();
         assert_eq!(surplus(10 * SIZE_MIN, &kept).len(), 90);
     }

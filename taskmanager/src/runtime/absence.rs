@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_that_stays_away_is_missed_once_and_says_how_long_tasks_go_on() {
+    fn missing_leader_warning_names_the_orphan_timeout() {
         let second = |second| Instant::from_origin(Duration::from_secs(second));
         let addresses = ["a:6123".to_owned(), "b:6123".to_owned()];
         let timeout = Some(Duration::from_secs(600));

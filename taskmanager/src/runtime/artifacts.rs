@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_run_here_is_refused_with_the_reason() {
+    fn incompatible_executable_is_refused_with_a_reason() {
         let reason = |header: &[u8]| check_elf(header).expect_err("not for this machine");
         assert!(reason(b"#!/bin/sh\nexec something else\n").contains("not a Linux executable"));
         assert!(reason(b"\x7fELF").contains("not a Linux executable"));

@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_user_is_told_the_directory_and_what_to_do() {
+    fn locked_directory_error_names_path_and_remedy() {
         let root = tempfile::tempdir().expect("a temporary directory");
         let first = Directory::open(root.path(), LocalState::None).expect("the directory is unlocked");
         let error = Directory::open(root.path(), LocalState::None).expect_err("the first one does");
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn what_jobs_of_a_former_incarnation_left_is_removed_and_artifacts_and_logs_are_kept() {
+    fn startup_removes_job_leftovers_but_keeps_artifacts_and_logs() {
         let root = tempfile::tempdir().expect("a temporary directory");
         let artifact = BlobId([7; 32]);
         let job = JobId(uuid::Uuid::nil());
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cache_knows_when_an_artifact_was_used_and_forgets_a_discarded_one_at_once() {
+    fn cache_tracks_artifact_use_and_removal() {
         let root = tempfile::tempdir().expect("a temporary directory");
         let directory = Directory::open(root.path(), LocalState::None).expect("open");
         let artifact = BlobId([7; 32]);

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn histograms_yield_to_taken_names() {
+    fn histogram_with_a_taken_name_is_omitted() {
         let mut taken = BTreeSet::from(["size_count".to_owned()]);
         assert_eq!(["size", "size_"].map(|name| reserve_histogram(name.to_owned(), &mut taken)), ["size_", "size__"]);
     }

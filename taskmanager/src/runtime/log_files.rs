@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_beginning_of_a_long_log_goes_and_places_stay_what_they_are() {
+    fn log_rotation_keeps_byte_offsets() {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let files = files(&folder);
         assert_eq!(files.extent().expect("nothing is no error"), (0, 0));
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_process_goes_on_after_an_earlier_one() {
+    fn later_process_appends_to_the_log() {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let files = files(&folder);
         LogWriter::new(files.clone(), 20).write(b"first\n");
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_not_be_written_is_a_gap() {
+    fn failed_log_write_leaves_a_gap() {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let files = files(&folder);
         let mut writer = LogWriter::new(files.clone(), 20);

@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_stay_after_the_process_and_after_a_restart_until_there_is_no_room() {
+    fn logs_survive_restarts_until_evicted() {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let here = logs(&folder, &[]);
         drop(write(&here, 0, "zero"));

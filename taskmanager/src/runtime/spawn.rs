@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_panic_fails_the_process_unless_it_is_a_connections() {
+    async fn only_a_connections_panic_spares_the_process() {
         assert!(spawn(TaskKind::Connection, "peer", async { panic!("a defect") }).await.is_err());
         let aborted = spawn(TaskKind::Service, "session", std::future::pending::<()>());
         aborted.abort();

@@ -42,7 +42,7 @@ async fn echo(agent: &Agent, handshake: &pb::DataHandshake) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_data_port_hands_connections_to_their_executor_and_refuses_the_rest() {
+async fn data_port_hands_over_valid_connections_only() {
     let (_leader, agent, mut session, spec, _) = running("run").await;
     echo(&agent, &handshake(&session, 0)).await;
     assert_eq!(dial(&agent, &handshake(&session, 1)).await.1, Answer::NotYet);

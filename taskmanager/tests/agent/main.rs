@@ -144,7 +144,7 @@ async fn the_fence_comes_first_and_the_report_second() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_leader_finds_the_executor_as_it_runs_and_older_or_misled_commands_are_refused() {
+async fn new_leader_adopts_the_executor_and_stale_commands_fail() {
     let (mut first, _agent, session, _, process) = running("run").await;
     // Commands for another incarnation or from an older epoch have no effect.
     session.send_as(EPOCH + 9, uuid(77), release()).await;
@@ -161,7 +161,7 @@ async fn another_leader_finds_the_executor_as_it_runs_and_older_or_misled_comman
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_names_the_leader_is_followed_and_a_dead_coordinator_is_passed_over() {
+async fn agent_follows_leader_hints_and_skips_dead_coordinators() {
     let mut leader = Coordinator::leader().await;
     let follower = Coordinator::start(leader.blobs(), Some(leader.address.clone())).await;
     // Bind without listening: the port stays reserved and refuses connections.
@@ -218,7 +218,7 @@ async fn a_job_larger_than_a_sockets_buffer_reaches_its_executor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_executor_that_aborts_fails_its_attempt_with_signal_and_last_words() {
+async fn aborted_executor_reports_its_signal_and_stderr() {
     let (_leader, _agent, mut session, _, process) = running("crash").await;
     let State::Failed(failure) = session.state_of(&attempt(0)).await else { panic!("expected a failure") };
     assert_eq!(failure.kind(), pb::FailureKind::ExecutorLost);
@@ -267,7 +267,7 @@ async fn an_artifact_that_no_job_here_needs_makes_room_for_the_next() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_higher_attempt_number_has_an_executor_of_its_own_and_the_old_one_ends_when_it_is_acknowledged() {
+async fn higher_attempt_number_replaces_the_acknowledged_executor() {
     let (_leader, _agent, mut session, spec, old) = running("run").await;
     let new = run(&mut session, &spec, 1).await;
     assert_ne!(old, new);
@@ -289,7 +289,7 @@ async fn executors_die_with_a_killed_agent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_terminated_agent_ends_its_executors_and_exits_well() {
+async fn sigterm_ends_executors_and_exits_cleanly() {
     let (_leader, mut agent, _session, _, process) = running("family").await;
     assert!(agent.terminate().await.success());
     assert!(!runs(process));
@@ -310,7 +310,7 @@ async fn an_executor_that_does_not_obey_a_cancel_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_that_hangs_before_its_execute_is_ended_by_a_cancel_and_does_not_hold_up_the_jobs_end() {
+async fn cancel_ends_a_program_that_hangs_before_execute() {
     let mut leader = Coordinator::leader().await;
     let spec = spec(leader.put(fake_executor()), "hang");
     let _agent = Agent::start(&[&leader.address], &["task.cancellation.timeout=1 ms"]);
@@ -343,7 +343,7 @@ async fn a_program_that_hangs_before_its_execute_is_ended_by_a_cancel_and_does_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn collected_records_are_at_the_leader_before_the_attempt_is_finished_and_the_job_can_be_finalized() {
+async fn collected_records_reach_the_leader_before_the_finish() {
     let (leader, _agent, mut session, spec, _) = running("finish").await;
     let State::Finished(finished) = session.state_of(&attempt(0)).await else { panic!("expected its end") };
     let blob = Bytes::copy_from_slice(&Sha256::digest(b"records"));
@@ -355,7 +355,7 @@ async fn collected_records_are_at_the_leader_before_the_attempt_is_finished_and_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_artifact_that_is_no_executable_or_builds_another_graph_fails_the_attempt_clearly() {
+async fn invalid_artifact_or_graph_fails_the_attempt_clearly() {
     let mut leader = Coordinator::leader().await;
     let script = leader.put(Bytes::from_static(b"#!/bin/sh\nsleep 1000\n"));
     let program = leader.put(fake_executor());
@@ -375,7 +375,7 @@ async fn an_artifact_that_is_no_executable_or_builds_another_graph_fails_the_att
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_process_on_one_directory_and_an_exposed_port_are_refused_with_a_reason() {
+async fn locked_directory_and_exposed_port_are_refused() {
     let leader = Coordinator::leader().await;
     let agent = Agent::start(&[&leader.address], &[]);
     let failure = |arguments: &[&str]| {

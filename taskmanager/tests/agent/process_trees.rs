@@ -60,7 +60,7 @@ async fn limits_count_all_processes_of_a_job() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_executor_has_its_users_groups_and_cannot_start_in_a_closed_folder() {
+async fn executor_has_its_users_groups_and_permissions() {
     if !rustix::process::geteuid().is_root() {
         // The test harness would hide `eprintln!`.
         return drop(std::io::Write::write_all(&mut std::io::stderr(), b"SKIPPED: an executor's user: not root\n"));

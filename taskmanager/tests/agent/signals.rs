@@ -31,7 +31,7 @@ async fn a_closed_terminal_does_not_end_a_task_manager() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_manager_says_once_that_it_finds_no_leader() {
+async fn missing_leader_is_logged_once() {
     // Bind without listening: the port stays reserved and refuses connections.
     let reserved = tokio::net::TcpSocket::new_v4().expect("a socket");
     reserved.bind(([127, 0, 0, 1], 0).into()).expect("a free port");

@@ -42,7 +42,7 @@ async fn knows(cluster: &TestCluster, job: JobId) -> Result<bool> {
 }
 
 #[tokio::test]
-async fn a_backup_is_restored_into_a_cluster_that_the_old_one_cannot_disturb() -> Result<()> {
+async fn restored_cluster_is_isolated_from_the_old_one() -> Result<()> {
     let mut old = TestCluster::start(1, 1, 1, &[]).await?;
     let held = old.submit_held(Path::new(JOB), "sums", NUMBERS).await?;
     old.until_flowing(held.job, 1).await?;
@@ -103,7 +103,7 @@ async fn a_backup_is_restored_into_a_cluster_that_the_old_one_cannot_disturb() -
 
 /// The backup names a checkpoint whose files were deleted when later ones were completed.
 #[tokio::test]
-async fn a_job_goes_on_from_its_newest_checkpoint_when_the_cluster_is_restored_from_an_old_backup() -> Result<()> {
+async fn job_resumes_from_its_newest_checkpoint_after_an_old_backup() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
     let mut orders = OrdersCluster::new(cluster, JOB, 1, 100_000)?;
     let submitted = orders.submit("out", 2, &[]).await?;

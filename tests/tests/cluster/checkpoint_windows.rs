@@ -158,7 +158,7 @@ async fn crashes_at_each_point_of_a_checkpoint_lose_and_repeat_nothing() -> Resu
 }
 
 #[tokio::test]
-async fn task_managers_killed_in_each_window_together_with_the_leader_lose_and_repeat_nothing() -> Result<()> {
+async fn killing_workers_with_the_leader_loses_and_repeats_nothing() -> Result<()> {
     let mut windows = Windows::start(100_000).await?;
     let submitted = windows.orders.submit("out", 4, &[]).await?;
     let job = submitted.job;

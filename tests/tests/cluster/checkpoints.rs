@@ -134,7 +134,7 @@ impl Killer {
 }
 
 #[tokio::test]
-async fn a_savepoint_is_gone_on_from_with_another_parallelism_on_another_back_end_and_back() -> Result<()> {
+async fn savepoint_restores_across_parallelism_and_backends() -> Result<()> {
     let cluster = TestCluster::start(1, 2, 4, &[]).await?;
     let lines = 60_000;
     let orders = OrdersCluster::new(cluster, JOB, 2, lines)?;
@@ -212,23 +212,23 @@ async fn killed_at_any_moment(parallelism: u32, settings: &[&str], (kills, resto
 }
 
 #[tokio::test]
-async fn killed_at_any_moment_a_job_commits_each_result_once() -> Result<()> {
+async fn random_kills_keep_output_exactly_once() -> Result<()> {
     killed_at_any_moment(4, &[], (KILLS, RESTORES)).await
 }
 
 #[tokio::test]
-async fn killed_at_any_moment_a_job_with_its_state_on_disk_commits_each_result_once() -> Result<()> {
+async fn random_kills_keep_rocksdb_output_exactly_once() -> Result<()> {
     killed_at_any_moment(4, ON_DISK, (KILLS, RESTORES)).await
 }
 
 #[tokio::test]
-async fn killed_at_any_moment_a_job_of_one_sub_task_each_commits_each_result_once() -> Result<()> {
+async fn random_kills_keep_parallelism_one_exactly_once() -> Result<()> {
     killed_at_any_moment(1, &[], (KILLS, RESTORES)).await
 }
 
 /// Each job resumes from its predecessor's savepoint. Their combined output must match one uninterrupted job.
 #[tokio::test]
-async fn killed_and_rescaled_in_between_a_job_commits_each_result_once() -> Result<()> {
+async fn random_kills_with_rescaling_keep_output_exactly_once() -> Result<()> {
     let lines = 200_000;
     let mut killer = Killer::start(lines).await?;
     let client = killer.orders.cluster.client();
@@ -273,12 +273,12 @@ async fn killed_with_full_channels(parallelism: u32) -> Result<()> {
 }
 
 #[tokio::test]
-async fn killed_at_any_moment_a_job_with_full_channels_commits_each_result_once() -> Result<()> {
+async fn random_kills_with_full_channels_keep_output_exactly_once() -> Result<()> {
     killed_with_full_channels(4).await
 }
 
 #[tokio::test]
-async fn killed_at_any_moment_a_job_of_one_sub_task_each_with_full_channels_commits_each_result_once() -> Result<()> {
+async fn kills_with_full_channels_keep_parallelism_one_exactly_once() -> Result<()> {
     killed_with_full_channels(1).await
 }
 

@@ -32,7 +32,7 @@ async fn listed(
 }
 
 #[tokio::test]
-async fn a_drained_task_manager_is_left_and_gets_nothing_until_it_is_restarted() -> Result<()> {
+async fn drained_task_manager_gets_no_tasks_until_restarted() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 2, &[]).await?;
     let numbers = Numbers { count: 60_000, rate: 20_000, parallelism: 2 };
     let moves = cluster.submit_held(Path::new(JOB), "moves", numbers).await?;

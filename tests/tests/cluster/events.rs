@@ -51,7 +51,7 @@ fn starts_and_stops(records: &[EventRecord]) -> (usize, usize) {
 }
 
 #[tokio::test]
-async fn a_killed_leader_is_followed_by_one_of_a_higher_epoch_with_which_all_task_managers_register() -> Result<()> {
+async fn task_managers_register_with_the_next_leader_epoch() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let dir = folder.path().join("events");
     let option = format!("events.dir={}", dir.display());
@@ -98,7 +98,7 @@ async fn a_killed_leader_is_followed_by_one_of_a_higher_epoch_with_which_all_tas
 }
 
 #[tokio::test]
-async fn a_restore_shows_which_acknowledged_state_it_uses_and_a_commit_which_checkpoint_allows_it() -> Result<()> {
+async fn restore_and_commit_events_name_their_checkpoint() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let dir = folder.path().join("events");
     let cluster = TestCluster::start(1, 1, 2, &[&format!("events.dir={}", dir.display())]).await?;

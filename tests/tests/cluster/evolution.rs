@@ -23,7 +23,7 @@ async fn suspended() -> Result<(OrdersCluster, String)> {
 }
 
 #[tokio::test]
-async fn types_may_grow_between_a_savepoint_and_the_program_that_goes_on_from_it() -> Result<()> {
+async fn state_types_can_evolve_across_a_savepoint() -> Result<()> {
     let (orders, savepoint) = suspended().await?;
     let client = orders.cluster.client();
     let from = format!("execution.state-recovery.path={savepoint}");
@@ -56,7 +56,7 @@ async fn types_may_grow_between_a_savepoint_and_the_program_that_goes_on_from_it
 }
 
 #[tokio::test]
-async fn windows_and_times_to_live_may_change_between_a_savepoint_and_the_program_that_goes_on_from_it() -> Result<()> {
+async fn windows_and_ttls_can_change_across_a_savepoint() -> Result<()> {
     let (orders, savepoint) = suspended().await?;
 
     let program = Programs::find()?.coordinator.with_file_name("tidemill");

@@ -11,7 +11,7 @@ use tidemill_tests::cluster::TestCluster;
 use crate::JOB;
 
 #[tokio::test]
-async fn records_that_cannot_travel_name_their_type_and_their_channel() -> Result<()> {
+async fn unserializable_record_error_names_type_and_channel() -> Result<()> {
     let settings = ["restart-strategy.type=none"];
     let cluster = TestCluster::start(1, 2, 1, &settings).await?;
     for (number, reason) in [("1", "odd numbers are not written"), ("2", "2 modulo 4 is not read")] {

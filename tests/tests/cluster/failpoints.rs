@@ -50,7 +50,7 @@ async fn all_agree(cluster: &mut TestCluster) -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_leadership_that_panics_before_it_has_recovered_begins_again_and_disturbs_nothing() -> Result<()> {
+async fn leader_panic_before_recovery_restarts_harmlessly() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 1, &[]).await?;
     let job = submit(&cluster).await?;
     let before = cluster.until_flowing(job.job, 1_000).await?;
@@ -72,7 +72,7 @@ async fn a_leadership_that_panics_before_it_has_recovered_begins_again_and_distu
 }
 
 #[tokio::test]
-async fn a_leader_that_crashes_with_an_entry_on_its_disk_only_leaves_one_job_behind() -> Result<()> {
+async fn leader_crash_with_an_unreplicated_entry_leaves_one_job() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 1, &[]).await?;
     let leader = cluster.leader().await?;
     set_fail_point(&cluster, leader, "raft.append.post_sync", "1*abort")?;
@@ -84,7 +84,7 @@ async fn a_leader_that_crashes_with_an_entry_on_its_disk_only_leaves_one_job_beh
 }
 
 #[tokio::test]
-async fn a_leader_is_elected_although_a_sync_takes_longer_than_a_candidate_waits() -> Result<()> {
+async fn election_succeeds_despite_slow_syncs() -> Result<()> {
     let mut cluster = TestCluster::start(3, 1, 1, &[]).await?;
     let old = cluster.leader_status().await?;
     for name in coordinators() {
@@ -115,8 +115,7 @@ async fn a_submission_whose_answer_was_lost_is_repeated_and_gives_one_job() -> R
 }
 
 #[tokio::test]
-async fn a_committer_that_crashes_before_or_after_it_has_published_is_followed_by_one_that_ends_the_job() -> Result<()>
-{
+async fn committer_crash_around_publishing_still_ends_the_job() -> Result<()> {
     for point in ["sink.commit.pre", "sink.commit.post"] {
         let cluster = TestCluster::start(3, 1, 2, &[]).await?;
         let worker = ProcessName::TaskManager(1);
@@ -131,7 +130,7 @@ async fn a_committer_that_crashes_before_or_after_it_has_published_is_followed_b
 }
 
 #[tokio::test]
-async fn a_task_manager_that_cannot_say_hello_goes_on_trying() -> Result<()> {
+async fn failed_registration_is_retried() -> Result<()> {
     let mut cluster = TestCluster::start(3, 1, 2, &[]).await?;
     let job = submit(&cluster).await?;
     let before = cluster.until_flowing(job.job, 1_000).await?;
@@ -146,7 +145,7 @@ async fn a_task_manager_that_cannot_say_hello_goes_on_trying() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_job_s_master_that_panics_begins_again_and_disturbs_nothing() -> Result<()> {
+async fn job_master_panic_restarts_it_harmlessly() -> Result<()> {
     let cluster = TestCluster::start(3, 2, 1, &[]).await?;
     let job = submit(&cluster).await?;
     let before = cluster.until_flowing(job.job, 1_000).await?;
@@ -161,7 +160,7 @@ async fn a_job_s_master_that_panics_begins_again_and_disturbs_nothing() -> Resul
 }
 
 #[tokio::test]
-async fn a_job_whose_master_panics_again_and_again_fails_with_words_and_leaves_its_slots_to_others() -> Result<()> {
+async fn repeated_job_master_panics_fail_the_job_and_free_its_slots() -> Result<()> {
     let cluster = TestCluster::start(3, 2, 1, &[]).await?;
     let job = submit(&cluster).await?;
     cluster.until_flowing(job.job, 1_000).await?;

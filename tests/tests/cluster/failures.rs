@@ -52,7 +52,7 @@ async fn a_killed_executor_restarts_its_job_and_the_result_is_right() -> Result<
 }
 
 #[tokio::test]
-async fn a_job_that_aborts_its_process_is_restarted_and_its_neighbour_is_not_disturbed() -> Result<()> {
+async fn aborting_job_restarts_without_disturbing_its_neighbour() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 4, &[]).await?;
     let right = cluster.path("right");
     let once = cluster.path("once");
@@ -76,7 +76,7 @@ async fn a_job_that_aborts_its_process_is_restarted_and_its_neighbour_is_not_dis
 }
 
 #[tokio::test]
-async fn a_job_that_allocates_without_bound_is_ended_alone_and_says_so() -> Result<()> {
+async fn job_over_its_memory_limit_fails_alone_with_a_reason() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 4, &[]).await?;
     let numbers = Numbers { count: 60_000, rate: 10_000, parallelism: 2 };
     let neighbour = cluster.submit_held(Path::new(JOB), "left", numbers).await?;
@@ -185,7 +185,7 @@ async fn a_cancelled_job_leaves_no_process_and_no_file_and_frees_its_slots() -> 
 }
 
 #[tokio::test]
-async fn a_job_that_wants_more_slots_than_there_are_waits_and_says_what_is_missing() -> Result<()> {
+async fn job_waits_and_reports_its_missing_slots() -> Result<()> {
     let mut cluster = TestCluster::start(1, 2, 1, &[]).await?;
     cluster.processes.kill(ProcessName::TaskManager(2)).await?;
     let output = cluster.path("sums");

@@ -66,7 +66,7 @@ async fn until_later(orders: &OrdersCluster, job: JobId, count: u64) -> Result<J
 }
 
 #[tokio::test]
-async fn what_no_retained_checkpoint_refers_to_is_deleted_and_what_one_does_stays() -> Result<()> {
+async fn only_unreferenced_checkpoint_files_are_deleted() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
     let orders = OrdersCluster::new(cluster, JOB, 1, 100_000)?.at("1000");
     let submitted = orders.submit("out", 2, SETTINGS).await?;

@@ -21,8 +21,7 @@ const CHANGED: &str = "src/main.rs";
 const COMMAND_MAX: Duration = Duration::from_secs(900);
 
 #[tokio::test]
-async fn the_page_leads_from_an_empty_folder_to_a_job_that_was_upgraded_without_losing_or_repeating_anything()
--> Result<()> {
+async fn tutorial_commands_deploy_and_upgrade_a_job_exactly_once() -> Result<()> {
     let scratch = tempfile::tempdir()?;
     let shell = Shell::start(scratch.path())?;
     let steps = steps(PAGE)?;
@@ -291,7 +290,7 @@ fn check_sales(folder: &Path) -> Result<()> {
 }
 
 #[test]
-fn lines_are_shown_in_order_and_dots_stand_for_anything() {
+fn expected_output_matches_in_order_with_wildcards() {
     let shown = |shown: &[&str]| shows("  a 1 b\nc\n", &shown.iter().map(ToString::to_string).collect::<Vec<_>>());
     assert!(shown(&["a 1 b", "c"]) && shown(&["a ... b"]) && shown(&["a ...", "..."]) && shown(&[]));
     assert!(shows("1> c\n", &["2> c".to_owned()]));

@@ -20,7 +20,7 @@ fn logs(cluster: &TestCluster, arguments: &[&str]) -> Result<(Option<i32>, Strin
 }
 
 #[tokio::test]
-async fn what_a_panicking_job_wrote_is_there_after_its_end_and_after_a_restart_of_its_task_manager() -> Result<()> {
+async fn panic_logs_survive_the_job_and_a_task_manager_restart() -> Result<()> {
     let mut cluster = TestCluster::start(1, 2, 1, &[]).await?;
     let output = cluster.path("sums");
     let output = output.to_str().context("a UTF-8 path")?;

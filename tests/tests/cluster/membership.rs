@@ -193,7 +193,7 @@ async fn metric(cluster: &TestCluster, name: ProcessName, metric: &str) -> Optio
 }
 
 #[tokio::test]
-async fn a_leader_says_once_that_a_coordinator_is_silent_and_once_that_it_is_back() -> Result<()> {
+async fn leader_logs_a_coordinators_silence_and_return_once() -> Result<()> {
     let mut cluster = TestCluster::start(3, 1, 1, &[]).await?;
     let leader = cluster.leader().await?;
     let silent = (1..=3).map(ProcessName::Coordinator).find(|name| *name != leader).context("two do not lead")?;

@@ -37,8 +37,7 @@ fn text(path: &Path) -> String {
 }
 
 #[tokio::test]
-async fn of_two_task_managers_with_one_name_the_newer_one_serves_and_the_other_one_says_why_it_does_not() -> Result<()>
-{
+async fn newer_task_manager_wins_a_duplicate_name() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
     let serving = async |process: u32| {
         until("one task manager, and which", || async {
@@ -71,7 +70,7 @@ async fn of_two_task_managers_with_one_name_the_newer_one_serves_and_the_other_o
 }
 
 #[tokio::test]
-async fn no_cluster_is_made_of_fewer_coordinators_than_are_given() -> Result<()> {
+async fn init_refuses_fewer_coordinators_than_given() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let program = Programs::find()?.coordinator;
     let mut servers = Vec::new();

@@ -31,7 +31,7 @@ fn failed(details: &JobDetails) -> u64 {
 }
 
 #[tokio::test]
-async fn killed_with_its_state_in_a_bucket_that_throttles_and_goes_away_a_job_commits_each_result_once() -> Result<()> {
+async fn throttled_s3_with_outages_keeps_output_exactly_once() -> Result<()> {
     let server = S3Server::start(BUCKET)?;
     let mut orders = start(&server, 100_000).await?;
     let submitted = orders.submit("out", 4, &[]).await?;
@@ -71,7 +71,7 @@ async fn killed_with_its_state_in_a_bucket_that_throttles_and_goes_away_a_job_co
 }
 
 #[tokio::test]
-async fn an_outage_of_the_bucket_makes_checkpoints_fail_and_holds_up_no_record() -> Result<()> {
+async fn s3_outage_fails_checkpoints_without_blocking_records() -> Result<()> {
     let server = S3Server::start(BUCKET)?;
     let orders = start(&server, 100_000).await?;
     let submitted = orders.submit("out", 2, &[]).await?;
@@ -93,7 +93,7 @@ async fn an_outage_of_the_bucket_makes_checkpoints_fail_and_holds_up_no_record()
 }
 
 #[tokio::test]
-async fn a_bucket_that_cannot_be_used_is_told_at_submission() -> Result<()> {
+async fn unusable_bucket_fails_the_submission() -> Result<()> {
     let server = S3Server::start(BUCKET)?;
     let mut orders = start(&server, 100).await?;
     let refused = |answer: Result<_>| answer.err().map(|error| format!("{error:#}")).context("it was accepted");
@@ -119,7 +119,7 @@ async fn a_bucket_that_cannot_be_used_is_told_at_submission() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_gateway_that_denies_or_does_not_know_a_checkpoint_for_a_while_ends_no_job() -> Result<()> {
+async fn transient_s3_errors_do_not_end_the_job() -> Result<()> {
     let server = S3Server::start(BUCKET)?;
     let orders = start(&server, 100_000).await?;
     let submitted = orders.submit("out", 4, &[]).await?;

@@ -24,7 +24,7 @@ fn in_files(details: &JobDetails) -> bool {
 }
 
 #[tokio::test]
-async fn a_savepoint_is_copied_to_a_slow_folder_while_others_are_taken_and_each_command_takes_one() -> Result<()> {
+async fn concurrent_savepoints_to_a_slow_folder_all_complete() -> Result<()> {
     let server = S3Server::start(BUCKET)?;
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
     let orders = OrdersCluster::new(cluster, JOB, 1, 200_000)?;

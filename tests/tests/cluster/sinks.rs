@@ -22,7 +22,7 @@ fn kill_executor(details: &JobDetails) -> Result<()> {
 }
 
 #[tokio::test]
-async fn prepared_parts_are_shown_until_their_checkpoint_is_known_to_be_committed() -> Result<()> {
+async fn prepared_parts_are_shown_until_their_commit_is_confirmed() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
     let orders = OrdersCluster::new(cluster, JOB, 1, 20_000)?;
     let client = orders.cluster.client();

@@ -12,7 +12,7 @@ use tidemill_tests::orders_cluster::OrdersCluster;
 use crate::JOB;
 
 #[tokio::test]
-async fn a_job_is_suspended_into_an_empty_folder_and_asked_again_it_is_the_same_savepoint() -> Result<()> {
+async fn repeated_stop_returns_the_same_savepoint() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
     let orders = OrdersCluster::new(cluster, JOB, 1, 60_000)?;
     let client = orders.cluster.client();
@@ -34,13 +34,13 @@ async fn a_job_is_suspended_into_an_empty_folder_and_asked_again_it_is_the_same_
 
 /// In sources without splits, each subtask computes its own share, also after rescaling.
 #[tokio::test]
-async fn more_or_fewer_sub_tasks_go_on_with_a_sequence_and_a_collection_and_emit_each_number_once() -> Result<()> {
+async fn rescaled_sequence_and_collection_emit_each_number_once() -> Result<()> {
     go_on_with_numbers(&[]).await
 }
 
 /// The last job publishes the output that the suspended jobs staged.
 #[tokio::test]
-async fn more_or_fewer_sub_tasks_go_on_with_staged_files_and_publish_each_number_once() -> Result<()> {
+async fn rescaled_staged_files_publish_each_number_once() -> Result<()> {
     go_on_with_numbers(&["staged"]).await
 }
 
@@ -87,7 +87,7 @@ async fn go_on_with_numbers(manner: &[&str]) -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_job_that_drains_finishes_with_what_it_has_read_and_nothing_of_it_is_left_out() -> Result<()> {
+async fn drained_job_publishes_all_records_that_it_read() -> Result<()> {
     let cluster = TestCluster::start(1, 2, 2, &[]).await?;
     let lines = 60_000;
     let orders = OrdersCluster::new(cluster, JOB, 2, lines)?;

@@ -135,7 +135,7 @@ async fn a_full_disk_stops_one_replica_with_an_alarm_and_loses_nothing() -> Resu
 }
 
 #[tokio::test]
-async fn a_leader_with_little_room_hands_over_to_one_that_has_enough_and_says_so() -> Result<()> {
+async fn leader_with_a_nearly_full_disk_transfers_leadership() -> Result<()> {
     let mut cluster = TestCluster::start(3, 0, 1, &[]).await?;
     let low = cluster.leader().await?;
     cluster.processes.stop_process(low).await?;
@@ -158,7 +158,7 @@ async fn a_leader_with_little_room_hands_over_to_one_that_has_enough_and_says_so
 }
 
 #[tokio::test]
-async fn without_room_for_checkpoints_they_fail_with_the_reason_and_the_job_goes_on() -> Result<()> {
+async fn full_checkpoint_disk_fails_checkpoints_but_not_the_job() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
     let folder = cluster.path("small");
     fs::create_dir(&folder)?;
@@ -213,11 +213,11 @@ async fn apart(who: ProcessName, role: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_worker_without_the_checkpoint_folder_is_named_before_a_checkpoint_is_completed() -> Result<()> {
+async fn worker_without_the_checkpoint_mount_is_named() -> Result<()> {
     apart(ProcessName::TaskManager(1), "").await
 }
 
 #[tokio::test]
-async fn a_coordinator_without_the_checkpoint_folder_is_named_before_a_checkpoint_is_completed() -> Result<()> {
+async fn coordinator_without_the_checkpoint_mount_is_named() -> Result<()> {
     apart(ProcessName::Coordinator(1), "the leader ").await
 }

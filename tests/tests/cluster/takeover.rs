@@ -55,7 +55,7 @@ async fn a_job_does_not_notice_that_its_leader_was_killed() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_follower_may_come_and_go() -> Result<()> {
+async fn follower_restart_does_not_disturb_a_job() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 2, &[]).await?;
     let submitted = submit(&cluster).await?;
     let before = cluster.until_flowing(submitted.job, 1_000).await?;
@@ -80,7 +80,7 @@ async fn a_follower_may_come_and_go() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_job_runs_on_while_all_coordinators_are_dead_and_is_adopted_when_they_return_from_disk() -> Result<()> {
+async fn job_survives_the_death_of_all_coordinators() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 2, &[]).await?;
     let submitted = submit(&cluster).await?;
     let before = cluster.until_flowing(submitted.job, 1_000).await?;

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_code_is_blanked_and_lines_stay() {
+    fn comments_and_strings_are_blanked_line_by_line() {
         let text = "a // b\n/* c\n */ d \"e \\\" f\" r#\"g \"h\" \"# i '\"' 'x' '\\'' for<'j> \"\" k";
         let code = code_only(text);
         assert_eq!(words(&code).collect::<Vec<_>>(), ["a", "d", "i", "for", "j", "k"]);

@@ -63,7 +63,7 @@ fn files_that_do_not_compile_together_are_compiled_in_halves() {
 }
 
 #[test]
-fn a_file_that_does_not_compile_by_itself_ends_the_build_with_the_compilers_message() {
+fn compile_error_ends_the_build_with_the_compilers_message() {
     let sources = Sources::new(&[("a.cc", "int a() { return 1; }"), ("b.cc", "int b() { return nonsense; }")]);
     let output = sources.build().output().expect("start the script");
     assert!(!output.status.success());

@@ -165,7 +165,7 @@ const SERVER_ONLY: [&str; 5] = ["rocksdb", "librocksdb-sys", "openraft", "reqwes
 const TABLE_HEAD: &str = "| crate | folder | contents | may depend on |\n| --- | --- | --- | --- |\n";
 
 #[test]
-fn dependencies_follow_the_arrows() {
+fn crates_use_only_allowed_dependencies() {
     report(&forbidden_arrows(&metadata()));
 }
 
@@ -270,7 +270,7 @@ fn cargo(arguments: &[&str]) -> String {
 }
 
 #[test]
-fn the_rule_finds_forbidden_arrows() {
+fn rule_finds_forbidden_dependencies() {
     let metadata = serde_json::json!({"packages": [
         {"name": "tidemill-model", "dependencies": [{"name": "tidemill-proto", "path": "/p", "features": []}]},
         {"name": "tidemill", "dependencies": [

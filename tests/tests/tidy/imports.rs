@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_imported_from_where_it_is_defined() {
+    fn reexports_resolve_to_their_defining_file() {
         let sources = [
             ("a/mod.rs", "mod b;\npub use b::{B, C as D};\nuse serde::Serialize;\npub struct A(B);"),
             ("a/b.rs", "pub struct B; pub struct C; use super::A;"),
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_tests_import_does_not_count() {
+    fn test_only_imports_are_ignored() {
         let sources = [
             (
                 "a.rs",

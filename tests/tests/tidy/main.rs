@@ -51,7 +51,7 @@ fn engines_and_the_model_are_pure() {
 }
 
 #[test]
-fn files_say_what_they_own() {
+fn files_start_with_a_module_comment() {
     report(&on_sources(missing_header));
 }
 
@@ -61,7 +61,7 @@ fn files_are_short() {
 }
 
 #[test]
-fn nothing_is_left_for_later() {
+fn sources_have_no_todo_marks() {
     report(&on_sources(unfinished));
 }
 
@@ -227,7 +227,7 @@ mod each_rule_finds_a_violation {
     use super::*;
 
     #[test]
-    fn purity() {
+    fn purity_rule_finds_violations() {
         let found = |code: &str| impurities("x.rs", code).len();
         for impure in [
             "use tokio::sync::mpsc;",
@@ -255,7 +255,7 @@ mod each_rule_finds_a_violation {
     }
 
     #[test]
-    fn headers() {
+    fn header_rule_finds_violations() {
         assert_eq!(missing_header("x.rs", "//! What the file owns.\n"), [] as [&str; 0]);
         assert!(
             ["", "use std::fmt;\n//! Late.", "//!\n", "//! scaffold"]
@@ -265,26 +265,26 @@ mod each_rule_finds_a_violation {
     }
 
     #[test]
-    fn lengths() {
+    fn length_rule_finds_violations() {
         assert_eq!(too_long("x.rs", &"x\n".repeat(MAX_LINES + 1)).len(), 1);
         assert_eq!(too_long("x.rs", &"x\n".repeat(MAX_LINES)), [] as [&str; 0]);
     }
 
     #[test]
-    fn marks_and_switched_off_tests() {
+    fn todo_and_ignore_rules_find_violations() {
         let text = concat!("// TO", "DO: later\n#[ig", "nore]\nfn todo_list() {}\n");
         assert_eq!(unfinished("x.rs", text).len(), 2);
     }
 
     #[test]
-    fn skips() {
+    fn skip_rule_finds_violations() {
         let hidden = concat!("println!(\"SKIP", "PED: no server\");");
         assert_eq!(hidden_skips("a/tests/x.rs", hidden).len(), 1);
         assert_eq!(hidden_skips("a/tests/x.rs", "skip(\"no server\");"), [] as [&str; 0]);
     }
 
     #[test]
-    fn sleeps() {
+    fn sleep_rule_finds_violations() {
         let sleep = concat!("std::thread::sl", "eep(t);");
         assert_eq!(sleeping_tests("a/tests/x.rs", sleep).len(), 1);
         assert_eq!(sleeping_tests("a/src/x.rs", sleep), [] as [&str; 0]);

@@ -48,7 +48,7 @@ fn job() -> JobDetails {
 }
 
 #[test]
-fn people_see_what_is_kept_what_is_under_way_and_what_held_the_last_failure_up() {
+fn text_shows_retained_pending_and_failed_checkpoints() {
     expect![[r#"
         Checkpoints of job 01900000000070008000000000000001 every 1.0 s in file:///checkpoints
         7 completed, 1 in progress, 2 failed
@@ -69,7 +69,7 @@ fn people_see_what_is_kept_what_is_under_way_and_what_held_the_last_failure_up()
 }
 
 #[test]
-fn a_job_without_checkpoints_is_not_said_to_lack_a_setting_that_it_may_have() {
+fn text_without_checkpoints_blames_no_single_setting() {
     expect![[r"
         job 01900000000070008000000000000001 takes no checkpoints: it was submitted without execution.checkpointing.interval, or runs as a batch job, which execution.runtime-mode=streaming prevents
     "]]
@@ -77,14 +77,14 @@ fn a_job_without_checkpoints_is_not_said_to_lack_a_setting_that_it_may_have() {
 }
 
 #[test]
-fn scripts_see_the_same() {
+fn json_shows_retained_pending_and_failed_checkpoints() {
     expect![[r#"{"activity":{"failed":2,"last_failure":{"held_up_by":[{"subtask":0,"vertex":1},{"subtask":0,"vertex":1}],"id":8,"reason":"it took too long; not acknowledged by v1[0]"},"newest":9,"newest_subtasks":[{"duration_ms":80,"size_bytes":3145728,"subtask":0,"vertex":1}],"pending":[{"age_ms":70,"id":10,"missing":[{"subtask":0,"vertex":1}]}]},"checkpointing":true,"completed":7,"directory":"file:///checkpoints","interval_ms":1000,"job":"01900000000070008000000000000001","newest_age_ms":2000,"overdue":false,"recoverable":true,"retained":[{"completed_ms":1700000008000,"id":9,"notified":true,"size_bytes":3145728,"triggered_ms":1700000007900}]}"#]].assert_eq(&value(&job(), NOW).to_string());
     let without = value(&details(JobStatus::Running), NOW);
     assert_eq!(without["checkpointing"], false);
 }
 
 #[test]
-fn a_job_says_whether_it_could_go_on_after_a_failure() {
+fn status_shows_the_checkpoint_for_recovery() {
     let mut job = job();
     assert_eq!(recovery(&job, NOW).as_deref(), Some("from checkpoint 9, 2.0 s old, 3 MiB"));
     let late = recovery(&job, Timestamp(NOW.0 + 2000)).unwrap_or_default();

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_keeps_everything() {
+    fn layout_file_round_trips() {
         let dir = tempfile::tempdir().unwrap();
         assert!(Layout::load(dir.path()).unwrap().is_none());
         layout().save(dir.path()).unwrap();
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_layout_is_refused_by_its_name() {
+    fn invalid_layout_file_is_named_in_the_error() {
         let dir = tempfile::tempdir().unwrap();
         for text in ["slots = [", "version = 1\nsolts = 2\n", "", "\0"] {
             fs::write(dir.path().join(FILE_NAME), text).unwrap();

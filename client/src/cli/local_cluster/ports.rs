@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_listens_on_a_reserved_port_ends_and_listens_again() {
+    fn server_can_rebind_a_reserved_port() {
         let reserved = reservation();
         let port = reserved.port();
         for _ in 0..3 {

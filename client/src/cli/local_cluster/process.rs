@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn another_process_with_the_same_pid_is_not_mistaken_for_it() {
+    fn reused_pid_is_not_mistaken_for_the_process() {
         let own = ProcessIdentity::of(std::process::id()).unwrap();
         assert!(own.is_running());
         let other = ProcessIdentity { started: own.started + 1, ..own.clone() };

@@ -37,7 +37,7 @@ fn stopped(spec: &LocalClusterSpec) -> LocalCluster {
 }
 
 #[tokio::test]
-async fn a_cluster_is_initialized_once_and_complete_when_its_slots_are_registered() {
+async fn cluster_start_initializes_once_and_waits_for_slots() {
     let dir = tempfile::tempdir().unwrap();
     let spec = spec(dir.path(), READY);
     let laid_out = stopped(&spec);
@@ -92,7 +92,7 @@ async fn a_process_can_be_killed_started_again_paused_and_stopped() {
 }
 
 #[tokio::test]
-async fn a_running_cluster_is_not_started_twice_and_another_handle_can_stop_it() {
+async fn running_cluster_is_not_started_twice() {
     let dir = tempfile::tempdir().unwrap();
     let spec = spec(dir.path(), READY);
     let mut cluster = stopped(&spec);

@@ -22,7 +22,7 @@ fn read(dir: &TempDir, file: &str) -> String {
 }
 
 #[test]
-fn the_manifest_names_the_same_release_and_nothing_else_is_left_to_do() {
+fn new_manifest_pins_this_release() {
     let dir = tempfile::tempdir().unwrap();
     new(&dir, &["jobs/my-job", "--tidemill", "https://example.com/tidemill.git#v0.1.0"]).unwrap();
     expect![[r#"
@@ -76,7 +76,7 @@ fn inside_a_workspace_the_crate_becomes_a_member() {
 }
 
 #[test]
-fn what_exists_is_never_overwritten() {
+fn existing_files_are_never_overwritten() {
     let dir = tempfile::tempdir().unwrap();
     fs::create_dir_all(dir.path().join("full")).unwrap();
     fs::write(dir.path().join("full/notes"), "mine").unwrap();
@@ -95,7 +95,7 @@ fn what_exists_is_never_overwritten() {
 }
 
 #[test]
-fn a_name_that_no_crate_can_have_is_refused_with_the_reason() {
+fn invalid_crate_name_is_refused_with_a_reason() {
     let dir = tempfile::tempdir().unwrap();
     for (name, reason) in [
         ("two words", "invalid character ` `"),

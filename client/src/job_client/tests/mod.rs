@@ -91,7 +91,7 @@ async fn a_call_waits_for_an_election() {
 }
 
 #[tokio::test]
-async fn without_a_leader_the_error_says_so_after_the_time_out() {
+async fn missing_leader_is_reported_after_the_timeout() {
     let standins = Standins::start(3, Leadership::NoLeader).await;
     let error = hurried(&standins).list_jobs().await.unwrap_err();
     assert!(matches!(&error, Error::NoLeader { last, .. } if last.ends_with("an election is held")), "{error}");
@@ -99,7 +99,7 @@ async fn without_a_leader_the_error_says_so_after_the_time_out() {
 }
 
 #[tokio::test]
-async fn when_no_coordinator_answers_the_error_names_the_addresses_and_the_reason() {
+async fn unreachable_coordinators_error_lists_addresses_and_cause() {
     let mut standins = Standins::start(2, Leadership::Leader(0)).await;
     standins.stop(0);
     standins.stop(1);
@@ -117,7 +117,7 @@ async fn when_no_coordinator_answers_the_error_names_the_addresses_and_the_reaso
 }
 
 #[tokio::test]
-async fn an_uninitialized_cluster_says_what_to_run_at_once() {
+async fn uninitialized_cluster_error_suggests_init_immediately() {
     let standins = Standins::start(3, Leadership::NotInitialized).await;
     let client = client(&standins);
     assert_eq!(client.list_jobs().await, Err(Error::NotInitialized));
@@ -137,7 +137,7 @@ async fn an_unknown_job_is_an_error_of_its_own() {
 }
 
 #[tokio::test]
-async fn a_watch_goes_on_with_the_next_leader_without_repeating_itself() {
+async fn watch_resumes_on_the_next_leader_without_duplicates() {
     let standins = Standins::start(3, Leadership::Leader(0)).await;
     standins.set_job(details(job(), Status::Running(pb::Empty {})));
     let client = client(&standins);
@@ -161,7 +161,7 @@ async fn a_watch_goes_on_with_the_next_leader_without_repeating_itself() {
 }
 
 #[tokio::test]
-async fn a_blob_travels_in_pieces_once_and_its_hash_is_checked() {
+async fn blob_is_uploaded_once_in_chunks_and_verified() {
     let standins = Standins::start(2, Leadership::Leader(1)).await;
     let client = client(&standins);
     let bytes = Bytes::from((0..2_500_000_u32).map(|i| u8::try_from(i % 251).unwrap()).collect::<Vec<_>>());
@@ -195,7 +195,7 @@ async fn a_corrupt_blob_is_not_handed_out() {
 }
 
 #[tokio::test]
-async fn an_absent_blob_is_not_found_only_when_every_coordinator_says_so() {
+async fn blob_is_missing_only_if_every_coordinator_lacks_it() {
     let standins = Standins::start(3, Leadership::Leader(1)).await;
     assert!(matches!(client(&standins).get_blob(BlobId([9; 32])).await, Err(Error::NotFound(_))));
     let mut asked = standins.calls("get_blob");
@@ -204,7 +204,7 @@ async fn an_absent_blob_is_not_found_only_when_every_coordinator_says_so() {
 }
 
 #[tokio::test]
-async fn the_status_of_a_cluster_is_told_by_each_coordinator() {
+async fn cluster_status_includes_each_coordinators_answer() {
     let mut standins = Standins::start(3, Leadership::Leader(1)).await;
     standins.stop(2);
     let client = client(&standins);
@@ -216,7 +216,7 @@ async fn the_status_of_a_cluster_is_told_by_each_coordinator() {
 }
 
 #[tokio::test]
-async fn the_status_comes_from_a_leader_that_only_the_others_name() {
+async fn status_follows_the_leader_hint() {
     let mut standins = Standins::start(3, Leadership::Leader(2)).await;
     let given = standins.addresses()[..2].to_vec();
     let status = JobClient::new(given.clone()).with_timeout(GENEROUS).leader_status().await.unwrap();
@@ -233,7 +233,7 @@ async fn the_status_comes_from_a_leader_that_only_the_others_name() {
 }
 
 #[tokio::test]
-async fn a_job_that_waits_for_slots_is_neither_saved_nor_stopped_and_the_error_says_what_it_needs() {
+async fn savepoint_of_a_waiting_job_reports_missing_slots() {
     let standins = Standins::start(1, Leadership::Leader(0)).await;
     let waiting_reason = Some("needs 9 slots".to_owned());
     standins.set_job(pb::JobDetails { waiting_reason, ..details(job(), Status::Created(pb::Empty {})) });
@@ -252,7 +252,7 @@ async fn a_job_that_waits_for_slots_is_neither_saved_nor_stopped_and_the_error_s
 }
 
 #[tokio::test]
-async fn a_job_that_cannot_be_saved_is_told_apart_from_one_that_has_ended() {
+async fn savepoint_errors_separate_disabled_checkpoints_from_ended_jobs() {
     let standins = Standins::start(1, Leadership::Leader(0)).await;
     let client = client(&standins);
     standins.set_job(details(job(), Status::Running(pb::Empty {})));

@@ -22,7 +22,7 @@ fn begin(job: &mut Job<Sale, Sale>) {
 }
 
 #[test]
-fn a_window_that_has_fired_does_not_fire_again_for_what_is_late() {
+fn restored_fired_window_ignores_late_records() {
     for places in places() {
         let mut job = places.before(sums);
         begin(&mut job);
@@ -35,7 +35,7 @@ fn a_window_that_has_fired_does_not_fire_again_for_what_is_late() {
 }
 
 #[test]
-fn event_time_begins_anew_for_every_key_if_that_is_wanted() {
+fn event_time_can_be_reset_at_a_restore() {
     for places in places() {
         let mut job = places.before(sums);
         begin(&mut job);
@@ -48,7 +48,7 @@ fn event_time_begins_anew_for_every_key_if_that_is_wanted() {
 }
 
 #[test]
-fn a_window_that_is_kept_after_its_end_adds_to_what_it_had() {
+fn restored_window_within_lateness_keeps_accumulating() {
     fn sums(sales: TestStream<Sale>) -> DataStream<impl Pipe<Out = Sale> + use<>> {
         let windows = sales.key_by(|sale| sale.0).window(Windows::tumbling(Duration::from_secs(10)));
         windows.allowed_lateness(Duration::from_secs(60)).sum(|sale| &mut sale.1).uid("sums")

@@ -105,7 +105,7 @@ impl<T: Data, U: Data + Ord> Job<T, U> {
 }
 
 #[test]
-fn a_job_has_ended_when_its_test_is_done_with_it() {
+fn test_helper_waits_for_the_job_to_end() {
     for backend in BACKENDS {
         let held = Arc::new(());
         let inside = Arc::clone(&held);

@@ -53,7 +53,7 @@ fn feed(job: &mut Job<Click, Visit>, numbers: std::ops::Range<u32>) {
 }
 
 #[test]
-fn sessions_fire_with_the_same_contents_times_and_order_on_both_paths() {
+fn fast_and_general_session_paths_agree() {
     let mut jobs = [Places::job((1, "heap"), &[], fast), Places::job((1, "heap"), &[], general)];
     jobs.iter_mut().for_each(|job| feed(job, 0..6_000));
     assert!(jobs[0].records().iter().filter(|(_, text)| text.contains('|')).count() > 100);
@@ -61,7 +61,7 @@ fn sessions_fire_with_the_same_contents_times_and_order_on_both_paths() {
 }
 
 #[test]
-fn sessions_go_on_from_a_savepoint_as_if_there_were_none() {
+fn savepoint_does_not_change_session_results() {
     let mut whole = Places::job((1, "heap"), &[], general);
     feed(&mut whole, 0..300);
     for places in places() {

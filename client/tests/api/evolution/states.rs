@@ -114,7 +114,7 @@ fn everything(amounts: TestStream<i64>, time_to_live: Option<TimeToLive>) -> Dat
 }
 
 #[test]
-fn states_lose_their_time_to_live_and_not_what_they_hold() {
+fn removing_a_ttl_keeps_the_state() {
     for places in places() {
         let mut job = places.before(|amounts| everything(amounts, ten()));
         job.push([(0, 1)]);
@@ -131,7 +131,7 @@ fn states_lose_their_time_to_live_and_not_what_they_hold() {
 }
 
 #[test]
-fn states_get_a_time_to_live_that_begins_with_the_restore() {
+fn added_ttl_starts_at_the_restore() {
     for places in places() {
         let mut job = places.before(|amounts| everything(amounts, None));
         job.job.set_processing_time(50_000).unwrap();
@@ -148,7 +148,7 @@ fn states_get_a_time_to_live_that_begins_with_the_restore() {
 }
 
 #[test]
-fn what_had_ended_does_not_come_back_with_a_longer_time_to_live() {
+fn longer_ttl_does_not_revive_expired_state() {
     for places in places() {
         let mut job = places.before(|amounts| everything(amounts, ten()));
         job.push([(0, 1)]);
@@ -205,7 +205,7 @@ impl KeyedProcessFunction<(), i64> for Asking {
 }
 
 #[test]
-fn a_state_of_another_kind_is_refused_and_not_read_as_nothing() {
+fn changed_state_kind_is_refused() {
     let one_value = [Kind::Value, Kind::Reducing, Kind::Aggregating];
     for before in [Kind::Value, Kind::List, Kind::Map, Kind::Reducing, Kind::Aggregating] {
         let places = Places::new((super::BACKENDS[0], super::BACKENDS[0]), (1, 1));

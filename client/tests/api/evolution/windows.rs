@@ -72,13 +72,13 @@ fn check(
 }
 
 #[test]
-fn shorter_windows_leave_those_in_progress_their_end() {
+fn shortening_windows_keeps_the_ends_of_open_ones() {
     let windows = (Windows::tumbling(seconds(60)), Windows::tumbling(seconds(30)));
     check(windows, &[(10, 1), (40, 10)], &[(45, 100)], &[(0, 60, 11), (30, 60, 100)]);
 }
 
 #[test]
-fn longer_windows_take_in_those_that_they_contain() {
+fn longer_windows_absorb_the_contained_open_ones() {
     let windows = || (Windows::tumbling(seconds(30)), Windows::tumbling(seconds(60)));
     check(windows(), &[(40, 10)], &[(45, 100)], &[(0, 60, 110)]);
     // The first window ended before the savepoint.
@@ -88,26 +88,26 @@ fn longer_windows_take_in_those_that_they_contain() {
 }
 
 #[test]
-fn sliding_windows_end_and_the_tumbling_one_that_is_one_of_them_has_all() {
+fn sliding_to_tumbling_change_keeps_the_common_window() {
     let windows = (Windows::sliding(seconds(60), seconds(10)), Windows::tumbling(seconds(60)));
     let in_progress = [(0, 60, 111), (10, 70, 11), (20, 80, 11), (30, 90, 11), (40, 100, 11), (50, 110, 10)];
     check(windows, &[(45, 1), (55, 10)], &[(57, 100)], &in_progress);
 }
 
 #[test]
-fn a_tumbling_window_ends_as_the_sliding_one_that_it_is() {
+fn tumbling_to_sliding_change_keeps_the_common_window() {
     let windows = (Windows::tumbling(seconds(60)), Windows::sliding(seconds(60), seconds(20)));
     check(windows, &[(10, 1), (40, 10)], &[(45, 100)], &[(0, 60, 111), (20, 80, 100), (40, 100, 100)]);
 }
 
 #[test]
-fn windows_that_begin_at_other_times_leave_those_in_progress_theirs() {
+fn changed_offset_keeps_the_bounds_of_open_windows() {
     let windows = (Windows::tumbling(seconds(60)), Windows::tumbling(seconds(60)).offset(seconds(15)));
     check(windows, &[(10, 1), (40, 10)], &[(45, 100), (70, 5)], &[(0, 60, 11), (15, 75, 105)]);
 }
 
 #[test]
-fn windows_that_have_not_changed_go_on() {
+fn unchanged_windows_resume() {
     let windows = || Windows::sliding(seconds(60), seconds(30)).offset(seconds(10));
     check((windows(), windows()), &[(15, 1), (40, 10)], &[(45, 100)], &[(10, 70, 111), (40, 100, 110)]);
 }
@@ -151,7 +151,7 @@ fn sessions_may_have_another_gap() {
 }
 
 #[test]
-fn windows_in_progress_fire_by_the_trigger_that_there_is_now() {
+fn open_windows_use_the_new_trigger() {
     fn totals(sales: TestStream<Sale>, trigger: Trigger<Sale>) -> DataStream<impl Pipe<Out = Total> + use<>> {
         let windowed = sales.key_by(|sale| sale.0).window(Windows::tumbling(seconds(60))).trigger(trigger);
         let windowed = windowed.allowed_lateness(seconds(600));
@@ -168,7 +168,7 @@ fn windows_in_progress_fire_by_the_trigger_that_there_is_now() {
 }
 
 #[test]
-fn what_cannot_go_on_is_refused_with_both_sides() {
+fn incompatible_window_change_names_both_definitions() {
     let places = Places::new((super::BACKENDS[0], super::BACKENDS[0]), (1, 1));
     let mut job = places.before(|stream| totals(stream, Windows::tumbling(seconds(60))));
     job.push([(10_000, ('a', 1))]);

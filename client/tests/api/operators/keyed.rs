@@ -45,14 +45,14 @@ fn check<P>(
 const RECORDS: [Pair; 5] = [(1, 5), (2, 7), (1, -3), (1, -3), (2, 7)];
 
 #[test]
-fn a_reduce_sees_its_keys_records_in_order() {
+fn reduce_sees_each_keys_records_in_order() {
     let reduce =
         |records: TestStream<Pair>| records.key_by(|pair| pair.0).reduce(|value, pair| value.1 = value.1 * 10 + pair.1);
     check(reduce, &RECORDS, &[(1, 5), (2, 7), (1, 47), (1, 467), (2, 77)], &[(1, 467), (2, 77)]);
 }
 
 #[test]
-fn a_sum_adds_up_and_wraps_around_nothing() {
+fn sum_never_wraps_around() {
     let sum = |records: TestStream<Pair>| records.key_by(|pair| pair.0).sum(|pair| &mut pair.1);
     check(sum, &RECORDS, &[(1, 5), (2, 7), (1, 2), (1, -1), (2, 14)], &[(1, -1), (2, 14)]);
     check(sum, &[(0, i64::MAX), (0, i64::MIN)], &[(0, i64::MAX), (0, -1)], &[(0, -1)]);
@@ -74,7 +74,7 @@ fn a_count_counts_records_of_each_key() {
 }
 
 #[test]
-fn min_and_max_change_their_field_alone_and_at_its_edges() {
+fn min_and_max_replace_only_their_field() {
     type Tagged = (u8, i64, char);
     let push_all = |harness: &mut TestHarness<Tagged, Tagged>| {
         for record in [(0, 3, 'a'), (0, i64::MAX, 'b'), (0, i64::MIN, 'c'), (0, i64::MIN, 'd')] {
@@ -101,7 +101,7 @@ fn min_and_max_change_their_field_alone_and_at_its_edges() {
 }
 
 #[test]
-fn a_value_without_an_order_replaces_nothing() {
+fn unordered_value_never_replaces_min_or_max() {
     let least = |records: TestStream<(u8, f64)>| records.key_by(|record| record.0).min(|record| &mut record.1);
     let mut harness = TestHarness::new(least).unwrap();
     for value in [2.0, f64::NAN, 1.0, f64::NEG_INFINITY] {
@@ -112,7 +112,7 @@ fn a_value_without_an_order_replaces_nothing() {
 }
 
 #[test]
-fn keys_of_every_shape_keep_apart() {
+fn keys_of_every_type_stay_separate() {
     let count = |words: TestStream<String>| words.key_by_ref(|word| word).count();
     let mut harness = TestHarness::new(count).unwrap();
     let words = ["", "\0", "a", "aa", "a\0", &"long".repeat(10_000)].map(str::to_owned);
@@ -124,7 +124,7 @@ fn keys_of_every_shape_keep_apart() {
 }
 
 #[test]
-fn a_second_key_by_regroups_what_the_first_one_made() {
+fn second_key_by_regroups_the_results() {
     let regroup = |records: TestStream<Pair>| {
         let sums = records.key_by(|pair| pair.0).sum(|pair| &mut pair.1);
         sums.key_by(|pair| pair.1 % 2 == 0).count()

@@ -23,7 +23,7 @@ fn a_map_keeps_order_times_and_control() {
 }
 
 #[test]
-fn a_flat_map_emits_none_one_or_many_each_with_its_records_time() {
+fn flat_map_outputs_inherit_the_input_time() {
     let times = |numbers: TestStream<u64>| numbers.flat_map(|number| vec![number; usize::try_from(number).unwrap()]);
     let mut harness = TestHarness::new(times).unwrap();
     for (number, time) in [(0, 5), (1, 6), (3, 7)] {
@@ -34,7 +34,7 @@ fn a_flat_map_emits_none_one_or_many_each_with_its_records_time() {
 }
 
 #[test]
-fn what_one_record_makes_may_be_more_than_every_queue_holds() {
+fn one_record_may_expand_beyond_all_queue_capacities() {
     let many = |counts: TestStream<u64>| counts.flat_map(|count| 0..count).rebalance().map(|number| number);
     let mut harness = TestHarness::new(many).unwrap();
     harness.push(100_000, None).unwrap();
@@ -52,7 +52,7 @@ fn a_filter_drops_records_but_no_watermark() {
 }
 
 #[test]
-fn nothing_in_is_nothing_out_for_every_operator_in_both_modes() {
+fn empty_input_gives_empty_output_for_every_operator() {
     fn check<P: Pipe<Out: PartialEq + std::fmt::Debug>>(pipeline: impl Fn(TestStream<u64>) -> DataStream<P>) {
         for mode in [RuntimeMode::Streaming, RuntimeMode::Batch] {
             let mut harness = TestHarness::with_runtime_mode(mode, &pipeline).unwrap();
@@ -76,7 +76,7 @@ fn nothing_in_is_nothing_out_for_every_operator_in_both_modes() {
 }
 
 #[test]
-fn a_failure_is_the_error_of_the_call_that_caused_it_and_of_all_later_ones() {
+fn failure_is_returned_by_its_call_and_all_later_calls() {
     let explode = |numbers: TestStream<u64>| {
         numbers.rebalance().map(|number| {
             assert_ne!(number, 3, "no threes");
@@ -151,7 +151,7 @@ impl ProcessFunction<u64> for Aside {
 }
 
 #[test]
-fn a_process_function_sees_time_and_its_side_output_gets_control_too() {
+fn process_function_sees_time_and_feeds_its_side_output() {
     let function = Aside::default();
     let tag = function.tag.clone();
     let mut harness = TestHarness::new(|numbers: TestStream<u64>| numbers.process(function)).unwrap();
@@ -186,7 +186,7 @@ fn a_process_function_sees_time_and_its_side_output_gets_control_too() {
 }
 
 #[test]
-fn an_unread_side_output_discards_records_and_the_error_of_a_function_fails_the_job() {
+fn unread_side_output_discards_and_function_errors_fail() {
     let mut harness = TestHarness::new(|numbers: TestStream<u64>| numbers.process(Aside::default())).unwrap();
     harness.push(1, None).unwrap();
     assert_eq!(harness.events(), []);

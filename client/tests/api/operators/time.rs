@@ -16,7 +16,7 @@ fn bounded(bound_ms: u64, idle_ms: Option<u64>) -> TestHarness<i64, i64> {
 }
 
 #[test]
-fn watermarks_come_every_200_ms_while_there_is_something_new_to_say() {
+fn advancing_watermarks_are_sent_every_200_ms() {
     let mut harness = bounded(10, None);
     harness.set_processing_time(200).unwrap();
     assert_eq!(harness.take_events(), [], "nothing is known yet");
@@ -50,7 +50,7 @@ fn upstream_watermarks_are_dropped_but_idleness_and_the_end_pass() {
 }
 
 #[test]
-fn silence_for_longer_than_allowed_is_idleness_and_a_record_ends_it() {
+fn idle_timeout_marks_a_stream_idle_until_a_record() {
     let mut harness = bounded(0, Some(500));
     harness.push(7, None).unwrap();
     harness.set_processing_time(200).unwrap();
@@ -93,7 +93,7 @@ fn times_at_the_edges_are_kept_and_watermarks_do_not_overflow() {
 }
 
 #[test]
-fn the_time_that_stands_for_no_time_is_refused() {
+fn minimum_timestamp_is_refused() {
     let mut harness = bounded(0, None);
     let Err(Error::JobFailed { failure, .. }) = harness.push(i64::MIN, None) else { panic!("it must fail") };
     assert_eq!(failure.operator.as_deref(), Some("Timestamps/Watermarks"));

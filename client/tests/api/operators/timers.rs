@@ -97,7 +97,7 @@ fn at_clock(harness: &mut Harness, time: i64) -> Vec<String> {
 }
 
 #[test]
-fn event_timers_come_in_the_order_of_their_times_when_the_watermark_has_passed() {
+fn event_timers_fire_in_time_order_after_the_watermark() {
     let mut harness = harness(None);
     tell(&mut harness, &[('b', Act::Set(20)), ('a', Act::Set(10)), ('a', Act::Set(-5)), ('c', Act::Set(11))]);
     assert_eq!(harness.events(), []);
@@ -120,7 +120,7 @@ fn a_timer_emits_with_its_own_time_and_to_side_outputs() {
 }
 
 #[test]
-fn a_timer_that_is_set_twice_comes_once_and_each_key_and_domain_has_its_own() {
+fn timers_are_deduplicated_per_key_and_time_domain() {
     let mut harness = harness(None);
     tell(&mut harness, &[('a', Act::Set(5)), ('a', Act::Set(5)), ('b', Act::Set(5)), ('a', Act::SetByClock(5))]);
     tell(&mut harness, &[('a', Act::SetByClock(5))]);
@@ -131,7 +131,7 @@ fn a_timer_that_is_set_twice_comes_once_and_each_key_and_domain_has_its_own() {
 }
 
 #[test]
-fn a_deleted_timer_does_not_come_and_deleting_what_is_not_set_does_nothing() {
+fn deleted_timer_does_not_fire() {
     let mut harness = harness(None);
     tell(&mut harness, &[('a', Act::Set(5)), ('b', Act::Set(5)), ('a', Act::SetByClock(5)), ('a', Act::Delete(6))]);
     tell(&mut harness, &[('a', Act::Delete(5)), ('a', Act::Delete(5)), ('c', Act::Delete(5))]);
@@ -143,7 +143,7 @@ fn a_deleted_timer_does_not_come_and_deleting_what_is_not_set_does_nothing() {
 }
 
 #[test]
-fn a_late_timer_comes_with_the_next_watermark() {
+fn late_timer_fires_at_the_next_watermark() {
     let mut harness = harness(None);
     assert_eq!(at_watermark(&mut harness, 100), [] as [&str; 0]);
     tell(&mut harness, &[('a', Act::Set(50)), ('a', Act::Set(i64::MIN + 1))]);
@@ -152,7 +152,7 @@ fn a_late_timer_comes_with_the_next_watermark() {
 }
 
 #[test]
-fn a_timer_by_clock_that_is_due_already_comes_at_once_without_new_input() {
+fn due_processing_timer_fires_without_input() {
     let mut harness = harness(None);
     harness.set_processing_time(100).unwrap();
     tell(&mut harness, &[('a', Act::SetByClock(100)), ('a', Act::SetByClock(-1)), ('a', Act::SetByClock(101))]);
@@ -162,7 +162,7 @@ fn a_timer_by_clock_that_is_due_already_comes_at_once_without_new_input() {
 }
 
 #[test]
-fn a_clock_that_jumps_over_many_timers_calls_them_in_their_order_and_one_set_back_calls_none() {
+fn clock_jumps_fire_timers_in_order_and_never_backwards() {
     let mut harness = harness(None);
     tell(&mut harness, &[('c', Act::SetByClock(30)), ('a', Act::SetByClock(10)), ('b', Act::SetByClock(20))]);
     assert_eq!(at_clock(&mut harness, 25), ["a10 by clock", "b20 by clock"]);
@@ -172,7 +172,7 @@ fn a_clock_that_jumps_over_many_timers_calls_them_in_their_order_and_one_set_bac
 }
 
 #[test]
-fn a_timer_that_is_set_by_a_timer_comes_too_as_far_as_time_has_come() {
+fn timer_set_by_a_timer_fires_when_due() {
     let mut harness = harness(Some(10));
     tell(&mut harness, &[('a', Act::Set(5)), ('b', Act::SetByClock(5))]);
     assert_eq!(at_watermark(&mut harness, 27), ["a5", "a15", "a25"]);
@@ -182,7 +182,7 @@ fn a_timer_that_is_set_by_a_timer_comes_too_as_far_as_time_has_come() {
 }
 
 #[test]
-fn at_the_end_each_timer_that_was_set_before_comes_once_even_when_it_sets_another() {
+fn end_of_input_fires_each_existing_timer_once() {
     let mut harness = harness(Some(10));
     tell(&mut harness, &[('a', Act::Set(5)), ('a', Act::Set(i64::MAX)), ('b', Act::SetByClock(1_000))]);
     harness.end_input().unwrap();

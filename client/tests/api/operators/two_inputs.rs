@@ -74,7 +74,7 @@ fn an_idle_input_holds_no_watermark_back() {
 }
 
 #[test]
-fn an_input_that_ended_holds_no_watermark_back_and_the_last_one_ends_all() {
+fn ended_input_does_not_hold_back_the_watermark() {
     for (name, mut job, left, right, output) in jobs() {
         job.watermark(&left, 5).unwrap();
         job.end_input(&right).unwrap();
@@ -89,7 +89,7 @@ fn an_input_that_ended_holds_no_watermark_back_and_the_last_one_ends_all() {
 }
 
 #[test]
-fn a_union_of_three_has_the_records_of_all_and_one_input_may_come_twice() {
+fn union_accepts_three_inputs_and_a_repeated_one() {
     let mut job = TestJob::new().unwrap();
     let (inputs, streams): (Vec<_>, Vec<_>) = (0..3).map(|_| job.input::<u64>()).unzip();
     let [one, two, three] = streams.try_into().ok().unwrap();
@@ -156,7 +156,7 @@ impl CoProcessFunction<u64, u64> for Switch {
 }
 
 #[test]
-fn a_co_process_function_shares_its_fields_between_both_sides_and_finishes_after_both() {
+fn co_process_function_shares_fields_between_its_inputs() {
     let mut job = TestJob::new().unwrap();
     let (left, left_stream) = job.input::<u64>();
     let (right, right_stream) = job.input::<u64>();
@@ -241,7 +241,7 @@ impl KeyedCoProcessFunction<u8, (u8, u64), (u8, String)> for Join {
 }
 
 #[test]
-fn a_keyed_co_process_function_shares_state_and_timers_between_both_sides() {
+fn keyed_co_process_function_shares_state_and_timers() {
     let mut job = TestJob::new().unwrap();
     let (left, left_stream) = job.input::<(u8, u64)>();
     let (right, right_stream) = job.input::<(u8, String)>();

@@ -66,7 +66,7 @@ fn batches_are_limited_by_items_and_by_bytes() {
 }
 
 #[test]
-fn a_repeated_item_takes_the_later_items_of_its_key_along() {
+fn retry_also_resends_later_items_of_the_same_key() {
     let script: Script = |index, number| match (index, number) {
         (0, 1) => Some(Ok(Answer::Again("busy".to_owned()))),
         (1, _) => None,
@@ -77,7 +77,7 @@ fn a_repeated_item_takes_the_later_items_of_its_key_along() {
 }
 
 #[test]
-fn a_job_fails_with_the_reason_when_repeating_is_futile() {
+fn permanent_error_fails_the_job_with_its_reason() {
     let error = |script| run(patient().retry_for(Duration::from_millis(10)), script).unwrap_err();
     assert!(error(|_, _| Some(Err("reset".into()))).contains("send 6 items after retrying for 10ms: reset"));
     assert!(!error(|_, _| Some(Err(permanent("wrong password")))).contains("repeated"));
@@ -86,7 +86,7 @@ fn a_job_fails_with_the_reason_when_repeating_is_futile() {
 }
 
 #[test]
-fn a_batch_that_does_not_fill_is_sent_after_its_time() {
+fn partial_batch_is_sent_after_its_delay() {
     let env = without_checkpoints();
     let service = Service { requests: Arc::default(), script: |_, _| Some(Err(permanent("it arrived"))) };
     env.from_source(Numbers::default()).sink_in_batches(service, patient().linger(Duration::from_millis(10)));
@@ -94,7 +94,7 @@ fn a_batch_that_does_not_fill_is_sent_after_its_time() {
 }
 
 #[test]
-fn a_checkpoint_waits_for_its_items_and_counts_the_refused_once() {
+fn checkpoint_waits_for_pending_items_and_counts_refusals_once() {
     let script: Script = |index, number| match (index, number % 10) {
         (3, _) => Some(Err("reset".into())),
         (_, 0) => Some(Ok(Answer::Refused("round".to_owned()))),

@@ -91,33 +91,33 @@ impl MarkedSink<u64> for Ledger {
 }
 
 #[test]
-fn a_failed_write_is_repeated_and_a_write_without_an_answer_is_not() {
+fn failed_write_is_retried_but_a_committed_one_is_not() {
     for faults in [(2, 6), (2, 3), (10, 11)] {
         assert_eq!(Ledger::new(Destination { faults, ..Destination::default() }).run(), [100; 10]);
     }
 }
 
 #[test]
-fn full_pieces_are_restored_whole_and_their_reused_buffers_repeat_nothing() {
+fn restored_pieces_with_reused_buffers_repeat_nothing() {
     let ledger = Ledger::new(Destination { faults: (7, 12), ..Destination::default() });
     assert_eq!(Ledger { record_bytes: 200_000, ..ledger }.run(), [84, 16].repeat(10));
 }
 
 #[test]
-fn gathered_records_survive_in_checkpoints_that_only_refer_to_them() {
+fn staged_records_survive_in_incremental_checkpoints() {
     let ledger = Ledger::new(Destination { bad_number: Some(350), ..Destination::default() });
     let gathering = Gathering { bytes: 50_000, age: Duration::MAX };
     assert_eq!(Ledger { gathering, ..ledger }.run(), [300, 500, 200]);
 }
 
 #[test]
-fn old_records_are_written_however_few_they_are() {
+fn old_staged_records_are_written_even_if_few() {
     let gathering = Gathering { bytes: usize::MAX, age: Duration::from_millis(1) };
     assert!(Ledger { gathering, ..Ledger::new(Destination::default()) }.run().len() > 2);
 }
 
 #[test]
-fn a_batch_job_stages_more_than_its_memory_holds_and_writes_at_its_end() {
+fn batch_job_stages_beyond_memory_and_writes_at_its_end() {
     let ledger = Ledger { record_bytes: 128 * 1024, ..Ledger::new(Destination::default()) };
     let env = without_checkpoints();
     env.generate_sequence(0..COUNT, None).sink_with_marks(ledger.clone());

@@ -7,7 +7,7 @@ use tidemill::{Collector, Error, ProcessWindowFunction, Trigger, UserError, Wind
 use super::{Event, environment, event, ms, timed, untimed};
 
 #[test]
-fn a_session_gap_of_nothing_fails_the_job_with_advice() {
+fn zero_session_gap_fails_the_job_with_advice() {
     let env = environment(1);
     let windows = Windows::dynamic_session(|event: &Event| ms(event.value));
     timed(&env, &[event(1, 0, 0)]).key_by(|event| event.key).window(windows).count().discard();
@@ -30,7 +30,7 @@ fn records_without_event_time_fail_the_job_with_advice() {
 }
 
 #[test]
-fn senseless_windows_are_refused_by_execute() {
+fn invalid_windows_are_refused_by_execute() {
     let env = environment(1);
     let keyed = || timed(&env, &[]).key_by(|event| event.key);
     let check = |message: &str| {
@@ -62,7 +62,7 @@ fn senseless_windows_are_refused_by_execute() {
 }
 
 #[test]
-fn a_panic_or_an_error_in_a_window_function_fails_the_job_and_names_the_operator() {
+fn window_function_failure_names_the_operator() {
     #[derive(Clone)]
     struct Refuses;
     impl ProcessWindowFunction<u64, Event> for Refuses {

@@ -53,12 +53,12 @@ fn check(shape: Shape, lateness: i64) {
 }
 
 #[test]
-fn windows_that_overlap_are_on_disk_what_they_are_in_memory() {
+fn overlapping_windows_agree_on_disk_and_heap() {
     check(Shape::Regular { size: 100, slide: 50 }, 10);
 }
 
 #[test]
-fn sessions_are_on_disk_what_they_are_in_memory() {
+fn sessions_agree_on_disk_and_heap() {
     check(Shape::Session { gap: 30 }, 0);
 }
 
@@ -80,7 +80,7 @@ fn joins_and_sums(env: &Environment) -> [Vec<(u64, u64)>; 2] {
 }
 
 #[test]
-fn joins_and_sums_are_on_disk_what_they_are_in_memory() {
+fn joins_and_sums_agree_on_disk_and_heap() {
     let [joined, sums] = joins_and_sums(&environment(2));
     assert!(joined.len() > 30_000 && sums.len() == 30_000, "{} pairs, {} sums", joined.len(), sums.len());
     assert!(joins_and_sums(&on_disk(2)) == [joined, sums], "they differ");

@@ -262,7 +262,7 @@ fn values(events: &[Event]) -> Vec<u64> {
 }
 
 #[test]
-fn window_joins_and_groups_agree_with_a_plain_program_at_every_parallelism() {
+fn window_joins_agree_with_a_plain_program_at_every_parallelism() {
     let mut all = 0;
     for seed in 0..60 {
         let mut numbers = Numbers(seed);

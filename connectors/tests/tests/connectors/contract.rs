@@ -93,17 +93,17 @@ impl SourceFixture for Files {
 }
 
 #[test]
-fn kafka_source() {
+fn kafka_source_meets_the_contract() {
     check_source(Topic);
 }
 
 #[test]
-fn postgres_source() {
+fn postgres_source_meets_the_contract() {
     check_source(Table);
 }
 
 #[test]
-fn folder_source() {
+fn folder_source_meets_the_contract() {
     check_source(Files(Folder::default()));
 }
 
@@ -180,17 +180,17 @@ impl<F: Fn(&str) -> Location> MarkedFixture for Folders<F> {
 }
 
 #[test]
-fn kafka_sink() {
+fn kafka_sink_meets_the_contract() {
     check_marked_sink(Topics(Vec::new()));
 }
 
 #[test]
-fn postgres_sink() {
+fn postgres_sink_meets_the_contract() {
     check_marked_sink(Table);
 }
 
 #[test]
-fn folder_sink() {
+fn folder_sink_meets_the_contract() {
     let folder = Folder::default();
     check_marked_sink(Folders(|name: &str| folder.path(name).into()));
     assert!(fs::exists(folder.path("a b%first")).unwrap());
@@ -221,7 +221,7 @@ impl<S: BatchSink<String> + Clone, F: Fn() -> Vec<u64>> BatchFixture for Texts<S
 }
 
 #[test]
-fn http_sink() {
+fn http_sink_meets_the_contract() {
     let nginx = Service::nginx();
     let sink = HttpSink::new(format!("http://{}/small", nginx.address), Text).header("Authorization", "mill");
     check_batch_sink(&Texts(sink, "9".repeat(30), || {
@@ -231,7 +231,7 @@ fn http_sink() {
 }
 
 #[test]
-fn redis_sink() {
+fn redis_sink_meets_the_contract() {
     let redis = Service::redis();
     redis.redis_cli("SET text foreign");
     let key = |text: &String| if text.is_empty() { "text" } else { "numbers" }.to_owned();
@@ -241,7 +241,7 @@ fn redis_sink() {
 }
 
 #[test]
-fn nats_sink() {
+fn nats_sink_meets_the_contract() {
     let nats = Service::nats();
     stream::<u64>(&nats);
     let (sink, certificate) =

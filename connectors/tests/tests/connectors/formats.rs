@@ -66,7 +66,7 @@ fn bare_messages_have_the_bytes_of_the_specifications() {
 }
 
 #[test]
-fn a_topic_with_two_schemas_is_read_and_an_outage_of_the_registry_skips_nothing() {
+fn registry_outage_skips_no_record_of_a_two_schema_topic() {
     let (server, url) = Service::schema_registry();
     let (strict, registering) = (Registry::new(&url), Registry::new(&url).auto_register());
     assert_fails(encode(strict.avro_writer("avro-value", OLD).unwrap()), &["\"avro-value\" lacks", "auto_register"]);
@@ -121,7 +121,7 @@ fn assert_bad<T>(decoded: Result<Option<T>, DecodeError>, part: &str) {
 }
 
 #[test]
-fn a_guarded_registry_tells_kinds_types_and_references_apart() {
+fn secured_registry_resolves_kinds_types_and_references() {
     let (server, url) = Service::schema_registry();
     let guard = Service::guard(&server.address);
     let url = url.replace(&format!("http://{}", server.address), &format!("https://{}", guard.address));

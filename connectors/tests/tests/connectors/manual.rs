@@ -30,7 +30,7 @@ fn run(page: &str, places: &[(&str, &str)], mut is_done: impl FnMut() -> bool) {
 }
 
 #[test]
-fn kafka() {
+fn kafka_manual_example_runs() {
     let mut sums = Tail::of_new_topic(&BROKER, "sums", 1);
     BROKER.create_topic("orders", 1);
     BROKER.fill("orders", [(0, 1, json!({ "user": 1, "cents": 2 })), (0, 2, json!({ "user": 1, "cents": 3 }))]);
@@ -38,7 +38,7 @@ fn kafka() {
 }
 
 #[test]
-fn formats() {
+fn formats_manual_example_runs() {
     let ((_server, url), mut large) = (Service::schema_registry(), Tail::of_new_topic(&BROKER, "large-sales", 1));
     let schema = r#"{"type": "record", "name": "Sale", "fields": [{"name": "cents", "type": "long"}]}"#;
     let mut writer = Registry::new(&url).auto_register().avro_writer("large-sales-value", schema).unwrap();
@@ -53,7 +53,7 @@ fn formats() {
 }
 
 #[test]
-fn postgres() {
+fn postgres_manual_example_runs() {
     let (_source, folder) =
         (new_table::<Value>(&SERVER, "orders", "id bigint PRIMARY KEY, note text"), Folder::default());
     SERVER.sql("INSERT INTO orders VALUES (1, 'a'), (2, NULL); CREATE TABLE orders_copy (LIKE orders INCLUDING ALL)");
@@ -75,7 +75,7 @@ fn postgres() {
 }
 
 #[test]
-fn files() {
+fn files_manual_example_runs() {
     S3.request("PUT /lake/clicks-in/a", br#"{"time": 86400000, "page": "home"}"#);
     let places = [("s3://logs/clicks", "s3://lake/clicks-in"), ("s3://lake/clicks", "s3://lake/clicks")];
     let click = json!({ "time": "1970-01-02T00:00:00Z", "page": "home" });
@@ -85,7 +85,7 @@ fn files() {
 }
 
 #[test]
-fn http() {
+fn http_manual_example_runs() {
     let nginx = Service::nginx();
     let places = [
         ("https://ingest.example/events", &*format!("http://{}/", nginx.address)),
@@ -95,14 +95,14 @@ fn http() {
 }
 
 #[test]
-fn redis() {
+fn redis_manual_example_runs() {
     let redis = Service::redis();
     let url = format!("redis://:mill@{}", redis.address);
     run("redis", &[("redis://cache:6379", &url)], || redis.redis_cli("DBSIZE") == "1000");
 }
 
 #[test]
-fn nats() {
+fn nats_manual_example_runs() {
     let nats = Service::nats_with_users();
     let login = || tidemill_nats::ConnectOptions::with_user_and_password("tide".into(), "m@ll".into());
     stream_at::<u64>(login(), &nats.address);

@@ -73,7 +73,7 @@ fn http_gets_each_record_in_order_by_key() {
 }
 
 #[test]
-fn http_answers_decide_between_halving_repeating_and_failing() {
+fn http_status_selects_splitting_retrying_or_failing() {
     let nginx = Service::nginx();
     let sink = |path| HttpSink::new(format!("http://{}/{path}", nginx.address), Text).header("Authorization", "mill");
     assert_eq!(send(sink("small").json_array(), once(), &["1", "2", &"3".repeat(30), "4"]).unwrap(), 1);
@@ -183,7 +183,7 @@ fn nats_takes_a_login_from_its_url_and_names_a_missing_right() {
 }
 
 #[test]
-fn http_halving_ends_under_a_rate_limit() {
+fn http_batch_splitting_ends_under_a_rate_limit() {
     let nginx = Service::nginx();
     let sink = HttpSink::new(format!("http://{}/picky", nginx.address), Text).header("Authorization", "mill");
     let large = "0".repeat(30);
@@ -193,7 +193,7 @@ fn http_halving_ends_under_a_rate_limit() {
 }
 
 #[test]
-fn http_follows_retry_after_and_the_users_classes_and_certificate() {
+fn http_honours_retry_after_overrides_and_custom_certificates() {
     let nginx = Service::nginx();
     let sink = |path| {
         let sink = HttpSink::new(format!("https://{}/{path}", nginx.secure_address), Text);

@@ -291,7 +291,7 @@ fn sale() -> Sale {
 }
 
 #[test]
-fn others_read_what_we_write() {
+fn other_tools_read_the_written_files() {
     let (folder, parquet) = (Folder::default(), Parquet::new().timestamp("millis").decimal("price", 9, 2));
     write(FolderSink::new(folder.path("parquet"), parquet.clone()), vec![sale()]).unwrap();
     write(FolderSink::new(folder.path("avro"), AvroFiles::with_schema(SALE)), vec![sale()]).unwrap();

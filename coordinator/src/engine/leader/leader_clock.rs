@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn time_goes_on_when_the_wall_clock_is_set_back() {
+    fn time_advances_when_the_wall_clock_is_set_back() {
         let mut clock = LeaderClock::new(at(50), Timestamp(9000));
         // An earlier leader's clock was ahead.
         assert_eq!(clock.stamp(at(60), Timestamp(1000)), Timestamp(9005));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn stamps_of_one_millisecond_add_up() {
+    fn submillisecond_steps_accumulate() {
         let mut clock = LeaderClock::new(Instant::default(), Timestamp(9000));
         let micros = |micros| Instant::from_origin(Duration::from_micros(micros));
         let stamps: Vec<Timestamp> = (0..5).map(|n| clock.stamp(micros(n * 800), Timestamp(0))).collect();
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn ages_are_right_whatever_the_wall_clock_has_said_meanwhile() {
+    fn ages_ignore_wall_clock_changes() {
         let mut clock = LeaderClock::new(at(0), Timestamp(1_000_000));
         let mut stamps = Vec::new();
         // The clock is right, a year ahead for longer than a minute, and right again.

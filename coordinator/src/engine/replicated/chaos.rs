@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_register_is_what_was_last_written() {
+    fn register_returns_the_last_write() {
         let mut state = ChaosState::default();
         assert_eq!(state.register("k"), None);
         assert_eq!(state.apply(&ChaosCommand::Write { key: key(), value: 3 }), ChaosAnswer::Done);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_and_registers_of_one_key_are_apart_and_bounded() {
+    fn lists_and_registers_are_separate_and_bounded() {
         let mut state = ChaosState::default();
         for value in 0..i64::try_from(LIST_MAX).unwrap() {
             assert_eq!(state.apply(&ChaosCommand::Append { key: key(), value }), ChaosAnswer::Done);

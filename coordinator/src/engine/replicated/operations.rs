@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_spares_other_jobs() {
+    fn one_jobs_operations_do_not_evict_anothers() {
         let (mut operations, kind) = (Operations::default(), OperationKind::Drain(JobId(Uuid::nil())));
         let drain = |id| OperationCommand::Begin { id: Uuid::from_u128(id), kind: kind.clone() };
         operations.apply(&drain(0), &BTreeMap::new(), Timestamp(1));

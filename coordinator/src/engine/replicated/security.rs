@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_concurrent_key_changes_one_is_refused_and_no_change_reopens_the_cluster() {
+    fn concurrent_key_change_is_refused() {
         let mut state = used();
         state.change(&set_keys(2, "a", false), Timestamp(6)).unwrap();
         assert!(state.change(&set_keys(2, "a", false), Timestamp(6)).is_err());
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn adding_a_user_may_be_repeated_and_a_namesake_inherits_nothing() {
+    fn readded_user_inherits_nothing() {
         let mut state = used();
         assert_eq!(state.change(&add_ann(1), Timestamp(6)), Ok(()));
         assert!(state.change(&add_ann(2), Timestamp(6)).is_err());

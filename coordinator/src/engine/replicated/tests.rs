@@ -86,7 +86,7 @@ fn a_command_of_an_older_leadership_is_stale() {
 }
 
 #[test]
-fn a_lingering_leader_started_does_not_fence_the_live_leader() {
+fn delayed_leader_started_entry_does_not_fence_the_live_leader() {
     let mut log = Log::led();
     log.lead(3, 3);
     assert_eq!(log.lead(3, 2), Response::Lingered);
@@ -104,7 +104,7 @@ fn the_replicated_clock_never_goes_back() {
 }
 
 #[test]
-fn a_repeated_submission_gets_the_first_answer_and_another_content_conflicts() {
+fn repeated_submission_is_idempotent_and_other_content_conflicts() {
     let mut log = Log::led();
     assert_eq!(log.submit(&spec(5)), Response::Submitted { created: true });
     assert_eq!(log.submit(&spec(5)), Response::Submitted { created: false });
@@ -162,7 +162,7 @@ fn finished_follows_only_committing_and_nothing_follows_finished() {
 }
 
 #[test]
-fn terminal_states_of_superseded_attempts_are_dropped_and_known_ones_never_change() {
+fn terminal_states_are_final_and_ignore_superseded_attempts() {
     let mut log = Log::led();
     let spec = spec(5);
     log.run(&spec);
@@ -188,7 +188,7 @@ fn attempt_numbers_are_never_used_twice() {
 }
 
 #[test]
-fn a_relocation_replaces_regions_of_a_running_job_and_counts_for_no_restart_strategy() {
+fn relocation_does_not_count_for_the_restart_strategy() {
     let mut log = Log::led();
     let spec = spec(5);
     log.run(&spec);
@@ -206,7 +206,7 @@ fn a_relocation_replaces_regions_of_a_running_job_and_counts_for_no_restart_stra
 }
 
 #[test]
-fn a_task_manager_drains_until_it_is_told_otherwise_and_the_oldest_drains_are_forgotten() {
+fn drain_lasts_until_undrain_and_old_drains_expire() {
     let mut log = Log::led();
     let id = |n| TaskManagerId(Uuid::from_u128(n));
     let set = |n, draining| CommandBody::SetDraining { task_manager: id(n), draining };
@@ -226,7 +226,7 @@ fn a_task_manager_drains_until_it_is_told_otherwise_and_the_oldest_drains_are_fo
 }
 
 #[test]
-fn a_job_that_has_ended_and_left_files_to_delete_holds_no_slots() {
+fn ended_job_with_pending_cleanup_holds_no_slots() {
     let mut log = Log::led();
     let [spec, later] = [5, 6].map(spec);
     log.run(&spec);
@@ -240,7 +240,7 @@ fn a_job_that_has_ended_and_left_files_to_delete_holds_no_slots() {
 }
 
 #[test]
-fn forgotten_jobs_leave_a_horizon_behind_which_ids_are_refused() {
+fn ids_older_than_the_history_are_refused() {
     let mut log = Log::led();
     for ms in [5, 6] {
         let spec = spec(ms);
@@ -254,7 +254,7 @@ fn forgotten_jobs_leave_a_horizon_behind_which_ids_are_refused() {
 }
 
 #[test]
-fn a_result_outlives_the_entry_that_makes_it_however_short_the_history_is() {
+fn result_survives_even_a_zero_length_history() {
     let mut log = Log::led();
     let mut uncleaned = spec(5);
     uncleaned.settings.checkpointing = Some(CheckpointSettings::default());
@@ -304,7 +304,7 @@ fn an_id_from_more_than_a_day_ahead_is_refused_with_the_difference() {
 }
 
 #[test]
-fn a_blob_outlives_the_history_while_what_refers_to_it_may_be_on_its_way() {
+fn recent_unreferenced_blob_is_retained() {
     let mut log = Log::led();
     let old = BlobId([1; 32]);
     let fresh = BlobId([2; 32]);

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_machine_is_named_that_has_another_folder() {
+    fn machine_with_a_different_checkpoint_folder_is_named() {
         let told = |elsewhere: &[&str], coordinator| other_folder("/mnt/checkpoints", elsewhere, coordinator);
         assert_eq!(
             told(&["w1"], None),

@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_contradicts_by_another_term_at_an_applied_index_only() {
+    fn only_a_different_term_at_an_applied_index_is_a_divergence() {
         let applied = AppliedTerms::default();
         assert_eq!(applied.contradicted_by(1, [id(1, 0)]), None, "nothing is applied");
         applied.restart(id(2, 4));

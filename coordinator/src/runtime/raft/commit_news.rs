@@ -61,21 +61,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn news_of_a_commit_travels_with_the_entries_that_follow_in_time() {
+    async fn commit_index_is_piggybacked_on_following_entries() {
         let requests = [request(4, &[5]), request(5, &[]), request(5, &[6, 7]), request(6, &[]), request(7, &[])];
         let sent: Vec<_> = with_later_entries(stream::iter(requests)).map(|request| text(&request)).collect().await;
         assert_eq!(sent, ["4 [5]", "5 [6, 7]", "7 []"]);
     }
 
     #[tokio::test]
-    async fn requests_that_end_while_one_is_held_back_are_not_asked_for_more() {
+    async fn ended_request_stream_is_not_polled_again() {
         let requests = stream::unfold(vec![request(5, &[])], async |mut left| Some((left.pop()?, left)));
         let sent: Vec<_> = with_later_entries(Box::pin(requests)).map(|request| text(&request)).collect().await;
         assert_eq!(sent, ["5 []"], "an unfolded stream panics when it is polled after its end");
     }
 
     #[tokio::test]
-    async fn news_of_a_commit_does_not_wait_for_ever() {
+    async fn commit_index_is_sent_without_following_entries() {
         let (sender, requests) = mpsc::unbounded();
         let mut sent = Box::pin(with_later_entries(requests));
         let begun = Instant::now();

@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_leader_is_dismissed_only_after_its_lease_and_then_stays_unheard() {
+    async fn dead_leader_is_ignored_only_after_its_lease() {
         let contact = Contact::new();
         assert!(contact.admit(4, || 4));
         let admitted = contact.state().admitted;

@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_is_slow_after_several_late_syncs_and_usual_after_several_quick_ones() {
+    fn slow_disk_alarm_follows_several_syncs() {
         let mut pace = DiskPace::default();
         let mut changes = Vec::new();
         let millis = [1, 1, 300, 1, 1, 1, 150, 150, 150, 150, 150, 40, 30, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1];

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_is_told_from_a_broken_one() {
+    fn full_disk_is_distinguished_from_a_broken_one() {
         let failure = |reason: &str| Failure::new(reason.to_owned(), &elected());
         let full = failure("IO error: No space left on device: While appending to file: /d/000004.log");
         assert!(matches!(full, Failure::DiskFull { .. }), "{full}");

@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_that_never_heard_of_a_leader_says_so() {
+    fn stale_read_reports_that_no_leader_was_ever_seen() {
         let heard = Heard::default();
         assert_eq!(heard.age(), None);
         heard.note();

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_appended_is_read_as_it_stands_in_the_log() {
+    fn cached_entries_match_the_log() {
         let recent = RecentEntries::default();
         assert_eq!(read(&recent, 0..9), None, "the log may have entries that were appended before");
         recent.append(entries(3..6, 1, 10));
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_truncated_or_purged_is_not_read() {
+    fn truncated_and_purged_entries_leave_the_cache() {
         let recent = RecentEntries::default();
         recent.append(entries(1..9, 1, 10));
         recent.truncate(6);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_behind_a_gap_stands_alone() {
+    fn gap_in_the_log_resets_the_cache() {
         let recent = RecentEntries::default();
         recent.append(entries(1..4, 1, 10));
         recent.append(entries(7..8, 1, 10));
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_make_room() {
+    fn oldest_cached_entries_are_evicted() {
         let recent = RecentEntries::default();
         recent.append(entries(1..6, 1, BYTES_MAX / 4));
         assert_eq!(read(&recent, 1..6), None);

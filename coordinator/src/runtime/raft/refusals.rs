@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_added_again_is_not_told_that_it_was_removed() {
+    fn readded_member_is_not_refused_as_removed() {
         let refusals = Refusals::default();
         refusals.refused_by(OURS, "it is not a member any more");
         assert_eq!(peers(&refusals, &[OURS, NodeId(3)]), [OURS]);

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_run_has_more_than_the_one_before_it_said() {
+    async fn write_count_grows_across_restarts() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let mut said = BTreeMap::new();
         for _ in 0..3 {
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_replica_that_is_told_of_more_than_it_has_knows_that_it_lost_something() {
+    async fn replica_detects_lost_writes_from_a_peers_count() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let (_storage, standings) = begin(&dir).await;
         let own = standings.tell()[&OWN.0];
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_peer_with_an_older_folder_is_found_from_the_leaders_report_after_a_restart() {
+    async fn rolled_back_peer_is_detected_after_a_restart() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let (storage, standings) = begin(&dir).await;
         assert_eq!(standings.hear(PEER, None, &told(PEER, 5, 100)), Ok(()));

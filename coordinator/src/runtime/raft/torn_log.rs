@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_torn_where_a_sector_was_not_written_and_damaged_elsewhere() {
+    fn torn_record_is_distinguished_from_damage() {
         let sound = piece(&[7; 300]);
         let last = piece(&[8; 2000]);
         let log = [&sound[..], &last].concat();

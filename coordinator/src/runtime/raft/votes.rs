@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_reservation_takes_the_place_of_no_vote_and_no_vote_falls_behind_one() {
+    async fn term_reservation_never_replaces_a_vote() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let storage = Storage::create(dir.path(), ClusterId(Uuid::nil()), NodeId(1)).expect("a fresh folder");
         let stored = || storage.vote().expect("sound");

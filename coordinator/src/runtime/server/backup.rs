@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_backup_is_read_back_and_any_damage_is_found() {
+    async fn backup_round_trips_and_damage_is_detected() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let path = written(dir.path()).await;
         let backup = Backup::open(&path).expect("sound");

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_is_far_from_the_clusters_time_is_named_with_the_difference() {
+    fn skewed_clock_alarm_names_the_difference() {
         let at = |seconds: u64| Timestamp(1_700_000_000_000 + seconds * 1000);
         assert_eq!(judge("c1", at(4), at(0)), None);
         assert_eq!(judge("c1", at(0), at(4)), None);

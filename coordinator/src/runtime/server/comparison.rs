@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_yields_to_a_majority_only() {
+    fn diverged_replica_stops_only_against_a_majority() {
         let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
         assert_eq!(judged(&[(2, 7), (3, 7)], 3), Verdict::Agrees);
         assert_eq!(judged(&[], 3), Verdict::Agrees);

@@ -277,7 +277,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_service_that_panics_ends_the_process_with_its_name_and_one_that_was_told_to_stop_does_not() {
+    async fn service_panic_ends_the_process_but_a_stop_does_not() {
         let (stop, stopping) = watch::channel(false);
         let (told, mut ended) = watch::channel(None);
         let services = Services { stopping, ended: told };

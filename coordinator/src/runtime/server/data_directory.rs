@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_user_is_refused() {
+    fn locked_directory_refuses_a_second_process() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let _first = DataDirectory::open(dir.path()).expect("an empty folder");
         let error = DataDirectory::open(dir.path()).expect_err("in use").to_string();
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_becomes_no_other() {
+    fn member_directory_refuses_another_identity() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let mut directory = DataDirectory::open(dir.path()).expect("an empty folder");
         directory.adopt(CLUSTER, NodeId(2)).expect("writable");

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn too_little_room_is_told_with_the_place() {
+    fn low_disk_space_alarm_names_the_folder() {
         let dir = Path::new("/var/lib/tidemill");
         assert_eq!(judge("c3", dir, LOW_BYTES), None);
         let reason = judge("c3", dir, 7 << 20).unwrap_or_default();

@@ -327,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_age_of_a_backup_is_told_in_words() {
+    fn backup_age_is_formatted_in_words() {
         let told = [0, 119, 120, 7199, 7200, 172_799, 172_800].map(|seconds| ago(Duration::from_secs(seconds)));
         let expected = [
             "less than two minutes",

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_non_loopback_address_requires_tls_unless_the_operator_opens_it() {
+    fn non_loopback_address_requires_tls_or_insecure() {
         for insecure in [false, true] {
             let settings = settings(&["coordinator.bind-host=192.0.2.1"], insecure).expect("valid");
             assert_eq!((settings.host.as_str(), settings.security.requires_tls()), ("192.0.2.1", !insecure));
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn every_interface_is_no_address_to_dial() {
+    fn wildcard_address_cannot_be_advertised() {
         assert!(matches!(settings(&["coordinator.bind-host=0.0.0.0"], true), Err(Error::Unspecified { .. })));
         let named = settings(&["coordinator.bind-host=0.0.0.0", "coordinator.host=c1"], true).expect("named");
         assert_eq!((named.bind_host.as_str(), named.host.as_str()), ("0.0.0.0", "c1"));

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_that_falls_silent_and_returns_is_told_once_each() {
+    fn silence_and_return_of_a_member_are_logged_once() {
         let at = |seconds| Instant::from_origin(Duration::from_secs(seconds));
         let node = NodeId(2);
         let mut silence = Silence::default();

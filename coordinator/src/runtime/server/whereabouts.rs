@@ -108,14 +108,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_takes_part_from_where_the_others_reach_it() {
+    fn node_participates_only_at_its_registered_address() {
         assert_eq!(judged("c2:6124", Answer::Itself), "takes part");
         assert_eq!(judged("c2:6124", Answer::Absent), "takes part", "not every machine can dial itself");
         assert_eq!(judged("10.0.0.2:6124", Answer::Itself), "takes part", "another name for the same place");
     }
 
     #[test]
-    fn a_copy_and_a_node_that_moved_are_told_both_addresses_and_what_to_do() {
+    fn moved_or_copied_node_reports_both_addresses() {
         let moved = judged("c9:6124", Answer::Absent);
         assert!(moved.contains("c2:6124") && moved.contains("`tidemill cluster add c9:6124`"), "{moved}");
         for here in ["c9:6124", "c2:6124"] {

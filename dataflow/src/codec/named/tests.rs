@@ -43,7 +43,7 @@ fn the_named_form_does_not_change() {
 }
 
 #[test]
-fn a_type_that_asks_what_comes_sees_what_json_has() {
+fn self_describing_types_decode_as_from_json() {
     let text = serde_json::to_value([Status::Open, Status::Paid { cents: 5 }, Status::Sent(Some(Some(1)))]).unwrap();
     let bytes = encode(&[Status::Open, Status::Paid { cents: 5 }, Status::Sent(Some(Some(1)))], Vec::new()).unwrap();
     assert_eq!(decode::<Value>(&bytes).unwrap(), text);
@@ -52,7 +52,7 @@ fn a_type_that_asks_what_comes_sees_what_json_has() {
 }
 
 #[test]
-fn a_type_may_have_changed_by_the_rules_of_serde() {
+fn named_form_follows_serde_evolution_rules() {
     #[derive(Debug, PartialEq, Deserialize)]
     struct NewOrder {
         #[serde(default)]
@@ -68,7 +68,7 @@ fn a_type_may_have_changed_by_the_rules_of_serde() {
 }
 
 #[test]
-fn what_does_not_fit_is_an_error_that_says_why() {
+fn type_mismatch_error_gives_the_reason() {
     let bytes = encode(&orders()[0], Vec::new()).unwrap();
     let error = |error: Error| error.to_string();
     expect![[r#"invalid type: map, expected u32"#]].assert_eq(&decode::<u32>(&bytes).map_err(error).unwrap_err());

@@ -128,38 +128,38 @@ impl Way for Fast {
 }
 
 #[test]
-fn records_come_back_from_the_wire() {
+fn records_round_trip_through_the_wire() {
     types::plain(&mut Wire);
     types::described(&mut Wire);
 }
 
 #[test]
-fn collected_records_come_back() {
+fn collected_records_round_trip() {
     types::plain(&mut Collected);
     types::described(&mut Collected);
 }
 
 #[test]
-fn keys_and_values_come_back_from_checkpoints_and_savepoints() {
+fn state_round_trips_through_checkpoints_and_savepoints() {
     types::plain(&mut Heap);
     types::described(&mut Heap);
 }
 
 #[test]
 #[cfg(feature = "rocksdb")]
-fn keys_and_values_come_back_from_disk() {
+fn state_round_trips_through_rocksdb() {
     types::plain(&mut Disk);
     types::described(&mut Disk);
 }
 
 #[test]
-fn values_of_sub_tasks_come_back() {
+fn subtask_values_round_trip() {
     types::plain(&mut Single);
     types::described(&mut Single);
 }
 
 #[test]
-fn types_go_by_position_where_they_can() {
+fn positional_encoding_is_used_where_possible() {
     types::plain(&mut Fast(true));
     types::described(&mut Fast(false));
 }

@@ -20,7 +20,7 @@ enum Wide {
 }
 
 #[test]
-fn a_type_that_does_not_come_back_is_known_before_there_is_a_value() {
+fn undecodable_type_is_detected_without_a_value() {
     let error = check::<Vec<Secret>>().unwrap_err().to_string();
     assert!(error.contains("Secret") && error.contains("missing field `secret`"), "{error}");
     check::<(u64, String)>().unwrap();
@@ -38,7 +38,7 @@ impl Serialize for Even {
 }
 
 #[test]
-fn a_type_that_does_not_write_each_value_is_no_worse_for_the_others() {
+fn one_unserializable_value_does_not_affect_others() {
     check::<Even>().unwrap();
     assert_eq!(decode::<Even>(&encode(&vec![Even(2)]).unwrap()).unwrap(), [Even(2)]);
     let error = encode(&vec![Even(1)]).unwrap_err().to_string();
@@ -46,14 +46,14 @@ fn a_type_that_does_not_write_each_value_is_no_worse_for_the_others() {
 }
 
 #[test]
-fn what_only_a_value_shows_is_an_error_when_it_is_kept() {
+fn value_dependent_error_appears_at_the_snapshot() {
     check::<Wide>().unwrap();
     let error = encode(&vec![Wide::Number(1)]).unwrap_err();
     assert!(matches!(error, Error::Encode { .. }), "{error}");
 }
 
 #[test]
-fn a_value_without_a_form_says_why() {
+fn unserializable_value_reports_its_reason() {
     use std::os::unix::ffi::OsStringExt;
     let name = std::ffi::OsString::from_vec(vec![b'a', 0xe9]);
     let names = vec![name.clone()];

@@ -61,7 +61,7 @@ fn a_newer_barrier_ends_the_wait_for_an_older_one() {
 }
 
 #[test]
-fn a_checkpoint_that_is_given_up_holds_no_channel_and_its_late_barriers_mean_nothing() {
+fn aborted_checkpoint_unblocks_channels_and_ignores_barriers() {
     let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Barrier(1)), vec![]);
     alignment.abort(1);
@@ -74,7 +74,7 @@ fn a_checkpoint_that_is_given_up_holds_no_channel_and_its_late_barriers_mean_not
 }
 
 #[test]
-fn an_idle_channel_holds_no_other_back_and_takes_nothing_back() {
+fn idle_channel_neither_holds_nor_lowers_the_watermark() {
     let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Watermark(5)), vec![]);
     assert_eq!(alignment.step(1, Idle), vec![Watermark(5)]);
@@ -116,7 +116,7 @@ fn an_input_that_ends_does_not_end_time_for_an_idle_one() {
 }
 
 #[test]
-fn a_snapshot_is_taken_early_when_its_time_has_come_and_all_that_precedes_the_barriers_is_in_flight() {
+fn unaligned_snapshot_starts_at_its_deadline() {
     let mut alignment = Alignment::new(3, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Barrier(4)), vec![]);
     alignment.expect(4, 100);
@@ -149,7 +149,7 @@ fn a_checkpoint_that_is_aligned_in_time_is_not_overtaken() {
 }
 
 #[test]
-fn the_first_time_that_a_checkpoint_is_heard_of_counts_and_a_newer_one_replaces_it() {
+fn first_deadline_of_a_checkpoint_counts() {
     let mut alignment = Alignment::new(1, CheckpointingMode::ExactlyOnce);
     alignment.expect(1, 100);
     alignment.expect(1, 200);
@@ -159,7 +159,7 @@ fn the_first_time_that_a_checkpoint_is_heard_of_counts_and_a_newer_one_replaces_
 }
 
 #[test]
-fn of_a_checkpoint_that_is_given_up_nothing_is_in_flight() {
+fn aborted_checkpoint_has_no_in_flight_data() {
     let overtaking = || {
         let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
         alignment.expect(1, 0);
@@ -299,7 +299,7 @@ impl Small {
 }
 
 #[test]
-fn in_whatever_order_things_happen_a_snapshot_has_each_record_before_the_barriers_once() {
+fn snapshot_has_each_pre_barrier_record_once_in_any_order() {
     use Element::{Control as Said, Record};
     let barrier = [Record(0), Said(Barrier(1)), Record(10)];
     for end in [Barrier(1), EndOfInput] {
@@ -319,7 +319,7 @@ fn in_whatever_order_things_happen_a_snapshot_has_each_record_before_the_barrier
 }
 
 #[test]
-fn before_the_end_of_time_comes_how_far_it_got_whichever_channel_ends_last() {
+fn highest_watermark_precedes_the_end_of_time() {
     let end = Watermark(END_OF_TIME);
     for (first, last) in [((0, 100), (1, 50)), ((1, 50), (0, 100))] {
         let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
@@ -354,7 +354,7 @@ fn a_channel_is_not_idle_until_it_knows_of_new_splits() {
 }
 
 #[test]
-fn the_end_waits_for_an_input_without_event_time_that_ends_too() {
+fn final_watermark_waits_for_a_bounded_untimed_input() {
     let mut gate = Alignment::new(2, CheckpointingMode::ExactlyOnce);
     gate.expect_end();
     assert_eq!(gate.step(0, Control::Watermark(END_OF_TIME)), []);

@@ -83,7 +83,7 @@ fn frames_survive_any_cut_of_the_stream() {
 }
 
 #[test]
-fn a_truncated_stream_gives_the_whole_frames_and_says_what_is_missing() {
+fn truncated_stream_reports_the_missing_bytes() {
     let frames = examples();
     let stream: Vec<u8> = frames.iter().flat_map(bytes).collect();
     let ends: Vec<usize> = frames
@@ -133,7 +133,7 @@ fn random_bytes_give_typed_errors() {
 }
 
 #[test]
-fn a_claimed_length_is_checked_before_anything_is_allotted() {
+fn frame_length_is_checked_before_allocating() {
     let claim = |length: usize| {
         let mut stream = bytes(&Frame::Open);
         stream[..4].copy_from_slice(&u32::try_from(length).expect("fits").to_le_bytes());
@@ -147,7 +147,7 @@ fn a_claimed_length_is_checked_before_anything_is_allotted() {
 }
 
 #[test]
-fn what_this_version_does_not_have_is_named() {
+fn unknown_frame_version_and_kind_are_named() {
     let sealed = |edit: fn(&mut [u8; HEADER_BYTES]), payload: &[u8]| {
         let header = Header { kind: kind::END_OF_INPUT, channel: CHANNEL, sequence: 0 };
         let mut header = header.encode(payload).expect("small");

@@ -25,7 +25,7 @@ fn ordered_results_come_out_in_the_order_of_their_records() {
 }
 
 #[test]
-fn unordered_results_come_out_at_once_but_do_not_overtake_control() {
+fn unordered_results_do_not_overtake_control_signals() {
     let mut pending = Pending::new(Order::Unordered, 4);
     let first = pending.begin(1);
     let second = pending.begin(2);
@@ -68,7 +68,7 @@ fn control_without_records_before_it_comes_out_at_once() {
 }
 
 #[test]
-fn watermarks_behind_a_slow_call_become_one_and_other_control_is_bounded() {
+fn watermarks_behind_a_slow_call_are_coalesced() {
     let mut pending = Pending::new(Order::Unordered, 2);
     let ticket = pending.begin(0);
     for time in 0..100 {
@@ -90,7 +90,7 @@ fn watermarks_behind_a_slow_call_become_one_and_other_control_is_bounded() {
 
 /// Checks random histories for lost results, misplaced control elements and reordering.
 #[test]
-fn every_history_keeps_its_order() {
+fn random_histories_keep_their_order() {
     for seed in 0..200u64 {
         let order = if seed % 2 == 0 { Order::Ordered } else { Order::Unordered };
         let mut state = seed;

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn senseless_windows_are_refused_with_what_is_allowed() {
+    fn invalid_windows_are_refused_with_the_allowed_range() {
         let table = [
             (Assigner::tumbling(0, 0), "invalid size of a window: 0; use a positive value"),
             (Assigner::tumbling(-1, 0), "invalid size of a window: -1; use a positive value"),

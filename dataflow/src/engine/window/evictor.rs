@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn evictors_take_out_what_their_rule_says_before_or_after_the_function() {
+    fn evictors_apply_before_or_after_the_function() {
         let distance = |element: &i64, last: &i64| element.abs_diff(*last) as f64;
         let elements = [(1, 10), (5, 12), (3, 17), (4, 11)];
         let table = [
@@ -192,14 +192,14 @@ mod tests {
     }
 
     #[test]
-    fn senseless_evictors_are_refused() {
+    fn invalid_evictors_are_refused() {
         assert!(AnyEvictor::<()>::count(0, Order::Before).is_err());
         assert!(AnyEvictor::<()>::time(0, Order::Before).is_err());
         assert!(AnyEvictor::<()>::delta(f64::NAN, Order::Before, |_, _| 0.0).is_err());
     }
 
     #[test]
-    fn a_users_evictor_is_asked_on_both_sides_and_an_empty_window_is_not_passed_on() {
+    fn custom_evictor_runs_before_and_after_the_function() {
         struct Ends;
         impl Evictor<i64> for Ends {
             fn evict_before(&self, elements: &mut Vec<Stamped<i64>>, _: TimeWindow, _: i64) {

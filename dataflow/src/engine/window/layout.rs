@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn windows_say_what_they_are() {
+    fn window_layouts_describe_themselves() {
         let table = [
             (layout(Assigner::tumbling(60_000, 0).unwrap(), None, 0), "windows of 60s, in event time"),
             (
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn only_length_distance_and_offset_may_change_and_triggers_where_there_is_one() {
+    fn only_size_slide_offset_and_trigger_may_change() {
         let tumbling = || Assigner::tumbling(60, 0).unwrap();
         let plain = layout(tumbling(), None, 0);
         let by_count = layout(tumbling(), Some(AnyTrigger::Count(3)), 0);

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn panes_contain_other_windows_that_they_do_not_cut() {
+    fn panes_contain_only_aligned_foreign_windows() {
         let half_minutes = panes(30, 30, 0);
         for (size, slide, offset, contained) in [
             (60, 60, 0, true),
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panes_windows_are_those_that_its_times_are_in() {
+    fn pane_belongs_to_the_windows_of_its_times() {
         let edges = [i64::MIN + 1, i64::MIN + 9, -1000, i64::MAX - 40, i64::MAX - 12];
         for (size, slide, offset) in [(10, 10, 3), (10, 5, 2), (6, 4, 1), (7, 3, 2), (3, 10, 4), (12, 3, 0), (1, 1, 0)]
         {

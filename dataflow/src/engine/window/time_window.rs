@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn windows_that_meet_touch_and_do_not_overlap() {
+    fn adjacent_windows_touch_without_overlap() {
         let window = TimeWindow::new(10, 20);
         let table = [(0, 9, "apart"), (0, 10, "meet"), (0, 11, "overlap"), (12, 13, "overlap"), (20, 30, "meet")];
         for (start, end, how) in table {
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_timestamp_is_the_one_before_the_end_and_the_global_window_has_no_end() {
+    fn max_timestamp_precedes_the_window_end() {
         assert_eq!(TimeWindow::new(0, 10).max_timestamp(), 9);
         assert_eq!(TimeWindow::new(0, i64::MAX).max_timestamp(), i64::MAX - 1);
         assert_eq!(TimeWindow::GLOBAL.max_timestamp(), i64::MAX);

@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_column_is_the_only_field_that_it_can_mean() {
+    fn column_matches_only_an_unambiguous_field() {
         assert_eq!(of("Item, COUNT ,other", &["item", "count"]).unwrap(), "item|count|other");
         assert_eq!(of("Item,item", &["item"]).unwrap(), "Item|item", "one has the very name");
         assert_eq!(of("ID,id ,x", &["Id", "x"]).unwrap(), "ID|id |x", "both could be meant");
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_without_any_field_is_an_error_that_shows_both() {
+    fn mismatched_header_error_shows_columns_and_fields() {
         let error = of("item;count", &["item", "count"]).unwrap_err();
         assert!(
             error.contains("has \"item;count\", and the record \"item\", \"count\"; is the delimiter ';'"),

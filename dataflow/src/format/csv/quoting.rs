@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn more_text_never_changes_what_was_found() {
+    fn record_boundaries_are_stable_as_text_grows() {
         let text = "a\u{a6}\"b\n\u{a5}\"\"\"\u{a6}c\r\nd".as_bytes();
         let quoting = Quoting { delimiter: '\u{a6}' };
         let whole = quoting.extent(text, true);

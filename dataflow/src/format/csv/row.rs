@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_fields_at_the_end_are_added_and_taken_away_and_others_are_kept() {
+    fn trailing_empty_fields_are_added_or_dropped() {
         let mut row = Row::default();
         row.cut("a,,b,,", Quoting { delimiter: ',' }).unwrap();
         row.fit(2);

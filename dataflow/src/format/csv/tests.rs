@@ -69,7 +69,7 @@ fn without_a_header_fields_go_by_their_place() {
 }
 
 #[test]
-fn short_rows_end_in_empty_fields_and_long_ones_are_errors_if_more_than_those_follow() {
+fn short_rows_are_padded_and_long_rows_refused() {
     let format = headed();
     let people = |ages: [Option<u8>; 3]| ages.map(|age| Person { name: "x".into(), age }).to_vec();
     assert_eq!(read(&format, "name,age\nx\nx,5,,\nx,6"), Ok(people([None, Some(5), Some(6)])));
@@ -80,7 +80,7 @@ fn short_rows_end_in_empty_fields_and_long_ones_are_errors_if_more_than_those_fo
 }
 
 #[test]
-fn a_first_line_that_is_no_record_is_no_example() {
+fn invalid_first_line_does_not_set_the_field_count() {
     let format = CsvLines::default();
     let mut decoder = LineFormat::<(String, u8)>::decoder(&format);
     assert!(matches!(decoder.learn(Ok(b"Sales 2026")), Ok(Learned::Record)));
@@ -89,7 +89,7 @@ fn a_first_line_that_is_no_record_is_no_example() {
 }
 
 #[test]
-fn lines_above_the_header_and_between_records_are_passed_over_as_the_options_say() {
+fn preamble_and_comment_lines_are_skipped() {
     let format = CsvLines { title_rows: 1, comment: Some('#'), delimiter: ';', ..headed() };
     let ann = Person { name: "Ann".into(), age: Some(30) };
     assert_eq!(read(&format, "People; 2026\n\n# by hand\nname;age\n#no\nAnn;30\n   \n"), Ok(vec![ann.clone()]));
@@ -99,7 +99,7 @@ fn lines_above_the_header_and_between_records_are_passed_over_as_the_options_say
 }
 
 #[test]
-fn numbers_dates_and_truths_are_read_as_people_of_the_place_write_them() {
+fn local_number_date_and_boolean_formats_are_read() {
     let values =
         Values { decimal_comma: true, date_format: Some("%d.%m.%Y".into()), missing: vec!["-".into(), "n/a".into()] };
     let format = CsvLines { delimiter: ';', values, ..headed() };
@@ -111,7 +111,7 @@ fn numbers_dates_and_truths_are_read_as_people_of_the_place_write_them() {
 }
 
 #[test]
-fn a_wrong_value_is_shown_with_its_column_and_the_option_that_may_help() {
+fn invalid_value_error_has_column_and_helpful_option() {
     let error = read::<Order>(&headed(), "item,price\ntea,\"1,5\"").unwrap_err();
     assert_eq!(error, "\"price\": invalid float literal: \"1,5\"; for a decimal comma, call decimal_comma(true)");
     let error = read::<Order>(&headed(), "item,paid\ntea,18.12.2026").unwrap_err();
@@ -142,7 +142,7 @@ struct Mixed {
 }
 
 #[test]
-fn every_type_is_made_as_by_the_csv_crate() {
+fn types_decode_like_in_the_csv_crate() {
     fn check<T: DeserializeOwned + PartialEq + std::fmt::Debug + 'static>(header: Option<&str>, records: &[&str]) {
         for record in records {
             let format = CsvLines { header: header.is_some(), ..CsvLines::default() };

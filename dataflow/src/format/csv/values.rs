@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_decimal_comma_is_a_point_and_thousands_are_put_together() {
+    fn decimal_comma_and_thousands_separators_are_normalized() {
         let values = Values { decimal_comma: true, ..Values::default() };
         let cases = [("1,5", "1.5"), (" -1.234,50 ", "-1234.50"), ("12", "12"), ("1.234.567", "1234567"), (",5", ".5")];
         for (written, number) in cases {

@@ -99,7 +99,7 @@ fn ends(events: &Receiver<ExecutorEvent>, count: usize) -> Vec<TerminalState> {
 }
 
 #[test]
-fn tasks_are_cancelled_whatever_they_wait_for() {
+fn blocked_tasks_can_be_cancelled() {
     // At full speed, producers block on output. At one record per second, all tasks wait for input.
     for per_second in [None, Some(1)] {
         let flow = endless(3, per_second);
@@ -116,7 +116,7 @@ fn tasks_are_cancelled_whatever_they_wait_for() {
 }
 
 #[test]
-fn a_producer_whose_consumer_never_starts_is_cancelled_while_its_output_is_full() {
+fn producer_with_a_full_output_can_be_cancelled() {
     let flow = endless(1, None);
     let mut deployment = deployment(&flow, AttemptNumber(0));
     deployment.start.truncate(1);

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_follow_records_and_not_batches() {
+    fn key_shares_are_weighted_by_records() {
         let (samples, mut stride) = (KeySamples::default(), KeyStride::default());
         samples.pace(400);
         for round in 0..100 {

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn extra_room_comes_one_by_one_and_is_worked_off() {
+    fn extra_capacity_is_granted_singly_and_taken_back() {
         let (sender, receiver) = channel();
         assert_eq!((fill(&sender), take_early(&receiver)), (ROOM_MAX, ROOM_MAX));
         for _ in 0..3 {

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_comes_back_and_then_the_end() {
+    fn message_round_trips_before_the_end_of_stream() {
         let mut bytes = Vec::new();
         write(&mut bytes, &answer(), 100).expect("fits");
         let mut stream = &bytes[..];

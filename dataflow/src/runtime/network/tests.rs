@@ -226,7 +226,7 @@ fn a_stalled_channel_stops_its_own_producer_only() {
 }
 
 #[test]
-fn a_channel_on_a_connection_that_is_open_already_has_its_credits_at_once() {
+fn channel_on_an_open_connection_gets_credits_immediately() {
     let pair = Pair::new(4);
     let (mut first, first_receiver) = pair.open(channel(0, 1));
     send(&mut first, batch(1));

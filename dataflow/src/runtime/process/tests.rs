@@ -228,7 +228,7 @@ fn an_executor_runs_a_job_from_ready_to_its_finalization() {
 }
 
 #[test]
-fn the_progress_that_was_told_before_the_last_end_is_the_whole_progress() {
+fn progress_is_complete_before_the_last_task_ends() {
     let flow = greatest(1, Some(5_000));
     let (agent, _served) = Agent::with_thread(0, &flow);
     agent.say(Command::Deploy(deployment(flow.graph(), &["127.0.0.1:1".to_owned()], 0).into()));
@@ -307,7 +307,7 @@ fn damaged_control_messages_are_errors() {
 }
 
 #[test]
-fn a_role_needs_the_magic_and_a_start() {
+fn executor_role_needs_the_magic_and_a_start_message() {
     let role = |bytes: &[u8]| {
         let (agent, executor) = UnixStream::pair().expect("sockets");
         (&agent).write_all(bytes).expect("room");
@@ -321,7 +321,7 @@ fn a_role_needs_the_magic_and_a_start() {
 }
 
 #[test]
-fn another_graph_is_a_mismatch_that_shows_both() {
+fn graph_mismatch_shows_both_graphs() {
     let submitted = greatest(1, Some(1));
     let built = greatest(2, Some(1));
     assert_eq!(mismatch(&spec(submitted.graph()), &submitted), None);
@@ -354,7 +354,7 @@ fn an_end_with_too_many_collected_records_becomes_a_failure() {
 }
 
 #[test]
-fn relative_paths_are_refused_where_the_clients_folder_is_not() {
+fn relative_path_is_refused_without_the_clients_folder() {
     let built = |input: &str| {
         let mut builder = FlowBuilder::new(Counters::default());
         let vertex = builder.add_vertex(1);

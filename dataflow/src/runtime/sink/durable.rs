@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn in_steps_nothing_is_replaced_and_what_was_interrupted_is_completed() {
+    fn fallback_rename_never_overwrites_and_resumes() {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name);
         let taken = |from: &str, to: &str| rename_in_steps(&path(from), &path(to)).map_err(errno);

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_sink_says_what_waits_for_which_checkpoint() {
+    fn each_sink_kind_lists_its_pending_transactions() {
         let waits = |waits_for: Option<u64>, what: &str| PendingTransaction {
             waits_for: waits_for.map(CheckpointId),
             what: what.to_owned(),

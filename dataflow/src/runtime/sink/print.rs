@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_does_not_print_again_and_again_where_it_cannot() {
+    fn failed_print_is_not_retried() {
         let told = |kind: io::ErrorKind, is_executor| failure(&kind.into(), is_executor);
         assert_eq!(told(io::ErrorKind::BrokenPipe, false), (FailureKind::InvalidInput, OUTPUT_CLOSED.to_owned()));
         let (kind, message) = told(io::ErrorKind::StorageFull, false);

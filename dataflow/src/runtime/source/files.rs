@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_split_survives_its_way_to_another_process() {
+    fn split_round_trips_through_serialization() {
         let latin = OsString::from_vec(b"a folder/\xe9".to_vec());
         let paths = [PathBuf::from("a folder/\u{e9}"), latin.into()];
         let splits: Vec<_> = paths.iter().map(|path| FileSplit { path: path.clone(), range: 3..u64::MAX }).collect();
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watched_folder_that_never_was_is_an_error() {
+    fn missing_watched_folder_is_an_error() {
         let folder = tempfile::tempdir().unwrap().path().join("missing");
         let mut enumerator = watched(folder, Duration::ZERO);
         assert!(enumerator.discover().unwrap_err().to_string().contains("missing: No such file"));

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_in_a_folder_is_no_file_and_one_that_is_named_is() {
+    fn socket_is_listed_only_when_named_explicitly() {
         let folder = folder(&["a"]);
         let _socket = std::os::unix::net::UnixListener::bind(folder.path().join("socket")).unwrap();
         assert_eq!(names(folder.path(), &[""]), ["a"]);
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn uploads_and_uncommitted_files_are_no_data() {
+    fn uploads_and_uncommitted_files_are_skipped() {
         let folder =
             folder(&["up/a", "up/b._COPYING_", "up/c.tmp", "up/_kind=x/d", "spark/a", "spark/b", "delta/_delta_log/0"]);
         assert_eq!(names(folder.path(), &["up"]), ["up/_kind=x/d", "up/a", "up/c.tmp"]);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_leads_to_itself_or_is_reached_twice_is_listed_once() {
+    fn linked_folders_are_listed_once() {
         let folder = folder(&["2026/a", "x"]);
         symlink(".", folder.path().join("self")).unwrap();
         symlink("2026", folder.path().join("latest")).unwrap();

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_named_once_though_it_is_renamed_or_away_for_a_while() {
+    fn renamed_or_briefly_missing_file_is_listed_once() {
         let one = file("one.log", 1, 10);
         let two = file("two.log", 2, 20);
         let both = [one.clone(), two.clone()];
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_file_is_named_whatever_its_name_was_used_for() {
+    fn new_file_with_a_reused_name_is_listed() {
         let one = file("one.log", 1, 10);
         let rotated = [file("one.log", 2, 5), file("one.log.1", 1, 10)];
         assert_eq!(looks(&[from_ref(&one), &rotated, &rotated])[1..], [vec!["one.log"], vec![]]);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_restored_job_takes_a_later_file_for_a_copy() {
+    fn only_a_restored_job_treats_a_later_file_as_a_copy() {
         let mut seen = NamedFiles::default();
         seen.remember(&[file("a", 1, 10)], 0);
         let mut copy = file("a", 2, 10);
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_gone_for_long_is_forgotten() {
+    fn long_deleted_files_are_forgotten() {
         let mut seen = NamedFiles::default();
         seen.remember(&[file("one.log", 1, 10)], 0);
         assert!(look(&mut seen, &[], MEMORY.as_secs() - 1).is_empty() && !seen.watched.is_empty());
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_the_first_release_kept_by_their_names_are_known() {
+    fn file_names_stored_by_the_first_release_are_recognized() {
         let first: BTreeSet<PathBuf> = ["in/a".into(), "in/b".into()].into();
         let stored = crate::record::encode(&vec![first]).unwrap();
         let mut seen: NamedFiles = crate::record::decode(&stored).unwrap().remove(0);

@@ -56,7 +56,7 @@ fn check_versions(one: &Taken, other: &Taken) {
 }
 
 #[test]
-fn a_snapshot_shows_what_there_was_whatever_is_changed_later() {
+fn snapshot_ignores_later_changes() {
     let keys: Vec<u64> = keys().take(6_000).collect();
     let mut groups = groups();
     let mut oracle = BTreeMap::new();
@@ -126,7 +126,7 @@ fn place(groups: &Groups<u64, u64>, key: u64) -> *const u64 {
 }
 
 #[test]
-fn what_is_changed_during_a_snapshot_comes_back_little_by_little_and_nothing_else_is_copied() {
+fn changes_during_a_snapshot_merge_back_incrementally() {
     let mut groups = groups();
     let all = keys().take(100_000).collect::<Vec<_>>();
     all.iter().for_each(|key| put(&mut groups, *key, *key));
@@ -156,7 +156,7 @@ fn what_is_changed_during_a_snapshot_comes_back_little_by_little_and_nothing_els
 }
 
 #[test]
-fn with_many_changes_during_a_snapshot_tables_are_copied_one_after_the_other() {
+fn heavy_changes_copy_tables_one_at_a_time() {
     let mut groups = groups();
     let all = keys().take(20_000).collect::<Vec<_>>();
     all.iter().for_each(|key| put(&mut groups, *key, *key));
@@ -178,7 +178,7 @@ fn with_many_changes_during_a_snapshot_tables_are_copied_one_after_the_other() {
 }
 
 #[test]
-fn a_snapshot_that_is_written_costs_no_copy() {
+fn written_snapshot_causes_no_copy() {
     let mut groups = groups();
     let key = keys().next().unwrap();
     put(&mut groups, key, 1);
@@ -189,7 +189,7 @@ fn a_snapshot_that_is_written_costs_no_copy() {
 }
 
 #[test]
-fn a_snapshot_beside_another_shows_what_was_changed_in_between() {
+fn overlapping_snapshot_sees_intermediate_changes() {
     let mut groups = groups();
     let all = keys().take(20_000).collect::<Vec<_>>();
     all.iter().for_each(|key| put(&mut groups, *key, 1));
@@ -205,7 +205,7 @@ fn a_snapshot_beside_another_shows_what_was_changed_in_between() {
 
 #[test]
 #[should_panic(expected = "a key of type u64 has a different hash after")]
-fn a_key_of_another_sub_task_is_said_to_be_one() {
+fn foreign_key_is_reported() {
     let foreign = (0u64..).find(|key| !range().contains(KeyGroup::of(key.key_hash(), MAX_PARALLELISM))).unwrap();
     groups().table(foreign.key_hash());
 }

@@ -58,7 +58,7 @@ fn stored(frozen: &dyn FrozenState, layout: &Panes, passed: i64) -> BTreeMap<u64
 }
 
 #[test]
-fn windows_have_what_all_their_panes_hold_with_few_keys_and_many_and_while_a_snapshot_looks() {
+fn windows_combine_their_panes_during_snapshots() {
     for keys in [10, 5000] {
         for (size, slide, lateness) in [(10, 10, 0), (10, 2, 0), (10, 4, 0), (10, 2, 5)] {
             let mut tables = tables(size, slide, lateness);

@@ -121,7 +121,7 @@ fn clear_long(table: &mut KeyedTable<u64, String>) {
 }
 
 #[test]
-fn a_store_on_disk_does_what_the_heap_does() {
+fn rocksdb_store_agrees_with_the_heap() {
     let folder = TempDir::new().unwrap();
     let all = range(0, 1);
     let store = store(&folder.path().join("state"), &all);
@@ -215,7 +215,7 @@ fn a_barrier_writes_nothing_before_its_files_are_requested() {
 }
 
 #[test]
-fn a_frozen_store_stays_as_it_was_and_goes_with_its_files() {
+fn frozen_store_is_immutable_and_deletes_its_files() {
     let folder = TempDir::new().unwrap();
     let all = range(0, 1);
     let path = folder.path().join("state");
@@ -235,7 +235,7 @@ fn a_frozen_store_stays_as_it_was_and_goes_with_its_files() {
 }
 
 #[test]
-fn sections_of_the_heap_are_taken_in() {
+fn heap_snapshot_restores_into_rocksdb() {
     let folder = TempDir::new().unwrap();
     let half = range(1, 2);
     let mut heap = KeyedTable::of(&range(0, 1), GROUPS);
@@ -262,7 +262,7 @@ fn sections_of_the_heap_are_taken_in() {
 }
 
 #[test]
-fn stores_of_two_become_those_of_three() {
+fn stores_rescale_from_two_to_three() {
     let folder = TempDir::new().unwrap();
     let mut frozen = Vec::new();
     for subtask in 0..2 {

@@ -201,7 +201,7 @@ fn every_table_agrees_with_an_ordered_map() {
 
 #[cfg(feature = "rocksdb")]
 #[test]
-fn tables_on_disk_agree_with_an_ordered_map_and_go_over_to_the_heap_and_back() {
+fn disk_tables_agree_with_a_map_across_backend_changes() {
     let test = TestStore::of_groups(GROUPS);
     let passed = || test.store.set_aside();
     check(&mut test.table::<u64, u64>("one"), &mut heap::<u64>(), &passed);
@@ -212,7 +212,7 @@ fn tables_on_disk_agree_with_an_ordered_map_and_go_over_to_the_heap_and_back() {
 }
 
 #[test]
-fn a_table_of_bytes_reads_each_key_once_a_batch_and_writes_what_was_changed() {
+fn byte_table_reads_once_per_batch_and_writes_changes() {
     let mut table = BytesTable::<u64>::new();
     let keys: Vec<_> = (0..10u64).map(|key| (key.key_hash(), key)).collect();
     for _ in 0..3 {

@@ -14,7 +14,7 @@ fn add(table: &mut Table<u64, u64>, key: u64, hash: KeyHash) {
 }
 
 #[test]
-fn it_agrees_with_an_ordered_map() {
+fn table_agrees_with_an_ordered_map() {
     // Full hashes, then masked hashes that collide constantly.
     for mask in [u64::MAX, 0x7f] {
         let mut table = Table::new();
@@ -76,7 +76,7 @@ fn keys_with_one_hash_are_told_apart() {
 }
 
 #[test]
-fn every_key_that_is_not_kept_goes_whatever_the_budget() {
+fn retain_removes_all_rejected_keys_at_any_budget() {
     for (mask, budget) in [(u64::MAX, 1), (u64::MAX, 7), (0x3f, 3), (0x3f, 1000)] {
         let mut table = Table::new();
         for key in 0..500u64 {

@@ -31,7 +31,7 @@ async fn write(storage: &JobStorage, path: &str, parts: &[&[u8]]) -> StateHandle
 }
 
 #[tokio::test]
-async fn what_was_written_is_read_as_a_whole_and_in_ranges() {
+async fn written_file_is_read_whole_and_in_ranges() {
     let (_folder, storage, _) = storage();
     let large = vec![7; 20 * 1024 * 1024];
     let whole = write(&storage, "7/process", &[b"first", &large, b"last"]).await;
@@ -113,7 +113,7 @@ async fn deleting_may_be_repeated_and_takes_empty_folders_along() {
 }
 
 #[tokio::test]
-async fn what_a_process_that_died_was_writing_is_found_and_deleted() {
+async fn dead_processes_partial_files_are_deleted() {
     let (_folder, storage, path) = storage();
     write(&storage, "7/a", &[b"x"]).await;
     let mut writer = storage.create("7/b").await.unwrap();
@@ -128,7 +128,7 @@ async fn what_a_process_that_died_was_writing_is_found_and_deleted() {
 }
 
 #[tokio::test]
-async fn everything_of_a_job_goes_with_its_folder_and_nothing_of_another_one() {
+async fn deleting_a_job_spares_other_jobs() {
     let (folder, storage, path) = storage();
     let neighbour = folder.path().join("0190f3a1b2c37d4e8f00112233445567");
     fs::create_dir(&neighbour).unwrap();
@@ -159,7 +159,7 @@ async fn a_path_out_of_the_folder_is_refused() {
 }
 
 #[tokio::test]
-async fn a_file_is_missing_only_where_other_checkpoints_are() {
+async fn missing_file_is_distinguished_from_a_missing_mount() {
     let (_folder, storage, path) = storage();
     let handle = write(&storage, "7/process", &[b"content"]).await;
     let worker = storage.clone().on_machine(Some("w1".to_owned()));

@@ -123,7 +123,7 @@ async fn a_folder_that_a_console_has_marked_is_listed_and_emptied() {
 }
 
 #[test]
-fn variables_that_only_the_tools_know_are_named() {
+fn unsupported_aws_variables_are_named() {
     assert_eq!(unused_settings(|_| false), None);
     let told = unused_settings(|name| name == "AWS_PROFILE").unwrap();
     assert!(told.starts_with("ignoring AWS_PROFILE"), "{told}");
@@ -149,7 +149,7 @@ async fn a_proxy_that_the_environment_names_gets_the_requests() {
 }
 
 #[tokio::test]
-async fn of_a_large_file_that_is_given_up_no_part_is_left() {
+async fn aborted_multipart_upload_leaves_no_part() {
     let server = Server::start();
     let storage = server.job();
     let mut writer = storage.create("7/a").await.unwrap();
@@ -170,7 +170,7 @@ async fn of_a_large_file_that_is_given_up_no_part_is_left() {
 }
 
 #[tokio::test]
-async fn a_bucket_that_is_not_there_and_a_server_that_does_not_answer_are_told() {
+async fn missing_bucket_and_silent_server_are_reported() {
     let server = Server::start();
     let error = server.storage("nowhere").check().await.unwrap_err().to_string();
     assert!(error.contains("s3://nowhere/folder") && error.contains("bucket does not exist"), "{error}");

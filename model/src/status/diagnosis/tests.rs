@@ -127,7 +127,7 @@ fn a_hot_key_is_named_unless_hidden() {
 }
 
 #[test]
-fn a_slow_sub_task_is_told_from_a_hot_one() {
+fn slow_subtask_is_distinguished_from_a_hot_one() {
     let mut job = job();
     edit(&mut job, 3, &[0], |it| it.recent = work(1000, 9900, 0));
     check(
@@ -139,7 +139,7 @@ fn a_slow_sub_task_is_told_from_a_hot_one() {
 }
 
 #[test]
-fn a_waiting_sink_is_told_from_a_hanging_one() {
+fn waiting_sink_is_distinguished_from_a_hanging_one() {
     let mut job = job();
     edit(&mut job, 3, &[0, 1], |it| it.recent = Work { waiting_ms: 9500, ..work(50, 10_000, 0) });
     check(
@@ -224,7 +224,7 @@ fn coarse_timestamps_and_a_pause_of_all_inputs_are_healthy() {
 }
 
 #[test]
-fn late_records_and_seconds_are_named() {
+fn late_records_and_second_timestamps_are_diagnosed() {
     let mut job = job();
     edit(&mut job, 2, &[0, 1], |it| (it.recent.late_records, it.inputs) = (400, vec![input(0, 1_800_000_000, 0)]));
     assert_eq!(diagnose(&job), []);

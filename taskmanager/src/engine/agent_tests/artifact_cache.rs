@@ -12,7 +12,7 @@ const OLDER: BlobId = BlobId([2; 32]);
 const NEW: BlobId = BlobId([3; 32]);
 
 #[test]
-fn executables_that_were_used_longest_ago_make_room() {
+fn least_recently_used_artifacts_are_evicted() {
     let agent = Bench::registered().agent;
     let sizes = |new| vec![cached(OLD, 40, 2), cached(NEW, new, 3), cached(OLDER, 30, 1)];
     assert_eq!(agent.surplus_artifacts(sizes(30)), [], "all of them fit");
@@ -22,7 +22,7 @@ fn executables_that_were_used_longest_ago_make_room() {
 }
 
 #[test]
-fn an_executable_that_is_fetched_or_that_a_hosted_job_needs_stays() {
+fn fetching_and_needed_artifacts_are_not_evicted() {
     let mut bench = Bench::registered();
     let full = || vec![cached(ARTIFACT, 90, 1), cached(OLD, 20, 2)];
     assert_eq!(bench.agent.surplus_artifacts(full()), [ARTIFACT]);

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_ready_executor_is_told_to_cancel_and_killed_when_it_does_not() {
+fn executor_is_killed_if_it_ignores_a_cancel() {
     let mut bench = Bench::running();
     check(
         bench.cancel(0),
@@ -48,7 +48,7 @@ fn an_executor_that_is_not_ready_is_killed_by_a_cancel() {
 }
 
 #[test]
-fn a_program_that_hangs_before_its_execute_is_killed_by_a_cancel_and_its_output_is_given_up() {
+fn cancel_kills_a_program_that_hangs_before_execute() {
     let mut bench = Bench::registered();
     bench.deploy(0, &[0, 1]);
     bench.step(Event::ArtifactReady { artifact: ARTIFACT });
@@ -90,7 +90,7 @@ fn a_cancel_before_the_artifact_is_there_starts_nothing() {
 }
 
 #[test]
-fn a_cancel_of_what_never_arrived_is_answered() {
+fn cancel_of_an_unknown_attempt_is_answered() {
     let mut bench = Bench::registered();
     check(
         bench.cancel(0),

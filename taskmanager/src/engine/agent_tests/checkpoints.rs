@@ -32,7 +32,7 @@ impl Bench {
 }
 
 #[test]
-fn a_trigger_goes_to_the_executors_of_what_runs_and_is_declined_for_what_never_came() {
+fn trigger_reaches_running_attempts_and_declines_unknown_ones() {
     let mut bench = Bench::running();
     check(
         bench.checkpoint(CheckpointAction::Trigger(CheckpointKind::Periodic), 3, &[id(0, 0), id(0, 9)]),
@@ -81,7 +81,7 @@ fn a_trigger_before_the_executor_is_ready_is_declined() {
 }
 
 #[test]
-fn an_acknowledgement_is_reported_to_each_leader_until_one_has_confirmed_it() {
+fn acknowledgement_is_resent_until_a_leader_confirms_it() {
     let mut bench = Bench::running();
     check(
         bench.acknowledged(ONE, id(0, 0), 3),
@@ -114,7 +114,7 @@ fn an_acknowledgement_is_reported_to_each_leader_until_one_has_confirmed_it() {
 }
 
 #[test]
-fn what_is_acknowledged_without_a_leader_is_in_the_next_report() {
+fn leaderless_acknowledgements_are_in_the_next_report() {
     let mut bench = Bench::running();
     bench.step(Event::SessionLost);
     check(bench.acknowledged(ONE, id(0, 0), 3), expect![[""]]);
@@ -122,7 +122,7 @@ fn what_is_acknowledged_without_a_leader_is_in_the_next_report() {
 }
 
 #[test]
-fn an_executor_speaks_for_attempts_of_its_own_number_only() {
+fn executor_reports_only_its_own_attempt_number() {
     let mut bench = Bench::running();
     check(bench.acknowledged(ONE, id(0, 1), 3), expect![[""]]);
     check(bench.acknowledged(TWO, id(0, 0), 3), expect![[""]]);

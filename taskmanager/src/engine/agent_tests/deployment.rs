@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_deployment_starts_an_executor_and_hands_it_the_attempts_when_it_has_proved_its_graph() {
+fn attempts_are_deployed_after_the_graph_is_verified() {
     let mut bench = Bench::registered();
     check(
         bench.deploy(0, &[0, 1]),
@@ -103,7 +103,7 @@ fn a_program_that_refuses_to_be_an_executor_fails_the_attempts() {
 }
 
 #[test]
-fn a_bad_artifact_fails_every_waiting_attempt_and_can_be_fetched_again() {
+fn bad_artifact_fails_waiting_attempts_and_can_be_refetched() {
     let mut bench = Bench::registered();
     bench.deploy(0, &[0]);
     let message = "it is no Linux executable".to_owned();

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn an_executor_that_dies_fails_its_live_attempts_in_words() {
+fn executor_death_fails_its_attempts_with_a_reason() {
     let mut bench = Bench::running();
     bench.change(ONE, 0, 0, finished());
     check(
@@ -16,7 +16,7 @@ fn an_executor_that_dies_fails_its_live_attempts_in_words() {
 }
 
 #[test]
-fn an_executor_that_dies_of_its_memory_limit_says_which_it_is() {
+fn memory_limit_death_names_the_limit() {
     let mut bench = Bench::running();
     bench.change(ONE, 0, 0, finished());
     check(
@@ -85,7 +85,7 @@ fn refused_collected_records_fail_the_attempt() {
 }
 
 #[test]
-fn a_release_abandons_what_was_being_stored() {
+fn release_abandons_pending_uploads() {
     let mut bench = Bench::running();
     let collected = CollectedRecords { collect_index: 0, subtask: SubtaskIndex(1), records: "abc".into() };
     bench.change_with(ONE, 1, 0, finished(), vec![collected]);

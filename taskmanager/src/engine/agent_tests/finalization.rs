@@ -8,7 +8,7 @@ fn commit(attempt: u32) -> Finalization {
 }
 
 #[test]
-fn a_job_is_finalized_by_its_executor_and_the_outcome_is_kept_until_release() {
+fn finalization_outcome_is_kept_until_release() {
     let mut bench = Bench::running();
     bench.change(ONE, 0, 0, finished());
     bench.change(ONE, 1, 0, finished());
@@ -108,7 +108,7 @@ fn the_output_of_a_superseded_attempt_is_not_published() {
 }
 
 #[test]
-fn output_that_was_removed_is_removed_again_when_that_is_wanted_again() {
+fn repeated_abort_removes_output_again() {
     let mut bench = Bench::running();
     bench.change(ONE, 0, 0, finished());
     bench.change(ONE, 1, 0, finished());

@@ -21,7 +21,7 @@ fn canceled() -> ExecutionState {
 }
 
 #[test]
-fn a_higher_attempt_number_gets_an_executor_of_its_own_and_leaves_others_alone() {
+fn higher_attempt_number_gets_its_own_executor() {
     let (mut bench, text) = two_generations();
     check(
         text,
@@ -83,7 +83,7 @@ fn the_exit_of_one_executor_fails_the_attempts_of_its_number_only() {
 }
 
 #[test]
-fn a_generation_ends_when_all_its_attempts_are_acknowledged_and_a_newer_one_is_here() {
+fn acknowledged_generation_ends_once_a_newer_one_exists() {
     let (mut bench, _) = two_generations();
     bench.change(ONE, 1, 0, canceled());
     check(acknowledge(&mut bench, &[id(1, 0)]), expect![[""]]);
@@ -125,7 +125,7 @@ fn a_generation_whose_executor_is_gone_already_leaves_no_folder() {
 }
 
 #[test]
-fn an_attempt_that_is_ended_and_acknowledged_is_not_run_again_when_its_generation_is_gone() {
+fn acknowledged_attempt_of_a_removed_generation_is_not_rerun() {
     let (mut bench, _) = two_generations();
     bench.change(ONE, 1, 0, canceled());
     bench.change(ONE, 0, 0, finished());

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_fence_rises_before_the_report_and_older_leaders_are_refused_from_then_on() {
+fn fence_rises_before_the_report_and_refuses_older_leaders() {
     let mut bench = Bench::running();
     check(
         bench.reconnect(9),
@@ -18,7 +18,7 @@ fn the_fence_rises_before_the_report_and_older_leaders_are_refused_from_then_on(
 }
 
 #[test]
-fn what_happens_without_a_leader_is_in_the_next_report() {
+fn leaderless_events_are_in_the_next_report() {
     let mut bench = Bench::running();
     check(bench.step(Event::SessionLost), expect![""]);
     check(bench.change(ONE, 0, 0, finished()), expect![""]);

@@ -49,7 +49,7 @@ fn peak_megabytes(site: &Site, server: &str) -> Result<u64> {
 }
 
 #[tokio::test]
-async fn malformed_oversized_and_idle_connections_are_ended_while_a_job_and_new_callers_are_served() -> Result<()> {
+async fn bad_connections_are_closed_without_disturbing_the_cluster() -> Result<()> {
     let descriptors = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: descriptors, maximum: descriptors })?;
     let idle_count = descriptors.map_or(10_000, |limit| (limit / 2).min(10_000));

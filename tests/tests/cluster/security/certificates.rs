@@ -14,7 +14,7 @@ use super::site::{REMOTE, Site};
 const BRIEF: &str = "-Dsecurity.certificate-lifetime=5s";
 
 #[tokio::test]
-async fn init_creates_the_ca_machines_join_with_its_tokens_and_a_follower_serves_its_own_user() -> Result<()> {
+async fn init_creates_the_ca_and_machines_join_with_its_tokens() -> Result<()> {
     let mut site = Site::new()?;
     site.start("c1", &["-Dcoordinator.bind-host=0.0.0.0"]).await?;
     let first = format!("--coordinators {}", site.address("c1", "client"));
@@ -57,7 +57,7 @@ async fn a_local_cluster_with_tls_needs_no_login_and_starts_again() -> Result<()
 }
 
 #[tokio::test]
-async fn certificates_renew_under_a_job_and_after_an_outage_of_four_lifetimes() -> Result<()> {
+async fn certificates_renew_during_a_job_and_after_a_long_outage() -> Result<()> {
     let mut site = Site::secured(3, 2, &[BRIEF]).await?;
     let job = site.start_orders("admin", "JOB", "-Dstate.backend.type=rocksdb ").await?;
     let expiring = Probe::worker(&site, "w9").await?;

@@ -62,7 +62,7 @@ async fn rotate(site: &Site) -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_fresh_join_token_wins_over_keys_of_another_time() -> Result<()> {
+async fn fresh_join_token_replaces_outdated_keys() -> Result<()> {
     let mut site = Site::secured(1, 1, &[]).await?;
     let backup: Value = serde_json::from_str(&site.run("admin", "admin backup backup --json")?)?;
     assert_eq!(fs::metadata(site.path("backup"))?.permissions().mode() & 0o777, 0o600);

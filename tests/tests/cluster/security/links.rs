@@ -133,7 +133,7 @@ async fn a_clock_that_is_days_off_raises_an_alarm() -> Result<()> {
 }
 
 #[tokio::test]
-async fn an_empty_coordinator_ends_no_search() -> Result<()> {
+async fn unjoined_coordinator_does_not_end_the_leader_search() -> Result<()> {
     let mut site = Site::secured(1, 1, &[]).await?;
     site.start("c2", &[REMOTE, "-Dsecurity.join-file=keys"]).await?;
     site.add_user("ann", "submitter")?;

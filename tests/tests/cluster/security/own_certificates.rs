@@ -40,7 +40,7 @@ async fn start(site: &mut Site, server: &str, file: &str, options: &[&str]) -> R
 }
 
 #[tokio::test]
-async fn own_certificates_are_read_again_and_a_pair_that_does_not_fit_is_refused() -> Result<()> {
+async fn certificate_files_reload_and_mismatched_pairs_are_refused() -> Result<()> {
     let mut site = Site::new()?;
     openssl(&site, "req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -subj /CN=shop")?;
     for (file, server) in [("c1", "c1"), ("c2", "c2"), ("renewed", "c1"), ("browser", "c1")] {
@@ -75,7 +75,7 @@ async fn own_certificates_are_read_again_and_a_pair_that_does_not_fit_is_refused
 }
 
 #[tokio::test]
-async fn openssl_verifies_the_clusters_certificates_with_the_ca_from_before_or_after_a_rotation() -> Result<()> {
+async fn openssl_verifies_certificates_across_a_ca_rotation() -> Result<()> {
     let mut site = Site::secured(1, 1, &[]).await?;
     site.run("admin", "security rotate-ca")?;
     for ca in [site.text("keys/ca.pem"), site.run("admin", "security ca")?] {

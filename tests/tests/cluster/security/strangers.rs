@@ -53,7 +53,7 @@ async fn is_refused_everywhere(site: &Site, probe: &Probe) -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_second_user_of_the_machine_and_a_web_page_are_refused_on_every_port() -> Result<()> {
+async fn other_local_users_and_web_pages_are_refused_on_every_port() -> Result<()> {
     let mut site = Site::new()?;
     site.start("c1", &[]).await?;
     site.run("own", "cluster init")?;
@@ -93,7 +93,7 @@ fn loopback_port(process: u32) -> Result<String> {
 }
 
 #[tokio::test]
-async fn a_closed_cluster_refuses_strangers_and_its_relay_and_proxy_refuse_a_second_user() -> Result<()> {
+async fn closed_cluster_relay_and_proxy_refuse_strangers() -> Result<()> {
     let site = Site::secured(1, 2, &[]).await?;
     let admin = site.token("admin")?;
     for stranger in [
@@ -131,7 +131,7 @@ async fn a_closed_cluster_refuses_strangers_and_its_relay_and_proxy_refuse_a_sec
 }
 
 #[tokio::test]
-async fn a_workers_certificate_can_neither_vote_nor_submit_nor_take_another_name_and_can_be_revoked() -> Result<()> {
+async fn worker_certificate_has_limited_rights_and_can_be_revoked() -> Result<()> {
     let site = Site::secured(1, 1, &[]).await?;
     let worker = Probe::worker(&site, "w9").await?.claiming_to_forward();
     let mut admitted: Vec<&str> = Vec::new();

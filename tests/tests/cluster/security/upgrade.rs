@@ -32,7 +32,7 @@ async fn start_open(site: &mut Site, options: &[&str]) -> Result<String> {
 }
 
 #[tokio::test]
-async fn the_processes_of_the_first_release_are_replaced_and_secured_during_a_job_that_loses_nothing() -> Result<()> {
+async fn first_release_upgrades_and_secures_during_a_job() -> Result<()> {
     let Some(released) = std::env::var_os(RELEASED).map(PathBuf::from) else {
         skip(&format!("{RELEASED} is not set"));
         return Ok(());
@@ -88,7 +88,7 @@ async fn the_processes_of_the_first_release_are_replaced_and_secured_during_a_jo
 }
 
 #[tokio::test]
-async fn closing_lists_plain_connections_and_force_ends_them_without_losing_records() -> Result<()> {
+async fn forced_close_ends_plain_connections_without_losing_records() -> Result<()> {
     let mut site = Site::new()?;
     start_open(&mut site, &OPEN).await?;
     let job = site.start_orders("admin", "JOB", "").await?;

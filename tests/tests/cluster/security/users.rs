@@ -17,7 +17,7 @@ use super::probes::Probe;
 use super::site::{Process, REMOTE, Site, is_stored};
 
 #[tokio::test]
-async fn each_role_has_its_rights_and_every_coordinator_records_the_same_commands() -> Result<()> {
+async fn roles_are_enforced_and_audited_on_every_coordinator() -> Result<()> {
     let mut site = Site::secured(3, 2, &[]).await?;
     for (user, role) in [("ann", "submitter"), ("bob", "Submitter"), ("eve", "viewer")] {
         site.add_user(user, role)?;
@@ -74,7 +74,7 @@ async fn each_role_has_its_rights_and_every_coordinator_records_the_same_command
 }
 
 #[tokio::test]
-async fn a_program_follows_its_job_through_the_proxy_across_a_leader_kill_and_the_proxy_ends_with_it() -> Result<()> {
+async fn proxy_follows_a_leader_kill_and_ends_with_its_program() -> Result<()> {
     let mut site = Site::secured(3, 2, &[]).await?;
     let mut command = site.command("admin", "run -p 2 JOB -- sequence 2000 100000 sums gate");
     let mut program = Process(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
@@ -96,7 +96,7 @@ async fn a_program_follows_its_job_through_the_proxy_across_a_leader_kill_and_th
 }
 
 #[tokio::test]
-async fn only_its_owners_jobs_open_a_secret_and_no_file_holds_it() -> Result<()> {
+async fn secret_opens_only_for_its_owners_jobs_and_stays_off_disk() -> Result<()> {
     let mut site = Site::secured(3, 2, &[]).await?;
     site.add_user("ann", "submitter")?;
     site.add_user("bob", "submitter")?;

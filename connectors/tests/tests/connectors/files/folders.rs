@@ -82,7 +82,7 @@ fn only_committed_files_and_real_objects_are_read() {
 }
 
 #[test]
-fn folders_fill_flattened_positional_and_defaulted_fields() {
+fn partition_folders_fill_flattened_and_defaulted_fields() {
     #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
     struct Outer {
         #[serde(flatten)]
@@ -115,7 +115,7 @@ fn folders_fill_flattened_positional_and_defaulted_fields() {
 }
 
 #[test]
-fn a_replaced_file_and_a_missing_bucket_fail_for_good() {
+fn replaced_file_and_missing_bucket_fail_permanently() {
     S3.request("PUT /lake/replaced/a", b"1");
     let source = FolderSource::new(in_s3("replaced"), Lines::new(Json::<u8>::new()));
     let split = first_splits(&source).remove(0);
@@ -152,7 +152,7 @@ fn a_watched_folder_yields_each_file_once_across_restores() {
 }
 
 #[test]
-fn partition_folders_are_fields_for_us_and_for_others() {
+fn partition_folders_interoperate_with_other_tools() {
     let (folder, visits) = (Folder::default(), vec![visit(1, "de"), visit(2, "http://x/ü=%")]);
     let sink = FolderSink::new(folder.path("ours"), Parquet::new());
     write(sink.partition_by("place", |visit: &Visit| visit.country.clone().unwrap()), visits.clone()).unwrap();
@@ -173,7 +173,7 @@ pq.write_to_dataset(pa.table({"id": [1, 2, 3], "country": ["de", "http://x/ü=%"
 }
 
 #[test]
-fn marks_encodings_and_compression_are_recognised_by_content() {
+fn boms_encodings_and_compression_are_detected_by_content() {
     let folder = Folder::default();
     put(&folder, "in/mark", "\u{feff}ü\r\n");
     put(&folder, "in/wide", b"\xff\xfe\xfc\0\n\0");
@@ -226,7 +226,7 @@ fn records_are_encoded_before_a_checkpoint_holds_them() {
 }
 
 #[test]
-fn names_that_cannot_be_read_fail_for_good() {
+fn unreadable_file_names_fail_permanently() {
     let folder = Folder::default();
     fs::write(Path::new(&folder.path("")).join(OsStr::from_bytes(b"\xff")), "1").unwrap();
     S3.request("PUT /lake/slashes/a//b", b"1");
@@ -237,7 +237,7 @@ fn names_that_cannot_be_read_fail_for_good() {
 }
 
 #[test]
-fn an_archived_object_fails_the_job_for_good() {
+fn archived_object_fails_the_job_permanently() {
     S3.request("PUT /lake/archived/a\r\nx-amz-storage-class: GLACIER", b"1");
     let source = FolderSource::new(in_s3("archived"), Lines::new(Json::<u8>::new()));
     let reader = source.reader(tidemill_contract::first_splits(&source).remove(0));

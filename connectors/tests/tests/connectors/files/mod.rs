@@ -94,7 +94,7 @@ fn a_folder_is_copied_once_despite_a_failure_and_rescaling() {
 }
 
 #[test]
-fn a_commit_that_broke_off_between_two_files_is_completed() {
+fn interrupted_commit_is_completed() {
     let folder = Folder::default();
     let mut sink = FolderSink::new(folder.path(""), Lines::new(Text)).folder(|number: &u64, _| number.to_string());
     let obstacle = folder.write("2", "");

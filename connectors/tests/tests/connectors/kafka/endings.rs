@@ -16,7 +16,7 @@ fn committed(topic: &str) -> Option<i64> {
 }
 
 #[test]
-fn unwritten_output_outlives_a_cancel_a_stop_and_a_trial_run() {
+fn unwritten_output_survives_cancel_stop_and_restore() {
     let (mut tail, mut cluster) = (Tail::of_new_topic(&BROKER, "real", 1), Cluster::start(1));
     let (mut scratch, folder) = (Tail::of_new_topic(&BROKER, "scratch", 1), cluster.folder.path(""));
     let job = |to| ["kafka-copy-trapped", &BROKER.address, "held", to, &folder];
@@ -82,7 +82,7 @@ fn a_stop_and_a_drain_commit_the_last_offsets() {
 }
 
 #[test]
-fn a_stop_repeats_nothing_in_the_immediate_sink() {
+fn stop_repeats_nothing_in_the_at_least_once_sink() {
     let (mut tail, mut cluster) = (Tail::of_new_topic(&BROKER, "paused", 1), Cluster::start(1));
     let mut savepoint = None;
     for _ in 0..3 {

@@ -44,7 +44,7 @@ fn feed(producer: &BaseProducer, stopped: &Receiver<()>) -> usize {
 
 /// Runs one round of kills, or as many as `KILL_SECONDS` takes.
 #[test]
-fn a_join_loses_and_repeats_nothing_while_everything_is_killed_in_turn() {
+fn join_is_exactly_once_while_processes_are_killed() {
     let seconds = std::env::var("KILL_SECONDS").map_or(0, |text| text.parse().expect("KILL_SECONDS is a number"));
     let (mut broker, mut cluster) = (Broker::start(), Cluster::start(3));
     let inputs = INPUTS.map(|(topic, partitions)| Tail::of_new_topic(&broker, topic, partitions));

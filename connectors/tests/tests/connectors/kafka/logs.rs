@@ -19,7 +19,7 @@ use crate::cluster::Cluster;
 use crate::{assert_fails, embedded, open, sorted};
 
 #[test]
-fn a_topic_that_is_replaced_under_a_reader_fails_it_until_a_reset() {
+fn recreated_topic_fails_its_reader_until_a_reset() {
     let source = new_topic("replaced", 1);
     let fill = |numbers: std::ops::Range<u8>| BROKER.fill("replaced", numbers.map(|number| (0, 1, number)));
     fill(0..10);
@@ -39,7 +39,7 @@ fn a_topic_that_is_replaced_under_a_reader_fails_it_until_a_reset() {
 }
 
 #[test]
-fn a_bounded_source_ends_where_it_is_told_and_commits_that() {
+fn bounded_source_stops_at_and_commits_its_end_offsets() {
     let source = new_topic("stops", 1);
     BROKER.fill("stops", (1..=6).map(|number| (0, number, number)));
     let until = |stop| crate::read(source.clone().group_id("stops").stopping_offsets(stop).values(Json::<u8>::new()));
@@ -79,7 +79,7 @@ fn topics_are_found_by_pattern_and_keys_are_decoded() {
 }
 
 #[test]
-fn added_topics_go_to_the_sub_tasks_with_the_least_work() {
+fn added_topics_go_to_the_subtasks_with_the_least_work() {
     let (mut tail, mut cluster) = (Tail::of_new_topic(&BROKER, "dealt", 1), Cluster::start(1));
     let (names, mut savepoint) = (["deal-a", "deal-b", "deal-c"], None);
     for count in 1..=3 {
@@ -121,7 +121,7 @@ fn a_message_without_a_timestamp_is_a_bad_record_for_source_times() {
 }
 
 #[test]
-fn a_token_logs_source_and_sink_in() {
+fn oauth_token_authenticates_source_and_sink() {
     BROKER.create_topic("tokens", 1);
     let brokers = Brokers::new(&BROKER.secure_address).option("security.protocol", "sasl_ssl");
     let brokers = brokers.option("ssl.ca.location", &BROKER.certificate).oauth_tokens(|| {

@@ -57,7 +57,7 @@ fn a_refused_record_fails_the_job_or_is_skipped_or_diverted() {
 }
 
 #[test]
-fn the_largest_message_passes_and_a_larger_one_is_diverted_cut() {
+fn oversized_message_is_diverted_in_truncated_form() {
     let mut aside = Tail::of_new_topic(&BROKER, "cut-aside", 1);
     let texts = [1_048_516, 1_048_517].map(|length| "x".repeat(length));
     write(new_sink("edge", ("cleanup.policy", "delete")).divert_refused("cut-aside"), texts.to_vec()).unwrap();
@@ -101,7 +101,7 @@ fn a_topic_is_looked_up_again_before_a_record_is_skipped() {
 }
 
 #[test]
-fn a_transaction_does_not_linger() {
+fn no_transaction_stays_open() {
     let _ = new_sink("lingering", ("cleanup.policy", "delete"));
     let brokers = Brokers::new(&BROKER.address).option("linger.ms", "50000");
     // Lingering twice would outlast the transaction's 60 s.

@@ -16,13 +16,13 @@ fn each_record_is_written_once_and_in_order_by_key() {
 }
 
 #[test]
-fn the_immediate_sink_writes_each_record_at_least_once() {
+fn at_least_once_sink_writes_every_record() {
     let mut tail = Tail::of_new_topic(&BROKER, "at-least", 3);
     assert_each_at_least_once(&survive(&["kafka-at-least-once", &BROKER.address, "at-least"], || (), || tail.values()));
 }
 
 #[test]
-fn a_take_over_aborts_the_open_transaction_and_a_foreign_transaction_hides_no_mark() {
+fn takeover_aborts_the_open_transaction_and_finds_the_mark() {
     let mut tail = Tail::of_new_topic(&BROKER, "hidden", 1);
     let mut sink =
         KafkaSink::new(&BROKER.address, "hidden", Text).marks_topic("own-marks").transactional_id_prefix("own-");

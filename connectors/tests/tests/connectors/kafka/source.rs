@@ -123,7 +123,7 @@ fn the_slowest_partition_holds_event_time_back() {
 }
 
 #[test]
-fn new_partitions_are_read_and_all_are_dealt_anew_after_rescaling() {
+fn new_partitions_are_read_and_reassigned_after_rescaling() {
     let (mut tail, mut cluster) = (Tail::of_new_topic(&BROKER, "readers", 1), Cluster::start(1));
     let mut await_count = |count| {
         until("the numbers are copied", || tail.messages().len() >= count);

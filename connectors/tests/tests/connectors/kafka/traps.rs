@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, signal};
 use crate::ordeal::assert_each_once_in_order_by_digit;
 
 #[test]
-fn no_crash_between_the_steps_of_a_write_and_no_resumed_executor_loses_or_repeats_a_record() {
+fn crashes_between_write_steps_lose_and_repeat_nothing() {
     let mut tail = Tail::of_new_topic(&BROKER, "trapped", 3);
     let mut cluster = Cluster::start(1);
     let folder = cluster.folder.path("");

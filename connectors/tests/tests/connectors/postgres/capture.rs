@@ -44,7 +44,7 @@ fn churn(table: &str, key: &str, rounds: u32) -> String {
 }
 
 #[test]
-fn changes_during_the_copy_arrive_exactly_once_with_restarts_anywhere() {
+fn changes_during_the_copy_arrive_exactly_once() {
     // Neither kind of key is ordered like its bytes.
     let texts = "(CASE # % 2 WHEN 0 THEN 'a''' ELSE 'B\\' END || #)";
     for (table, of, key) in [("by_number", "int", "#"), ("by_text", "text COLLATE \"und-x-icu\"", texts)] {
@@ -69,7 +69,7 @@ fn changes_during_the_copy_arrive_exactly_once_with_restarts_anywhere() {
 }
 
 #[test]
-fn a_successor_evicts_its_predecessor_and_goes_on_inside_a_transaction() {
+fn new_attempt_evicts_the_old_and_resumes_mid_transaction() {
     let source = new_table::<Value>(&SERVER, "keyless", "n int").publication("Shared one").changes_only();
     SERVER.sql(r#"INSERT INTO keyless VALUES (0); CREATE TABLE beside (); CREATE PUBLICATION "Shared one" FOR TABLE keyless, beside"#);
     let (mut first, row) = (open(&source), |n| Change::Insert(json!({ "n": n })));

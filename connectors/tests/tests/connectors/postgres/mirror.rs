@@ -98,7 +98,7 @@ fn changes_that_could_overtake_each_other_fail() {
 }
 
 #[test]
-fn a_mirror_begins_empty_and_cascades_no_delete() {
+fn mirror_needs_an_empty_table_without_cascading_deletes() {
     SERVER.sql(
         "CREATE TABLE bosses (id int PRIMARY KEY, boss int REFERENCES bosses ON DELETE CASCADE);
          INSERT INTO bosses VALUES (9, NULL)",

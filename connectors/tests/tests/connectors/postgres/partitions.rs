@@ -46,7 +46,7 @@ fn after(name: &str, statements: &str, count: usize) -> Result<Vec<Change<Value>
 }
 
 #[test]
-fn rows_that_pass_the_log_by_fail_the_job() {
+fn rows_that_bypass_the_wal_fail_the_job() {
     let again = "ALTER TABLE # DETACH PARTITION #_low; DELETE FROM #_low;
         ALTER TABLE # ATTACH PARTITION #_low FOR VALUES FROM (0) TO (10)";
     let cases = [

@@ -12,7 +12,7 @@ use crate::ordeal::staged;
 use crate::{assert_fails, embedded, open, write};
 
 #[test]
-fn version_18_publishes_generated_columns_and_the_application_goes_on() {
+fn postgres_18_publishes_generated_columns() {
     let server = Postgres::start_18();
     let columns = |kind| format!("id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) {kind}");
     let source = new_table::<Value>(&server, "stored", &columns("STORED"));
@@ -31,7 +31,7 @@ fn version_18_publishes_generated_columns_and_the_application_goes_on() {
 }
 
 #[test]
-fn the_source_lets_the_server_shut_down_and_notices_a_backup() {
+fn source_allows_shutdown_and_detects_a_restored_server() {
     let mut server = Postgres::start();
     let source = new_table::<Value>(&server, "backed", "id int PRIMARY KEY");
     let mut reader = open(&source);
@@ -50,7 +50,7 @@ fn the_source_lets_the_server_shut_down_and_notices_a_backup() {
 }
 
 #[test]
-fn the_sink_notices_a_backup() {
+fn sink_detects_a_restored_server() {
     let (mut server, mut cluster) = (Postgres::start(), Cluster::start(1));
     server.sql("CREATE TABLE numbers (number bigint)");
     cluster.run(1, None, &["postgres", &server.address, &server.certificate]);
@@ -64,7 +64,7 @@ fn the_sink_notices_a_backup() {
 }
 
 #[test]
-fn time_outs_of_the_server_end_no_connection() {
+fn timeouts_of_the_server_end_no_connection() {
     let _ = new_table::<Value>(&SERVER, "hasty", "id int PRIMARY KEY");
     SERVER.sql(
         "CREATE ROLE hasty SUPERUSER LOGIN PASSWORD 'mill'; ALTER ROLE hasty SET statement_timeout = 500;
@@ -81,7 +81,7 @@ fn time_outs_of_the_server_end_no_connection() {
 }
 
 #[test]
-fn four_sub_tasks_write_through_pgbouncer() {
+fn four_subtasks_write_through_pgbouncer() {
     let ((_pool, address), env) = (SERVER.pooled(), embedded(4));
     SERVER.sql("CREATE TABLE pooled (id int PRIMARY KEY)");
     let rows = env.generate_sequence(0..1000, None).map(|id| json!({ "id": id }));
@@ -91,7 +91,7 @@ fn four_sub_tasks_write_through_pgbouncer() {
 }
 
 #[test]
-fn addresses_mean_what_they_mean_to_libpq() {
+fn connection_strings_follow_libpq() {
     let _ = new_table::<Value>(&SERVER, "addressed", "id int");
     let url = |rest: &str| {
         format!("postgresql://tide:mill@127.0.0.1:{},127.0.0.1:{}/postgres?{rest}", free_port(), SERVER.port)
@@ -124,7 +124,7 @@ fn missing_rights_and_new_columns_need_no_restart() {
 }
 
 #[test]
-fn the_copy_emits_no_commit_that_a_crash_takes_back() {
+fn copy_emits_no_commit_that_a_crash_undoes() {
     let mut server = Postgres::start();
     server.sql("ALTER SYSTEM SET wal_writer_delay = '10s'");
     server.sql("SELECT pg_reload_conf()");

@@ -72,7 +72,7 @@ fn mistakes_are_named_with_their_remedy() {
 }
 
 #[test]
-fn whatever_one_row_causes_is_diverted() {
+fn errors_caused_by_one_row_divert_that_row() {
     let sink = new_table("guarded", "line text UNIQUE");
     SERVER.sql(
         "CREATE FUNCTION guard() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''no''; END';

@@ -71,7 +71,7 @@ fn ticks(manager: &mut ResourceManager, from: u64, to: u64) -> Vec<Action> {
 }
 
 #[test]
-fn a_task_manager_is_welcomed_first_and_counts_only_after_its_report() {
+fn task_manager_counts_only_after_its_report() {
     let mut manager = manager();
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     manager.step(at(0), request(5, &[("default", 1)]));
@@ -94,7 +94,7 @@ fn released(n: u128, job: u64) -> Vec<Action> {
 }
 
 #[test]
-fn what_belongs_to_no_unfinished_job_is_released() {
+fn leftovers_of_ended_jobs_are_released() {
     let mut manager = manager();
     manager.step(at(0), hello(1, 1));
     let running = report(attempt(&spec(5), 0, 0, 0), ExecutionState::Running);
@@ -104,7 +104,7 @@ fn what_belongs_to_no_unfinished_job_is_released() {
 }
 
 #[test]
-fn the_folder_of_a_job_whose_release_was_lost_is_released_at_the_next_report() {
+fn lost_release_is_repeated_at_the_next_report() {
     let mut manager = manager();
     manager.step(at(0), hello(1, 1));
     let message = report_message(vec![], vec![job_id(5)]);
@@ -113,7 +113,7 @@ fn the_folder_of_a_job_whose_release_was_lost_is_released_at_the_next_report() {
 }
 
 #[test]
-fn a_report_that_crosses_the_end_of_the_job_s_master_is_answered_by_a_release() {
+fn report_racing_with_the_jobs_end_gets_a_release() {
     let mut manager = manager();
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     manager.step(at(0), hello(1, 1));
@@ -126,7 +126,7 @@ fn a_report_that_crosses_the_end_of_the_job_s_master_is_answered_by_a_release() 
 }
 
 #[test]
-fn draining_is_told_to_every_job_and_to_each_that_starts_later() {
+fn current_and_later_jobs_learn_of_a_drain() {
     let mut manager = manager().with_draining([task_manager(9).id]);
     let changed = |job: u64, n: u128, draining| {
         Action::Tell(job_id(job), JobMasterEvent::DrainingChanged { task_manager: task_manager(n).id, draining })
@@ -140,7 +140,7 @@ fn draining_is_told_to_every_job_and_to_each_that_starts_later() {
 }
 
 #[test]
-fn a_waiting_job_is_told_who_drains() {
+fn waiting_job_learns_the_draining_task_managers() {
     let mut manager = manager();
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     manager.step(at(0), hello(1, 1));
@@ -167,7 +167,7 @@ fn a_new_session_of_the_same_incarnation_supersedes_the_old_one() {
 }
 
 #[test]
-fn another_incarnation_at_the_same_place_means_the_former_is_lost_at_once() {
+fn new_incarnation_immediately_replaces_the_old_one() {
     let mut manager = manager();
     manager.step(at(0), hello(1, 1));
     manager.step(at(0), reported(1, vec![]));
@@ -185,7 +185,7 @@ fn another_incarnation_at_the_same_place_means_the_former_is_lost_at_once() {
 }
 
 #[test]
-fn of_two_with_one_name_the_newer_one_stays_and_the_other_one_may_come_when_it_has_gone() {
+fn newer_task_manager_wins_a_duplicate_name() {
     let mut manager = manager();
     let greeting = |n: u128, session: u64| {
         let Event::Hello { hello, .. } = hello(n, session) else { panic!("it is a hello") };
@@ -206,7 +206,7 @@ fn of_two_with_one_name_the_newer_one_stays_and_the_other_one_may_come_when_it_h
 }
 
 #[test]
-fn the_newer_one_keeps_its_name_under_the_next_leader_as_long_as_it_is_there_or_holds_slots() {
+fn winner_of_a_duplicate_name_survives_a_leader_change() {
     let greeting = |ms: u64, session: u64| {
         let Event::Hello { mut hello, .. } = hello(1, session) else { panic!("it is a hello") };
         hello.location.id = TaskManagerId(uuid::Builder::from_unix_timestamp_millis(ms, &[0; 10]).into_uuid());
@@ -226,7 +226,7 @@ fn the_newer_one_keeps_its_name_under_the_next_leader_as_long_as_it_is_there_or_
 }
 
 #[test]
-fn a_broken_stream_is_loss_after_the_grace_only_if_the_port_refuses() {
+fn broken_stream_means_loss_only_if_the_port_refuses() {
     let mut manager = manager();
     manager.step(at(0), hello(1, 1));
     manager.step(at(0), reported(1, vec![]));
@@ -243,7 +243,7 @@ fn a_broken_stream_is_loss_after_the_grace_only_if_the_port_refuses() {
 }
 
 #[test]
-fn silence_is_loss_after_the_timeout_and_heartbeats_prevent_it() {
+fn heartbeat_timeout_marks_a_task_manager_lost() {
     let mut manager = manager();
     manager.step(at(0), hello(1, 1));
     manager.step(at(0), reported(1, vec![]));
@@ -258,7 +258,7 @@ fn silence_is_loss_after_the_timeout_and_heartbeats_prevent_it() {
 }
 
 #[test]
-fn a_gap_in_the_detectors_own_ticks_grants_everyone_a_full_timeout() {
+fn detector_pause_grants_a_full_new_timeout() {
     let mut manager = manager();
     manager.step(at(0), hello(1, 1));
     manager.step(at(0), reported(1, vec![]));
@@ -289,7 +289,7 @@ fn slots_of_inherited_jobs_are_not_given_away_after_a_takeover() {
 }
 
 #[test]
-fn the_restarted_master_of_a_job_learns_what_runs_from_fresh_reports_and_other_jobs_notice_nothing() {
+fn restarted_job_master_gets_fresh_reports_alone() {
     let mut manager = manager();
     let job = job_id(5);
     manager.step(at(0), Event::JobStarted { job });
@@ -322,7 +322,7 @@ fn the_restarted_master_of_a_job_learns_what_runs_from_fresh_reports_and_other_j
 }
 
 #[test]
-fn a_task_manager_of_an_earlier_release_reports_to_a_restarted_master_over_a_new_stream() {
+fn old_release_reports_to_a_restarted_master_by_reconnecting() {
     let mut manager = manager();
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     let mut hello_before = hello(1, 1);
@@ -343,7 +343,7 @@ fn a_task_manager_of_an_earlier_release_reports_to_a_restarted_master_over_a_new
 }
 
 #[test]
-fn slots_of_a_broken_stream_are_granted_after_the_next_report_and_what_is_held_stays_held() {
+fn slots_of_a_broken_stream_are_granted_after_the_next_report() {
     let slot = |index| SlotId { task_manager: task_manager(1).id, index };
     let mut manager = ResourceManager::new(DetectorSettings::default(), [(slot(0), job_id(6))]);
     manager.step(at(0), hello(1, 1));
@@ -360,7 +360,7 @@ fn slots_of_a_broken_stream_are_granted_after_the_next_report_and_what_is_held_s
 }
 
 #[test]
-fn a_job_whose_groups_need_more_slots_than_there_are_waits_with_the_reason_until_they_are_there() {
+fn job_waits_with_a_reason_until_its_groups_have_slots() {
     let mut manager = manager();
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     manager.step(at(0), hello(1, 1));
@@ -385,7 +385,7 @@ fn a_job_whose_groups_need_more_slots_than_there_are_waits_with_the_reason_until
 }
 
 #[test]
-fn the_restarted_master_of_a_job_is_told_which_slots_it_has_and_waits_for_none() {
+fn restarted_job_master_learns_its_held_slots() {
     let mut manager = manager();
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     manager.step(at(0), hello(1, 1));

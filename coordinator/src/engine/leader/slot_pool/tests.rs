@@ -34,7 +34,7 @@ fn groups(first: u32, second: u32) -> SlotRequirements {
 }
 
 #[test]
-fn a_job_whose_master_awaits_reports_gets_its_slots_when_they_have_come() {
+fn slots_are_granted_after_the_awaited_reports() {
     let mut pool = SlotPool::default();
     pool.offer(tm(1), 2);
     pool.request(job(1), FIRST, slots(1), vec![]);
@@ -59,7 +59,7 @@ fn slots_are_spread_over_task_managers() {
 }
 
 #[test]
-fn a_task_manager_that_could_not_run_a_job_gives_it_slots_only_when_no_other_can() {
+fn failing_task_manager_is_the_last_choice_for_that_job() {
     let mut pool = SlotPool::default();
     pool.offer(tm(1), 2);
     pool.offer(tm(2), 4);
@@ -83,7 +83,7 @@ fn a_task_manager_that_could_not_run_a_job_gives_it_slots_only_when_no_other_can
 }
 
 #[test]
-fn a_request_that_is_repeated_before_it_is_looked_at_counts_once() {
+fn duplicate_pending_request_counts_once() {
     let mut pool = SlotPool::default();
     pool.request(job(1), FIRST, slots(1), vec![]);
     pool.request(job(1), SlotRequestId(2), slots(2), vec![]);
@@ -102,7 +102,7 @@ fn a_request_that_is_withdrawn_is_not_met() {
 }
 
 #[test]
-fn a_slot_that_is_given_back_goes_to_who_waits_for_it() {
+fn released_slot_goes_to_a_waiting_job() {
     let mut pool = SlotPool::default();
     pool.offer(tm(1), 2);
     pool.request(job(1), FIRST, slots(2), vec![]);
@@ -115,7 +115,7 @@ fn a_slot_that_is_given_back_goes_to_who_waits_for_it() {
 }
 
 #[test]
-fn a_slot_that_came_anew_with_its_task_manager_is_not_given_back_by_an_older_request() {
+fn stale_release_does_not_free_a_reregistered_slot() {
     let mut pool = SlotPool::default();
     pool.offer(tm(1), 1);
     pool.request(job(1), FIRST, slots(1), vec![]);
@@ -158,7 +158,7 @@ fn packed_slots_fill_the_fullest_task_manager_first() {
 }
 
 #[test]
-fn a_job_that_asks_for_more_gets_it_where_it_is_already() {
+fn additional_slots_prefer_the_jobs_task_managers() {
     for placement in [SlotPlacement::Spread, SlotPlacement::Pack] {
         let mut pool = SlotPool::default();
         pool.set_placement(placement);
@@ -172,7 +172,7 @@ fn a_job_that_asks_for_more_gets_it_where_it_is_already() {
 }
 
 #[test]
-fn a_job_waits_for_all_its_slots_and_says_what_is_missing() {
+fn waiting_job_reports_its_missing_slots() {
     let mut pool = SlotPool::default();
     pool.offer(tm(1), 1);
     pool.request(job(1), FIRST, slots(2), vec![]);
@@ -186,7 +186,7 @@ fn a_job_waits_for_all_its_slots_and_says_what_is_missing() {
 }
 
 #[test]
-fn a_later_request_is_met_at_once_and_earlier_ones_when_slots_become_free() {
+fn small_later_request_passes_waiting_ones() {
     let mut pool = SlotPool::default();
     pool.offer(tm(1), 1);
     pool.request(job(1), FIRST, slots(2), vec![]);
@@ -215,7 +215,7 @@ fn slots_of_the_replicated_schedule_stay_taken_until_released() {
 }
 
 #[test]
-fn a_lost_task_manager_takes_its_slots_along() {
+fn lost_task_managers_slots_disappear() {
     let mut pool = SlotPool::default();
     pool.offer(tm(1), 1);
     pool.request(job(1), FIRST, slots(1), vec![]);
@@ -226,7 +226,7 @@ fn a_lost_task_manager_takes_its_slots_along() {
 }
 
 #[test]
-fn a_job_of_several_groups_gets_the_slots_of_all_or_none_and_says_what_each_needs() {
+fn groups_get_all_their_slots_or_none() {
     let mut pool = SlotPool::default();
     pool.offer(tm(1), 2);
     pool.offer(tm(2), 2);
@@ -244,7 +244,7 @@ fn a_job_of_several_groups_gets_the_slots_of_all_or_none_and_says_what_each_need
 }
 
 #[test]
-fn a_slot_is_taken_again_where_its_sub_tasks_left_their_state_if_it_is_free() {
+fn slots_with_local_state_are_preferred() {
     let mut pool = SlotPool::default();
     (1..=3).for_each(|n| pool.offer(tm(n), 2));
     pool.adopt(slot(2, 0), job(2));
@@ -256,7 +256,7 @@ fn a_slot_is_taken_again_where_its_sub_tasks_left_their_state_if_it_is_free() {
 }
 
 #[test]
-fn a_job_avoids_the_two_ends_of_a_cut() {
+fn job_avoids_both_ends_of_a_network_partition() {
     let mut pool = SlotPool::default();
     (1..=3).for_each(|n| pool.offer(tm(n), 1));
     let hosts = |pool: &mut SlotPool, count| {

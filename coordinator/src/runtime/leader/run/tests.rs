@@ -61,7 +61,7 @@ async fn next(leader: &mut watch::Receiver<Option<LeaderHandle>>, after: Option<
 }
 
 #[tokio::test]
-async fn a_proposal_without_an_answer_ends_the_leadership_although_its_term_lasts() {
+async fn unanswered_proposal_ends_the_leadership() {
     let log = Arc::new(ForgetfulLog::default());
     let mut leader = run_leaderships(log.clone(), LeaderSettings::default(), Clock::default(), EventLog::off());
     let first = next(&mut leader, None).await;
@@ -74,7 +74,7 @@ async fn a_proposal_without_an_answer_ends_the_leadership_although_its_term_last
 }
 
 #[tokio::test]
-async fn a_leader_whose_clock_is_known_to_be_wrong_goes_on_with_the_clusters_time() {
+async fn leader_with_a_skewed_clock_uses_cluster_time() {
     let log = Arc::new(MemoryLog::default());
     let hours = |hours: u64| Duration::from_secs(hours * 3600);
     log.state().ahead().note(Timestamp(0) + hours(8), Timestamp(0));
@@ -87,7 +87,7 @@ async fn a_leader_whose_clock_is_known_to_be_wrong_goes_on_with_the_clusters_tim
 }
 
 #[tokio::test]
-async fn what_was_written_after_a_jobs_end_is_deleted_although_its_master_has_gone() {
+async fn files_written_after_the_jobs_end_are_deleted_without_its_master() {
     let storage = tempfile::tempdir().expect("a folder");
     let mut spec = spec(5);
     let directory = storage.path().to_str().expect("it is text").to_owned();
@@ -151,7 +151,7 @@ async fn an_overloaded_job_master_does_not_end_the_leadership() {
 }
 
 #[tokio::test]
-async fn the_replicated_clock_goes_on_after_a_leader_whose_clock_was_a_year_ahead() {
+async fn cluster_time_advances_after_a_leader_a_year_ahead() {
     let log = Arc::new(MemoryLog::default());
     let ahead = Timestamp(Clock::default().wall().0 + 365 * 24 * 3_600_000);
     let body = CommandBody::LeaderStarted { node: NodeId(1), term: 1 };

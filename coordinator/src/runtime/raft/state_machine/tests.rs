@@ -72,7 +72,7 @@ async fn a_log_with_a_hole_or_a_lost_end_is_refused() {
 }
 
 #[tokio::test]
-async fn a_message_to_a_follower_carries_so_many_bytes_or_one_entry() {
+async fn replication_message_is_limited_by_bytes() {
     use std::collections::{BTreeMap, BTreeSet};
 
     use openraft::entry::RaftEntry;
@@ -137,7 +137,7 @@ async fn a_damaged_snapshot_is_an_error_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_took_long_to_build_leaves_an_installed_newer_one_in_place() {
+async fn slow_snapshot_build_keeps_a_newer_installed_one() {
     use openraft::entry::RaftEntry;
     use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 
@@ -161,7 +161,7 @@ async fn a_snapshot_that_took_long_to_build_leaves_an_installed_newer_one_in_pla
 }
 
 #[tokio::test]
-async fn what_is_applied_is_never_replaced_by_what_another_leader_has() {
+async fn applied_entries_are_never_overwritten() {
     use openraft::entry::RaftEntry;
     use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 

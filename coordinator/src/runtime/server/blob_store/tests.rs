@@ -56,7 +56,7 @@ async fn an_old_blob_is_removed_unless_it_was_renewed() {
 }
 
 #[tokio::test]
-async fn wrong_bytes_and_too_many_leave_nothing_behind() {
+async fn corrupt_and_oversized_uploads_leave_no_file() {
     let dir = tempfile::tempdir().expect("a temporary folder");
     let store = BlobStore::open(dir.path(), 8).expect("an empty folder");
     assert!(matches!(put(&store, id(b"other"), b"bytes").await, Err(Error::Hash { .. })));

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_learner_that_only_follows_a_growing_log_comes_no_further() {
+    fn learner_that_only_keeps_pace_makes_no_progress() {
         let mut progress = Progress::default();
         assert!(progress.goes_on(Some(5), None) && progress.goes_on(Some(900), None));
         assert!(!progress.goes_on(Some(900), None));

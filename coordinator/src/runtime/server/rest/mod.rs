@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_own_page_and_programs_may_act() {
+    fn cross_site_requests_are_refused() {
         let browser = ("user-agent", "Mozilla/5.0 (KHTML, like Gecko)");
         let is_foreign = |headers: &[(&'static str, &'static str)]| {
             let all = headers.iter().chain(&[("host", "c1:8081")]);

@@ -9,7 +9,7 @@ fn sorted(mut fired: Vec<Fired>) -> Vec<Fired> {
 }
 
 #[test]
-fn random_streams_fire_what_single_windows_would_with_and_without_panes() {
+fn panes_and_single_windows_agree_on_random_streams() {
     let shapes = [
         (1, 1, 0),
         (10, 10, 0),
@@ -45,7 +45,7 @@ fn random_streams_fire_what_single_windows_would_with_and_without_panes() {
 }
 
 #[test]
-fn a_default_trigger_that_is_asked_for_fires_like_the_one_that_is_not() {
+fn explicit_default_trigger_matches_the_implicit_one() {
     for seed in 0..100 {
         let steps = Numbers(seed).stream(0, 30);
         let assigner = Assigner::tumbling(10, 2).unwrap();
@@ -55,7 +55,7 @@ fn a_default_trigger_that_is_asked_for_fires_like_the_one_that_is_not() {
 }
 
 #[test]
-fn a_record_goes_into_one_pane_however_many_windows_it_is_in() {
+fn record_is_stored_in_exactly_one_pane() {
     let mut driver = Driver::of(Assigner::sliding(10_000, 10, 0).unwrap(), None, 0);
     for time in 0..1000 {
         assert_eq!(driver.add(time, time), Added::Kept);
@@ -71,7 +71,7 @@ fn a_record_goes_into_one_pane_however_many_windows_it_is_in() {
 }
 
 #[test]
-fn the_contents_of_a_tumbling_window_are_given_away_without_a_copy() {
+fn tumbling_window_contents_are_moved_not_copied() {
     let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
     driver.add(1, 3);
     driver.watermark(9);
@@ -83,7 +83,7 @@ fn the_contents_of_a_tumbling_window_are_given_away_without_a_copy() {
 }
 
 #[test]
-fn a_key_has_one_timer_to_fire_and_one_to_forget() {
+fn key_has_one_firing_and_one_cleanup_timer() {
     let mut driver = Driver::of(Assigner::sliding(100, 10, 0).unwrap(), None, 50);
     for time in 0..500 {
         driver.add(time, time);
@@ -102,7 +102,7 @@ fn records_without_time_are_handed_back() {
 }
 
 #[test]
-fn windows_at_the_edges_of_time_fire_and_are_forgotten() {
+fn windows_at_the_edges_of_time_fire_and_expire() {
     let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
     driver.add(1, i64::MIN + 1);
     driver.add(2, i64::MAX);
@@ -138,7 +138,7 @@ fn state_of_another_kind_of_windows_is_not_touched() {
 }
 
 #[test]
-fn the_fast_path_serves_windows_that_need_no_merging_also_when_nothing_may_be_shared() {
+fn fast_path_serves_windows_without_merging() {
     let fast = |size, slide, sharing| {
         let windowing = Windowing::<i64>::new(Assigner::sliding(size, slide, 0).unwrap(), None, 0, sharing).unwrap();
         let mut panes = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
@@ -150,7 +150,7 @@ fn the_fast_path_serves_windows_that_need_no_merging_also_when_nothing_may_be_sh
 }
 
 #[test]
-fn hooks_of_closures_are_a_host() {
+fn closures_can_serve_as_a_window_host() {
     let windowing = Windowing::new(Assigner::sliding(10, 5, 0).unwrap(), None, 0, Sharing::Panes).unwrap();
     let mut timers = Effects::default();
     let mut sums = Vec::new();

@@ -36,7 +36,7 @@ fn consist_of(windowing: &Windowing<i64>, others: &Windowing<i64>) -> bool {
 }
 
 #[test]
-fn windows_in_progress_end_in_those_that_contain_them_or_as_they_were() {
+fn open_windows_end_inside_new_ones_or_unchanged() {
     let shapes =
         [(10, 10, 0), (20, 20, 0), (20, 20, 10), (20, 20, 5), (20, 10, 0), (30, 20, 0), (10, 20, 5), (60, 20, 0)];
     for (one, other) in shapes.into_iter().flat_map(|one| shapes.map(|other| (one, other))) {
@@ -80,7 +80,7 @@ fn windows_in_progress_end_in_those_that_contain_them_or_as_they_were() {
 }
 
 #[test]
-fn contents_that_cannot_merge_end_as_they_were() {
+fn unmergeable_contents_keep_their_old_windows() {
     let windowing = |size| Windowing::new(Assigner::tumbling(size, 0).unwrap(), None, 0, Sharing::Windows).unwrap();
     let mut driver = Driver::new(windowing(10));
     driver.add(1, 5);
@@ -93,7 +93,7 @@ fn contents_that_cannot_merge_end_as_they_were() {
 }
 
 #[test]
-fn windows_that_are_kept_after_their_end_from_now_on_are_forgotten_in_the_end() {
+fn windows_with_added_lateness_expire() {
     let windowing =
         |lateness| Windowing::new(Assigner::tumbling(10, 0).unwrap(), None, lateness, Sharing::Panes).unwrap();
     let mut driver = Driver::new(windowing(0));
@@ -107,7 +107,7 @@ fn windows_that_are_kept_after_their_end_from_now_on_are_forgotten_in_the_end() 
 }
 
 #[test]
-fn panes_of_unknown_windows_are_none_of_these_if_they_begin_elsewhere() {
+fn misaligned_panes_match_no_known_layout() {
     let mut driver = Driver::new(tumbling_or_sliding(60, 10, 0));
     driver.add(1, 45);
     assert!(tumbling_or_sliding(60, 20, 0).fits(&driver.keys));

@@ -45,7 +45,7 @@ fn driver(assigner: Assigner) -> Driver {
 }
 
 #[test]
-fn it_is_asked_about_its_own_timers_only() {
+fn custom_trigger_gets_only_its_own_timers() {
     let mut driver = driver(Assigner::tumbling(10, 0).unwrap());
     driver.add(1, 1);
     driver.add(2, 11);
@@ -62,7 +62,7 @@ fn it_is_asked_about_its_own_timers_only() {
 }
 
 #[test]
-fn it_takes_timers_back_and_purges() {
+fn custom_trigger_can_delete_timers_and_purge() {
     let mut driver = driver(Assigner::tumbling(10, 0).unwrap());
     driver.add(1, 1);
     driver.add(-1, 1);
@@ -87,7 +87,7 @@ fn a_timer_that_has_passed_comes_with_the_next_advance() {
 }
 
 #[test]
-fn it_merges_with_its_windows() {
+fn custom_trigger_merges_with_its_windows() {
     let mut driver = driver(Assigner::session(10).unwrap());
     driver.add(1, 20);
     driver.add(2, 2);
@@ -103,7 +103,7 @@ fn it_merges_with_its_windows() {
 }
 
 #[test]
-fn it_is_told_when_a_window_is_forgotten() {
+fn custom_trigger_is_notified_of_window_cleanup() {
     struct Told(AtomicI64);
     impl Trigger<i64> for Told {
         fn on_element(&self, _: &i64, _: i64, _: TimeWindow, context: &mut TriggerContext<'_>) -> TriggerResult {
@@ -165,7 +165,7 @@ impl Trigger<i64> for Again {
 }
 
 #[test]
-fn at_the_end_of_time_it_is_asked_about_what_it_waited_for_before_and_no_more() {
+fn end_of_time_fires_only_existing_trigger_timers() {
     let Driver { windowing, mut keys, now, mut effects } =
         Driver::of(Assigner::global(), Some(AnyTrigger::Custom(Arc::new(Again))), 0);
     windowing.add(&mut keys, 1, 0, now, &mut effects);

@@ -53,7 +53,7 @@ fn the_first_record_of_a_window_fires_it_when_it_is_late_but_allowed() {
 }
 
 #[test]
-fn a_record_counts_in_those_of_its_windows_that_are_not_forgotten() {
+fn record_counts_in_its_unexpired_windows() {
     for mut driver in drivers(10, 5, 0) {
         driver.add(1, 6);
         driver.watermark(9);
@@ -99,7 +99,7 @@ fn a_window_of_endless_lateness_is_kept_to_the_end_of_time() {
 }
 
 #[test]
-fn a_watermark_that_begins_anew_after_a_restart_brings_no_window_back() {
+fn reset_watermark_revives_no_expired_window() {
     for mut driver in drivers(10, 5, 0) {
         driver.add(1, 2);
         driver.add(2, 7);

@@ -7,7 +7,7 @@ fn driver(assigner: Assigner, trigger: Option<AnyTrigger<i64>>) -> Driver {
 }
 
 #[test]
-fn the_clock_places_records_and_ends_windows_and_nothing_is_late() {
+fn processing_time_windows_have_no_late_records() {
     for trigger in [None, Some(AnyTrigger::ProcessingTime)] {
         let mut driver = driver(Assigner::tumbling(10, 0).unwrap(), trigger);
         driver.watermark(1_000_000);
@@ -68,7 +68,7 @@ fn a_continuous_trigger_fires_by_the_clock_and_at_the_end() {
 }
 
 #[test]
-fn a_continuous_trigger_by_the_clock_does_not_stop_at_the_end_of_a_window_of_event_time() {
+fn continuous_processing_trigger_outlasts_an_event_window() {
     let trigger = AnyTrigger::ContinuousProcessingTime(9);
     let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), Some(trigger), 0);
     driver.processing_time(5);
@@ -80,7 +80,7 @@ fn a_continuous_trigger_by_the_clock_does_not_stop_at_the_end_of_a_window_of_eve
 }
 
 #[test]
-fn a_timer_of_the_other_clock_means_nothing() {
+fn timer_of_the_other_time_domain_is_ignored() {
     let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), None, 0);
     driver.add(1, 3);
     driver.effects.timers.insert((TimeDomain::Processing, 9));
@@ -91,7 +91,7 @@ fn a_timer_of_the_other_clock_means_nothing() {
 }
 
 #[test]
-fn a_continuous_trigger_by_the_clock_serves_old_windows_of_event_time() {
+fn continuous_processing_trigger_fires_old_event_windows() {
     let trigger = AnyTrigger::ContinuousProcessingTime(100);
     let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), Some(trigger), 0);
     driver.processing_time(100_050);

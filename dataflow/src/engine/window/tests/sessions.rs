@@ -8,7 +8,7 @@ fn driver(gap: i64, lateness: i64) -> Driver {
 }
 
 #[test]
-fn random_streams_make_the_sessions_that_a_search_finds() {
+fn sessions_agree_with_an_oracle_on_random_streams() {
     for seed in 0..600u64 {
         let mut numbers = Numbers(seed ^ 0x5e55);
         let base = BASES[usize::try_from(seed).unwrap() % BASES.len()];
@@ -40,7 +40,7 @@ fn a_record_between_two_sessions_joins_them() {
 }
 
 #[test]
-fn records_less_than_a_gap_apart_are_one_session_and_those_a_gap_apart_are_two_whenever_watermarks_come() {
+fn records_exactly_one_gap_apart_form_two_sessions() {
     for (time, fired) in [(9, vec![(0, 19, vec![1, 2])]), (10, vec![(0, 10, vec![1]), (10, 20, vec![2])])] {
         for watermark in [None, Some(time - 1)] {
             let mut driver = driver(10, 0);

@@ -15,7 +15,7 @@ fn check(driver: &Driver, stored: [(Form, &str); 2]) {
 }
 
 #[test]
-fn windows_that_were_stored_before_they_could_change_are_read() {
+fn windows_stored_by_the_first_release_are_read() {
     let mut panes = Driver::of(Assigner::sliding(60, 20, 0).unwrap(), None, 5);
     panes.add(7, 45);
     panes.add(8, 70);

@@ -75,7 +75,7 @@ fn sliding_count_windows_look_back_as_far_as_their_evictor_keeps() {
 }
 
 #[test]
-fn a_count_in_windows_of_time_fires_at_the_count_and_not_at_the_end() {
+fn count_trigger_fires_at_the_count_and_not_the_window_end() {
     let mut driver = with(tumbling(), AnyTrigger::Count(2), 0);
     (0..5).for_each(|value| assert_eq!(driver.add(value, value), Added::Kept));
     assert_eq!(values(&mut driver), [vec![0, 1], vec![0, 1, 2, 3]]);
@@ -98,7 +98,7 @@ fn counts_of_joined_sessions_add_up() {
 }
 
 #[test]
-fn a_purging_trigger_drops_what_it_has_fired() {
+fn purging_trigger_clears_fired_contents() {
     let mut driver = with(tumbling(), AnyTrigger::EventTime.purging(), 20);
     driver.add(1, 3);
     driver.watermark(9);
@@ -109,7 +109,7 @@ fn a_purging_trigger_drops_what_it_has_fired() {
 }
 
 #[test]
-fn a_window_that_a_count_empties_takes_its_timer_back() {
+fn purged_count_window_deletes_its_timer() {
     let mut driver = with(tumbling(), AnyTrigger::Count(2).purging(), 0);
     driver.add(1, 3);
     assert_eq!(driver.effects.timers, BTreeSet::from([(TimeDomain::Event, 9)]));
@@ -119,7 +119,7 @@ fn a_window_that_a_count_empties_takes_its_timer_back() {
 }
 
 #[test]
-fn a_window_sets_its_timer_once_and_gives_its_contents_away_at_the_end() {
+fn window_sets_one_timer_and_moves_its_contents() {
     for (lateness, given) in [(0, 1), (5, 0)] {
         let mut driver = with(tumbling(), AnyTrigger::EventTime, lateness);
         (0..10).for_each(|value| assert_eq!(driver.add(value, value), Added::Kept));
@@ -171,7 +171,7 @@ fn a_continuous_trigger_fires_before_the_epoch_and_in_the_global_window() {
 }
 
 #[test]
-fn joined_sessions_fire_at_the_earliest_interval_that_one_of_them_planned() {
+fn merged_sessions_keep_the_earliest_trigger_time() {
     let mut driver = with(Assigner::session(30).unwrap(), AnyTrigger::ContinuousEventTime(20), 0);
     driver.add(1, 45);
     driver.add(2, 5);
@@ -184,7 +184,7 @@ fn joined_sessions_fire_at_the_earliest_interval_that_one_of_them_planned() {
 }
 
 #[test]
-fn a_session_that_has_ended_takes_over_the_plan_of_the_one_that_it_joins() {
+fn ended_session_inherits_the_merged_trigger_time() {
     let mut driver = with(Assigner::session(10).unwrap(), AnyTrigger::ContinuousEventTime(4), 100);
     driver.add(1, 0);
     driver.watermark(9);
@@ -198,7 +198,7 @@ fn a_session_that_has_ended_takes_over_the_plan_of_the_one_that_it_joins() {
 }
 
 #[test]
-fn a_delta_fires_when_a_position_is_farther_than_the_threshold_from_the_last() {
+fn delta_trigger_fires_beyond_its_threshold() {
     let mut driver = with(Assigner::global(), delta(10.0).purging(), 0);
     [0, 10, 11, 5, 1, 0, 30].into_iter().for_each(|value| assert_eq!(driver.add(value, 0), Added::Kept));
     assert_eq!(values(&mut driver), [vec![0, 10, 11], vec![0, 1, 5], vec![30]]);
@@ -228,7 +228,7 @@ fn the_global_window_can_fire_at_the_end_of_time() {
 }
 
 #[test]
-fn senseless_triggers_are_refused() {
+fn invalid_triggers_are_refused() {
     let refusal =
         |assigner, trigger| Windowing::new(assigner, Some(trigger), 0, Sharing::Panes).unwrap_err().to_string();
     let global = Assigner::global();

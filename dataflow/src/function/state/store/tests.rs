@@ -101,7 +101,7 @@ fn a_name_is_taken_once_and_its_schema_is_recorded() {
 }
 
 #[test]
-fn a_value_ends_when_it_was_not_written_for_long() {
+fn value_expires_after_its_ttl() {
     for (mut store, clock) in stores() {
         let table = value_table(&mut store, Some(ten()));
         let hash = 7u64.key_hash();
@@ -135,7 +135,7 @@ fn a_read_keeps_a_value_alive_only_if_reads_count() {
 }
 
 #[test]
-fn what_has_ended_is_cleared_away_a_few_slots_at_a_time() {
+fn expired_values_are_cleared_incrementally() {
     for (mut store, clock) in stores() {
         let table = value_table(&mut store, Some(ten()));
         for key in 0..1_000u64 {
@@ -157,7 +157,7 @@ fn what_has_ended_is_cleared_away_a_few_slots_at_a_time() {
 }
 
 #[test]
-fn the_elements_of_a_list_end_one_by_one() {
+fn list_elements_expire_individually() {
     for (mut store, clock) in stores() {
         let table = list_table(&mut store, Some(ten()));
         let hash = 7u64.key_hash();
@@ -200,7 +200,7 @@ fn a_read_refreshes_a_whole_list_if_reads_count() {
 }
 
 #[test]
-fn the_entries_of_a_map_end_one_by_one() {
+fn map_entries_expire_individually() {
     for (mut store, clock) in stores() {
         let Maps(table) = maps(&mut store, Some(ten()));
         let hash = 7u64.key_hash();

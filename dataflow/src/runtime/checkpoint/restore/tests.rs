@@ -6,7 +6,7 @@ use super::*;
 use crate::engine::state_shape::StateKind;
 
 #[test]
-fn each_value_of_a_sub_task_has_one_owner_with_whatever_parallelism() {
+fn each_subtask_value_has_one_owner_at_any_parallelism() {
     let folder = tempfile::tempdir().unwrap();
     let storage = CheckpointStorage::open(&folder.path().display().to_string()).unwrap();
     let storage = storage.job("0190f3a1b2c37d4e8f00112233445566".parse().unwrap());
@@ -48,7 +48,7 @@ fn kept(shape: Option<StateShape>, types: &[&str], form: Form) -> EarlierState {
 }
 
 #[test]
-fn a_state_is_not_taken_for_what_it_never_was() {
+fn state_of_another_kind_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let storage = CheckpointStorage::open(&folder.path().display().to_string()).unwrap();
     let storage = storage.job("0190f3a1b2c37d4e8f00112233445566".parse().unwrap());

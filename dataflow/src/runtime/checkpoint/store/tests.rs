@@ -103,7 +103,7 @@ fn paths(SubtaskState(handles): &SubtaskState) -> BTreeSet<&str> {
 }
 
 #[test]
-fn a_checkpoint_writes_the_files_that_the_one_before_does_not_have() {
+fn incremental_checkpoint_writes_only_new_files() {
     let mut bench = Bench::new();
     bench.put(0..KEYS, 1);
     bench.state.compact();
@@ -124,7 +124,7 @@ fn a_checkpoint_writes_the_files_that_the_one_before_does_not_have() {
 }
 
 #[test]
-fn a_savepoint_is_written_for_any_back_end_and_what_comes_after_it_is_whole() {
+fn savepoint_is_portable_and_the_next_checkpoint_is_full() {
     let mut bench = Bench::new();
     bench.put(0..KEYS, 1);
     let (_, base, full) = bench.snapshot(1, PERIODIC, None);

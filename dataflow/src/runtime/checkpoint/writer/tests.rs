@@ -99,19 +99,19 @@ fn superseded_checkpoints_are_not_written() {
 }
 
 #[test]
-fn what_came_to_nothing_is_not_written_though_its_barrier_came_before() {
+fn aborted_checkpoints_queued_snapshot_is_not_written() {
     let subtask = Subtask::new().checkpoint(1).checkpoint(2);
     assert_eq!(subtask.hears(Message::Aborted(CheckpointId(1))).acknowledged(5), [2]);
 }
 
 #[test]
-fn what_ended_leaves_its_room_to_others() {
+fn ended_checkpoints_free_their_concurrency_slot() {
     let subtask = Subtask::new().checkpoint(1).checkpoint(2).hears(Message::Aborted(CheckpointId(2))).checkpoint(3);
     assert_eq!(subtask.acknowledged(2), [1, 3]);
 }
 
 #[test]
-fn a_panic_in_the_code_that_encodes_state_fails_that_checkpoint_and_no_other() {
+fn encoding_panic_fails_only_that_checkpoint() {
     let reports = Subtask::new().checkpoint_of(1, Formless).checkpoint(2).reports(2);
     let [(1, CheckpointOutcome::Declined(reason)), (2, CheckpointOutcome::Acknowledged(_))] = reports.as_slice() else {
         panic!("{reports:?}")
@@ -120,7 +120,7 @@ fn a_panic_in_the_code_that_encodes_state_fails_that_checkpoint_and_no_other() {
 }
 
 #[test]
-fn a_panic_in_the_code_that_encodes_the_last_state_is_told_to_the_sub_task() {
+fn final_snapshot_panic_is_reported_to_the_subtask() {
     let (reply, answer) = bounded(1);
     let mut subtask = Subtask::new().checkpoint_of(1, Formless);
     let Some(Message::Snapshot { attempt, parts, .. }) = subtask.messages.pop() else { panic!("no snapshot") };
@@ -141,7 +141,7 @@ fn staged(path: &std::path::Path, length: u64) -> Vec<StatePart> {
 }
 
 #[test]
-fn no_checkpoint_waits_for_the_text_that_a_sub_task_leaves_at_its_end() {
+fn final_file_copy_delays_no_checkpoint() {
     let subtask = Subtask::new();
     let attempt = subtask.attempt;
     let trigger = |id, kind| Message::Trigger { checkpoint: CheckpointId(id), kind, attempts: vec![attempt] };
@@ -153,7 +153,7 @@ fn no_checkpoint_waits_for_the_text_that_a_sub_task_leaves_at_its_end() {
 }
 
 #[test]
-fn the_text_for_a_savepoint_is_copied_unless_the_savepoint_is_aborted() {
+fn aborted_savepoint_stops_its_file_copy() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("staged");
     let copies = folder.path().join("copies").display().to_string();

@@ -124,7 +124,7 @@ fn a_source_that_waits_for_another_one_is_cancelled() {
 }
 
 #[test]
-fn a_source_goes_on_when_the_one_that_it_waits_for_is_gone() {
+fn aligned_source_resumes_when_its_peer_ends() {
     let flow = slow_and_fast();
     let deployment = deployment(&flow, AttemptNumber(0));
     let slow = readers(&flow, &deployment, "Slow");

@@ -85,7 +85,7 @@ fn operator_of(builder: &mut FlowBuilder, vertex: crate::flow::VertexIndex, name
 }
 
 #[test]
-fn a_result_comes_out_when_nothing_else_happens() {
+fn async_result_is_emitted_without_further_input() {
     for exchanged in [false, true] {
         for options in [AsyncOptions::ordered(10), AsyncOptions::unordered(10)] {
             let (results, told) = bounded(1);
@@ -144,7 +144,7 @@ fn stuck(begun: Arc<AtomicU64>, dropped: Arc<AtomicU64>) -> Flow {
 }
 
 #[test]
-fn a_task_whose_calls_are_all_taken_is_cancelled_and_they_are_dropped() {
+fn cancel_drops_all_pending_async_calls() {
     for drop_executor in [false, true] {
         let begun = Arc::new(AtomicU64::new(0));
         let dropped = Arc::new(AtomicU64::new(0));

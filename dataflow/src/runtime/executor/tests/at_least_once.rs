@@ -111,7 +111,7 @@ fn last_counts(output: &Path) -> BTreeMap<u64, u64> {
 }
 
 #[test]
-fn without_alignment_what_came_behind_the_first_barrier_counts_twice_and_nothing_is_lost() {
+fn at_least_once_may_duplicate_but_loses_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let output = folder.path().join("out");
     let gates = Gates::default();

@@ -64,7 +64,7 @@ fn first_end(events: &Receiver<ExecutorEvent>) -> Option<TerminalState> {
 }
 
 #[test]
-fn a_call_that_ends_while_its_task_waits_for_room_is_not_waited_for_for_ever() {
+fn call_completing_during_back_pressure_wakes_the_task() {
     for options in [AsyncOptions::ordered(1), AsyncOptions::unordered(1)] {
         let permits = Arc::new(tokio::sync::Semaphore::new(0));
         let gate = Arc::clone(&permits);
@@ -135,7 +135,7 @@ fn flooded(begun: Sender<()>, release: Receiver<()>) -> Flow {
 }
 
 #[test]
-fn a_function_that_floods_a_side_output_is_cancelled_though_it_goes_on_emitting() {
+fn function_flooding_a_side_output_can_be_cancelled() {
     let (begun_tx, begun) = bounded(1);
     let (release_tx, release) = bounded::<()>(1);
     let flow = flooded(begun_tx, release);

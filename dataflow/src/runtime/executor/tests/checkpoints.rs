@@ -214,7 +214,7 @@ fn nothing_is_lost(published: &[String], expected: &[String]) -> bool {
 }
 
 #[test]
-fn what_is_restored_goes_on_exactly_where_the_checkpoint_was() {
+fn heap_state_resumes_exactly_at_the_checkpoint() {
     let expected = without_failure();
     assert_eq!(expected.len(), 160_000);
     known_bug::put_back();
@@ -225,7 +225,7 @@ fn what_is_restored_goes_on_exactly_where_the_checkpoint_was() {
 }
 
 #[test]
-fn what_was_in_flight_at_an_unaligned_checkpoint_comes_again() {
+fn unaligned_checkpoint_replays_in_flight_records() {
     let expected = without_failure();
     known_bug::put_back();
     // Switch to unaligned immediately, and after some barriers have arrived.
@@ -240,7 +240,7 @@ fn what_was_in_flight_at_an_unaligned_checkpoint_comes_again() {
 
 #[cfg(feature = "rocksdb")]
 #[test]
-fn state_on_disk_goes_on_exactly_where_the_checkpoint_was() {
+fn rocksdb_state_resumes_exactly_at_the_checkpoint() {
     let expected = without_failure();
     // Aligned, then unaligned.
     for unaligned_after in [None, Some(Duration::ZERO)] {
@@ -254,7 +254,7 @@ fn state_on_disk_goes_on_exactly_where_the_checkpoint_was() {
 
 #[cfg(not(feature = "rocksdb"))]
 #[test]
-fn a_program_without_rocksdb_says_how_to_get_it() {
+fn missing_rocksdb_feature_is_explained() {
     let backend = StateBackend::RocksDb { slot_memory_bytes: None };
     let job = Job { backend, ..job(CheckpointingMode::ExactlyOnce, None) };
     let (_executor, events, _) = job.start(0, None);

@@ -88,7 +88,7 @@ fn windows(released: &Arc<AtomicBool>, fired: &Arc<Mutex<Vec<Timestamp>>>) -> Fl
 }
 
 #[test]
-fn a_window_that_has_fired_does_not_fire_again_for_a_record_that_comes_late_after_a_failure() {
+fn fired_window_does_not_refire_after_a_failure() {
     let folder = tempfile::tempdir().unwrap();
     let directory = folder.path().join("checkpoints").display().to_string();
     let settings = CheckpointSettings { directory, ..CheckpointSettings::default() };

@@ -140,11 +140,11 @@ fn gone_on_with(chained: Chained) -> Count {
 }
 
 #[test]
-fn a_sub_task_that_had_finished_before_a_savepoint_does_not_finish_again() {
+fn a_subtask_that_had_finished_before_a_savepoint_does_not_finish_again() {
     assert_eq!(gone_on_with(Chained::Yes).ends.load(Ordering::Acquire), 2, "each subtask finishes once");
 }
 
 #[test]
-fn a_sub_task_that_had_finished_goes_on_where_another_program_has_more_for_it() {
+fn finished_subtask_resumes_when_a_new_program_has_more_input() {
     assert_eq!(gone_on_with(Chained::No).records.load(Ordering::Acquire), NUMBERS);
 }

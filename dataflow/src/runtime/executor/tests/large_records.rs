@@ -76,14 +76,14 @@ fn records_that_are_too_many_for_a_frame_travel_in_several() {
 }
 
 #[test]
-fn a_record_that_is_too_large_for_a_frame_fails_the_job_for_good() {
+fn oversized_record_fails_the_job_permanently() {
     let failure = run(strings(1, MAX_PAYLOAD_BYTES)).unwrap_err();
     assert_eq!(failure.kind, FailureKind::InvalidInput, "{failure}");
     assert!(failure.message.contains("at most 67108864 are allowed"), "{failure}");
 }
 
 #[test]
-fn few_large_records_wait_for_a_consumer_in_the_same_process() {
+fn local_channel_queues_few_large_records() {
     let flow = strings(u64::MAX, 10 * 1024);
     let mut deployment = deployment(&flow, AttemptNumber(0));
     deployment.start.truncate(1);

@@ -202,7 +202,7 @@ fn resume(
 }
 
 #[test]
-fn a_suspended_job_goes_on_with_what_it_had_staged_in_any_number_of_sub_tasks() {
+fn staged_output_of_a_suspended_job_survives_rescaling() {
     for (before, after) in [(1, 1), (1, 2), (2, 1), (2, 2), (2, 3), (3, 2)] {
         let folder = tempfile::tempdir().unwrap();
         let savepoint = suspend(folder.path(), before, CheckpointKind::Savepoint);
@@ -225,7 +225,7 @@ fn failure(events: &Receiver<ExecutorEvent>) -> Failure {
 }
 
 #[test]
-fn a_checkpoint_whose_staged_files_went_with_their_job_fails_the_next_one_and_says_so() {
+fn missing_staged_files_fail_the_restore_clearly() {
     let folder = tempfile::tempdir().unwrap();
     let fallen_back_to = suspend(folder.path(), 1, CheckpointKind::Periodic);
     let (_executor, events, _) = resume(folder.path(), 1, &fallen_back_to);
@@ -235,7 +235,7 @@ fn a_checkpoint_whose_staged_files_went_with_their_job_fails_the_next_one_and_sa
 }
 
 #[test]
-fn a_sub_task_that_restarts_where_the_staged_files_are_not_mounted_may_be_tried_elsewhere() {
+fn restore_without_the_shared_mount_is_retryable() {
     let folder = tempfile::tempdir().unwrap();
     let (_, checkpoint) = interrupt(folder.path(), 1, CheckpointKind::Periodic);
     for entry in fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap()) {

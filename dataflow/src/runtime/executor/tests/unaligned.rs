@@ -159,7 +159,7 @@ fn checkpoint_of_full_channels(kind: CheckpointKind, unaligned_after: Option<Dur
 }
 
 #[test]
-fn an_aligned_checkpoint_waits_until_all_that_was_under_way_is_processed() {
+fn aligned_checkpoint_waits_for_in_flight_records() {
     let periodic = CheckpointKind::Periodic;
     let savepoint = CheckpointKind::Savepoint;
     // Snapshots stay aligned until the timeout expires. Savepoints always stay aligned.
@@ -172,7 +172,7 @@ fn an_aligned_checkpoint_waits_until_all_that_was_under_way_is_processed() {
 }
 
 #[test]
-fn an_unaligned_checkpoint_waits_for_nothing_that_is_under_way() {
+fn unaligned_checkpoint_overtakes_in_flight_records() {
     let taken = checkpoint_of_full_channels(CheckpointKind::Periodic, Some(Duration::ZERO));
     // The sink finishes its current piece, and one more batch, before it reads its mail.
     let before = taken.at_barrier - taken.stuck_at;

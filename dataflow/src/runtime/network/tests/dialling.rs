@@ -35,7 +35,7 @@ fn dialled(answers: Vec<Answer>) -> Result<(), Error> {
 }
 
 #[test]
-fn a_peer_that_says_not_yet_is_waited_for_however_long_its_program_takes() {
+fn dialler_waits_for_a_peer_that_is_not_ready() {
     assert!(dialled(vec![Answer::NotYet, Answer::NotYet, Answer::NotYet, Answer::Accepted]).is_ok());
 }
 

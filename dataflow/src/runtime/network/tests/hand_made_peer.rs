@@ -60,7 +60,7 @@ fn element(sequence: u64, element: WireElement) -> Frame {
 }
 
 #[test]
-fn a_peer_that_dials_again_before_it_confirmed_replaces_its_connection_and_afterwards_is_refused() {
+fn redial_replaces_only_an_unconfirmed_connection() {
     let peer = HandMadePeer::new();
     let receiver = peer.receiver();
     let sender = peer.network.sender(task_manager(0), channel(1, 0)).expect("a channel");
@@ -118,7 +118,7 @@ fn handshakes_for_another_executor_are_refused() {
 }
 
 #[test]
-fn frames_that_break_the_rules_end_the_connection_and_say_why() {
+fn invalid_frames_end_the_connection_with_a_reason() {
     let reason = |frames: &[Vec<u8>]| {
         let peer = HandMadePeer::new();
         let receiver = peer.receiver();
@@ -165,7 +165,7 @@ fn frames_that_break_the_rules_end_the_connection_and_say_why() {
 }
 
 #[test]
-fn a_frame_that_is_cut_off_ends_the_connection_and_says_what_is_missing() {
+fn truncated_frame_ends_the_connection_with_a_reason() {
     let whole = [bytes(&Frame::Open), bytes(&element(0, batch(7)))].concat();
     let peer = HandMadePeer::new();
     let receiver = peer.receiver();

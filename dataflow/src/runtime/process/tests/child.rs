@@ -19,7 +19,7 @@ const CHILD_VARIABLE: &str = "TIDEMILL_TEST_EXECUTOR_CHILD";
 
 /// Entry point of the child process for the tests below. Does nothing unless `CHILD_VARIABLE` is set.
 #[test]
-fn child_process_that_plays_the_executor() {
+fn child_process_entry_point() {
     if std::env::var_os(CHILD_VARIABLE).is_none() {
         return;
     }
@@ -37,7 +37,7 @@ fn child_process_that_plays_the_executor() {
 
 fn child() -> Command {
     let mut command = Command::new(std::env::current_exe().expect("known"));
-    let name = "runtime::process::tests::child::child_process_that_plays_the_executor";
+    let name = "runtime::process::tests::child::child_process_entry_point";
     command.args(["--exact", name, "--nocapture"]).env(CHILD_VARIABLE, "1");
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command

@@ -83,7 +83,7 @@ fn a_connection_that_comes_before_the_deployment_waits_for_it() {
 }
 
 #[test]
-fn a_message_that_is_no_handshake_is_dropped_and_the_next_one_accepted() {
+fn invalid_handshake_is_dropped_and_the_next_accepted() {
     let flow = greatest(2, None);
     let (agent, _served) = Agent::with_thread(1, &flow);
     let addresses = ["127.0.0.1:1".to_owned(), "127.0.0.1:2".to_owned()];

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_quoted_where_a_reader_would_see_something_else() {
+    fn ambiguous_fields_are_quoted() {
         let row = |fields: &[&str]| file(PLAIN, &[fields.iter().map(|field| field.to_string()).collect::<Vec<_>>()]);
         assert_eq!(row(&["a", "b c", "", "d'e"]).unwrap(), "a,b c,,d'e\n");
         assert_eq!(row(&["a,b", "say \"hi\"", "\""]).unwrap(), "\"a,b\",\"say \"\"hi\"\"\",\"\"\"\"\n");
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_a_spreadsheet_would_run_is_marked_when_asked_for() {
+    fn spreadsheet_formulas_are_escaped_on_request() {
         let style = CsvStyle { formulas_as_text: true, ..PLAIN };
         let texts = ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", "\r=1", "a=1", "=\"a\""].map(str::to_owned);
         let expected = "'=1+1,'+1,'-1,'@SUM(A1),\"'\t=1\",\"'\r=1\",a=1,\"'=\"\"a\"\"\"\n";
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_names_each_field_by_where_it_is() {
+    fn header_names_nested_fields_by_path() {
         let header = "city.name,city.zip,\"price, EUR\",tags.1,tags.2\n";
         assert_eq!(file(HEADER, &[trip("Ulm")]).unwrap(), format!("{header}Ulm,7,1.5,1,\" \"\n"));
         assert_eq!(file::<Trip>(HEADER, &[]).unwrap(), header, "a file without records has it, too");

@@ -62,7 +62,7 @@ fn a_part_appears_when_it_is_large_or_old_enough_and_at_the_end() {
 }
 
 #[test]
-fn a_later_attempt_goes_on_with_the_numbers_and_clears_what_was_left() {
+fn later_attempt_continues_numbering_and_removes_leftovers() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), Duration::from_secs(10));
     let mut first = parts(&output, 0);
@@ -81,7 +81,7 @@ fn a_later_attempt_goes_on_with_the_numbers_and_clears_what_was_left() {
 }
 
 #[test]
-fn with_checkpoints_a_part_appears_with_the_one_it_waits_for_and_what_no_checkpoint_knows_goes() {
+fn checkpoints_publish_parts_and_unknown_parts_are_removed() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), Duration::from_secs(10));
     let job = "0190f3a1b2c37d4e8f00112233445566".parse().unwrap();
@@ -150,7 +150,7 @@ fn removing_published_parts_fails_no_commit_or_restore() {
 }
 
 #[test]
-fn parts_that_are_on_another_machine_are_not_taken_for_published_ones() {
+fn parts_on_another_machine_are_not_assumed_published() {
     let machines = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let [first, second, without] =
         machines.each_ref().map(|machine| output(&machine.path().join("out"), Duration::from_secs(10)));
@@ -182,7 +182,7 @@ fn parts_that_are_on_another_machine_are_not_taken_for_published_ones() {
 }
 
 #[test]
-fn the_end_of_a_job_may_be_repeated_when_nothing_hidden_is_left() {
+fn final_commit_can_be_repeated() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), Duration::from_secs(10));
     let (_, last) = prepare(&output, job(1), 0);
@@ -194,7 +194,7 @@ fn the_end_of_a_job_may_be_repeated_when_nothing_hidden_is_left() {
 }
 
 #[test]
-fn jobs_that_share_a_folder_publish_each_part_once_despite_repeated_commits() {
+fn jobs_sharing_a_folder_publish_each_part_once() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), Duration::from_secs(10));
     let open = |number| {
@@ -215,7 +215,7 @@ fn jobs_that_share_a_folder_publish_each_part_once_despite_repeated_commits() {
 }
 
 #[test]
-fn sinks_of_one_job_that_share_a_folder_leave_each_others_parts_alone() {
+fn sinks_sharing_a_folder_keep_each_others_parts() {
     let folder = tempfile::tempdir().unwrap();
     let outputs = [0, 1]
         .map(|index| RollingOutput { output: OutputIndex(index), ..output(folder.path(), Duration::from_secs(10)) });
@@ -271,7 +271,7 @@ fn no_part_is_renamed_before_it_is_on_the_disk() {
 }
 
 #[test]
-fn what_an_ended_process_has_begun_goes_when_its_folder_is_written_to_again() {
+fn dead_processes_parts_are_removed_by_the_next_writer() {
     let folder = tempfile::tempdir().unwrap();
     let output = |index| RollingOutput {
         output: OutputIndex(index),

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_takes_a_place_can_be_read_by_those_who_could_read_there_before() {
+    fn replacement_keeps_the_previous_permissions() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("file");
         let output = folder.path().join("output");

@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_staged_under_itself_if_there_is_room() {
+    fn staged_name_contains_the_target_name_if_it_fits() {
         let staged = |name: String| staged_name(OsStr::new(&name));
         assert_eq!(staged("é".repeat(102)), "é".repeat(102));
         let [one, other] = ["a", "b"].map(|end| staged("é".repeat(127) + end));
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn links_lead_to_one_place() {
+    fn links_resolve_to_one_output_path() {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().canonicalize().unwrap().join(name);
         fs::create_dir(path("a")).unwrap();

@@ -78,7 +78,7 @@ fn overwriting_replaces_files_and_folders_by_either_and_may_be_repeated() {
 }
 
 #[test]
-fn a_commit_that_was_interrupted_after_its_exchange_does_not_undo_it() {
+fn commit_interrupted_after_the_swap_is_not_undone() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), true);
     // A folder replaces a folder: the state after the exchange, before the old content is removed.
@@ -104,7 +104,7 @@ fn a_commit_that_was_interrupted_after_its_exchange_does_not_undo_it() {
 }
 
 #[test]
-fn a_commit_publishes_the_named_attempt_of_each_sub_task_and_drops_all_others() {
+fn commit_publishes_only_the_named_attempts() {
     for overwrite in [false, true] {
         let folder = tempfile::tempdir().unwrap();
         let output = output(folder.path(), overwrite);
@@ -207,7 +207,7 @@ fn an_output_that_appears_during_the_job_is_not_replaced() {
 }
 
 #[test]
-fn a_commit_without_all_parts_says_how_many_there_are() {
+fn commit_with_missing_parts_reports_their_count() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), false);
     let error = output.commit(job(1), &[FIRST]).unwrap_err();
@@ -236,7 +236,7 @@ fn a_path_without_a_name_is_refused() {
 }
 
 #[test]
-fn an_output_appears_under_its_name_when_its_parts_have_theirs_on_the_disk() {
+fn output_is_renamed_after_its_parts_are_synced() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), false);
     stage(&output, job(1), FIRST, &["a", "b"]);
@@ -253,7 +253,7 @@ fn an_output_appears_under_its_name_when_its_parts_have_theirs_on_the_disk() {
 }
 
 #[test]
-fn a_job_without_checkpoints_leaves_nothing_of_earlier_attempts_of_a_sub_task() {
+fn restart_without_checkpoints_removes_earlier_attempts() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), false);
     let second = FIRST.next();
@@ -288,7 +288,7 @@ fn a_name_as_long_as_the_file_system_takes_is_written() {
 }
 
 #[test]
-fn a_full_disk_is_tried_again_only_from_a_checkpoint() {
+fn full_disk_is_retryable_only_with_a_checkpoint() {
     let full = || io_error("write", Path::new("out"))(Errno::NOSPC.into());
     let (kind, message) = full().into_failure(false);
     assert_eq!(kind, FailureKind::InvalidInput);
@@ -299,7 +299,7 @@ fn a_full_disk_is_tried_again_only_from_a_checkpoint() {
 }
 
 #[test]
-fn a_link_that_leads_to_itself_is_not_written_to_again_and_again() {
+fn symlink_loop_fails_permanently() {
     let folder = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink("out", folder.path().join("out")).unwrap();
     let error = output(folder.path(), true).open_part((job(1), FIRST, SubtaskIndex(0))).unwrap_err();
@@ -308,7 +308,7 @@ fn a_link_that_leads_to_itself_is_not_written_to_again_and_again() {
 }
 
 #[test]
-fn what_an_ended_process_has_staged_goes_when_its_output_is_written_again() {
+fn dead_processes_staged_output_is_removed_by_the_next_writer() {
     let folder = tempfile::tempdir().unwrap();
     let output = output(folder.path(), false);
     let owner = |job: JobId| output.places().unwrap().owner(job);

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_cut_between_records_and_a_restart_goes_on_with_the_rest() {
+    fn splits_end_between_records_and_resume_after_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         let path: PathBuf = folder.path().join("quoted.csv");
         let record = "\"a line\nand another, and \"\"quotes\"\"\",1\n";
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_need_not_be_read_ahead_are_named_at_once() {
+    fn files_without_read_ahead_are_planned_immediately() {
         let folder = tempfile::tempdir().unwrap();
         for name in ["a", "b", "d"] {
             fs::write(folder.path().join(name), "x,y\n").unwrap();

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_plain_whatever_letters_it_begins_with() {
+    fn plain_text_is_not_mistaken_for_a_binary_format() {
         for text in ["", "B", "BZh", "BZh9 is no mark", "PK", "a\tb", "SQLite is a database", "PAR1", "\u{feff}text"] {
             assert_eq!(Form::of(text.as_bytes()).unwrap(), Form::Plain, "{text}");
         }
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_says_what_it_is() {
+    fn binary_formats_are_identified_in_the_error() {
         let mut tar = vec![0; 600];
         tar[257..262].copy_from_slice(b"ustar");
         assert!(Form::of(&tar).unwrap_err().to_string().contains("tar archive"));
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_bytes_are_awaited_than_it_takes_to_know() {
+    fn format_detection_reads_only_the_needed_bytes() {
         assert!(!begins_form(b"a"));
         assert!(!begins_form(b"\n"));
         assert!(begins_form(b"BZh9"));

@@ -29,7 +29,7 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_text_is_the_same_in_every_encoding_and_packing() {
+fn encodings_and_compressions_give_the_same_text() {
     let latin: Vec<u8> = TEXT.chars().map(|character| u8::try_from(u32::from(character)).unwrap()).collect();
     let two = [gzip(b"Der M\xc3"), gzip(&TEXT.as_bytes()[6..])].concat();
     let cases = [
@@ -49,7 +49,7 @@ fn a_text_is_the_same_in_every_encoding_and_packing() {
 }
 
 #[test]
-fn what_is_damaged_or_no_text_says_so() {
+fn damaged_and_binary_input_is_reported() {
     let long = gzip(&(0..50_000_u32).flat_map(u32::to_le_bytes).collect::<Vec<u8>>());
     let cut = read(&long[..long.len() / 2], None).unwrap_err();
     assert!(cut.to_string().contains("its gzip data is damaged or cut off"), "{cut}");
@@ -79,7 +79,7 @@ fn a_pipe_is_read_to_its_end_and_only_once() {
 }
 
 #[test]
-fn every_packing_is_known_by_its_first_bytes_and_may_have_several_parts() {
+fn compression_is_detected_by_magic_bytes() {
     let text = TEXT.repeat(1000);
     let mut bzip2 = bzip2::write::BzEncoder::new(Vec::new(), bzip2::Compression::fast());
     bzip2.write_all(text.as_bytes()).unwrap();

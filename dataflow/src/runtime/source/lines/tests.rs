@@ -28,7 +28,7 @@ fn check(text: &str, manner: Manner, whole: &[&str]) {
 }
 
 #[test]
-fn every_line_is_read_once_wherever_the_file_is_cut_and_however_lines_end() {
+fn each_line_is_read_once_for_any_split_and_line_ending() {
     for text in ["", "a", "a\n", "\n\n", "one\r\ntwo\n\nthree", "one\ntwo\nthree\n", "50 %\r100 %\nend"] {
         let whole: Vec<_> = text.lines().collect();
         check(text, PLAIN, &whole);
@@ -41,7 +41,7 @@ fn every_line_is_read_once_wherever_the_file_is_cut_and_however_lines_end() {
 }
 
 #[test]
-fn reading_goes_on_where_it_was_left() {
+fn reading_resumes_at_its_position() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("text");
     fs::write(&path, "one\ntwo\nthree\n").unwrap();
@@ -60,7 +60,7 @@ fn a_line_that_is_too_long_does_not_spoil_the_next() {
 }
 
 #[test]
-fn a_record_may_have_line_ends_in_quotes_and_one_that_is_not_closed_spoils_no_other() {
+fn unclosed_quote_does_not_affect_other_records() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("text");
     let manner = Manner { quoting: Some(Quoting { delimiter: ',' }), ..PLAIN };

@@ -16,7 +16,7 @@ impl Harness {
 }
 
 #[test]
-fn what_is_under_way_what_failed_and_what_each_part_took_is_told() {
+fn activity_reports_pending_failed_and_subtask_times() {
     let mut harness = Harness::run(checkpointed());
     harness.now += SECOND;
     ALL[..3].iter().for_each(|&place| drop(harness.acknowledge(place, 0, 1)));

@@ -96,7 +96,7 @@ impl Harness {
 }
 
 #[test]
-fn ids_are_reserved_first_and_a_completion_is_made_known_after_it_is_applied() {
+fn ids_are_reserved_first_and_completions_announced_after_apply() {
     let mut harness = Harness::inherit(super::JobState::new(checkpointed(), Timestamp(1)));
     harness.register(1, vec![]);
     harness.register(2, vec![]);
@@ -141,7 +141,7 @@ fn a_late_repeated_or_foreign_acknowledgement_changes_nothing() {
 }
 
 #[test]
-fn a_subsumed_checkpoints_files_are_deleted_once_all_attempts_confirm_its_successor() {
+fn subsumed_files_are_deleted_once_the_successor_is_confirmed() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     harness.tick_after(SECOND);
@@ -173,7 +173,7 @@ fn a_subsumed_checkpoints_files_are_deleted_once_all_attempts_confirm_its_succes
 }
 
 #[test]
-fn attempts_that_are_replaced_start_from_the_newest_completed_checkpoint_and_void_what_is_pending() {
+fn failover_restores_the_newest_checkpoint_and_aborts_pending() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     harness.tick_after(SECOND);
@@ -252,7 +252,7 @@ fn checkpoints_fail_the_job_when_more_fail_in_a_row_than_it_tolerates() {
 }
 
 #[test]
-fn a_new_leader_completes_what_every_attempt_had_acknowledged() {
+fn new_leader_completes_a_fully_acknowledged_checkpoint() {
     let former = Harness::run(checkpointed());
     let mut harness = Harness::inherit(former.master.job().clone());
     assert_eq!(harness.register_with(1, 0, &[(0, 1), (1, 1)]), "");
@@ -271,7 +271,7 @@ fn a_new_leader_completes_what_every_attempt_had_acknowledged() {
 }
 
 #[test]
-fn a_new_leader_aborts_what_some_attempts_had_not_acknowledged_and_uses_none_of_the_former_ids() {
+fn new_leader_aborts_a_partly_acknowledged_checkpoint() {
     let former = Harness::run(checkpointed());
     let mut harness = Harness::inherit(former.master.job().clone());
     harness.register_with(1, 0, &[(0, 1), (1, 1)]);
@@ -290,7 +290,7 @@ fn a_new_leader_aborts_what_some_attempts_had_not_acknowledged_and_uses_none_of_
 }
 
 #[test]
-fn a_checkpoint_whose_trigger_may_be_lost_with_a_stream_is_given_up_and_the_next_one_begins_at_once() {
+fn broken_stream_aborts_the_checkpoint_and_triggers_the_next() {
     let mut harness = Harness::run(checkpointed());
     ALL[..2].iter().for_each(|&place| drop(harness.acknowledge(place, 0, 1)));
     // Subtask 0 of vertex 1 is on the same task manager and has not acknowledged.
@@ -311,7 +311,7 @@ fn a_checkpoint_whose_trigger_may_be_lost_with_a_stream_is_given_up_and_the_next
 }
 
 #[test]
-fn a_new_leader_takes_of_a_task_that_has_finished_since_what_it_had_acknowledged() {
+fn new_leader_uses_the_acknowledgement_of_a_finished_task() {
     for acknowledged in [true, false] {
         let mut former = Harness::run(checkpointed());
         former.change(0, 0, last_snapshot(0, 0, 9));
@@ -346,7 +346,7 @@ fn a_new_leader_announces_a_completion_until_all_attempts_confirm_it() {
 }
 
 #[test]
-fn a_task_that_has_finished_takes_part_by_what_it_left() {
+fn finished_task_contributes_its_final_snapshot() {
     let mut harness = Harness::run(checkpointed());
     harness.acknowledge(ALL[2], 0, 1);
     harness.acknowledge(ALL[3], 0, 1);
@@ -359,7 +359,7 @@ fn a_task_that_has_finished_takes_part_by_what_it_left() {
 }
 
 #[test]
-fn a_bounded_job_ends_with_a_final_checkpoint_of_what_its_tasks_left() {
+fn bounded_job_ends_with_a_final_checkpoint() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     let ended: String = ALL.iter().map(|&(v, s)| harness.change(v, s, last_snapshot(v, s, 9))).collect();

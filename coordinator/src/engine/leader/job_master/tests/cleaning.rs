@@ -12,7 +12,7 @@ use crate::engine::leader::job_master::StorageAnswer;
 use crate::engine::replicated::Garbage;
 
 #[test]
-fn files_of_a_checkpoint_that_came_to_nothing_are_found_when_everything_retained_is_newer() {
+fn files_of_an_aborted_checkpoint_are_collected() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     harness.tick_after(SECOND);
@@ -73,7 +73,7 @@ fn deleted(harness: &mut Harness, paths: &[&str]) -> String {
 }
 
 #[test]
-fn a_cancelled_job_that_keeps_its_checkpoints_is_rid_of_all_other_files() {
+fn cancelled_job_keeps_only_its_retained_checkpoint_files() {
     let mut harness = cancelled_with_retained_checkpoint();
     let staying = ["2/_metadata", "2/0-0", "_metadata", "lost+found/x", "3", "20261225/notes"];
     let found = listed(&mut harness, &[&staying[..], &["3/0-0", "3/0-1#1", "last/x"]].concat());
@@ -102,7 +102,7 @@ fn a_newer_checkpoint_that_the_cluster_does_not_know_keeps_all_files() {
 }
 
 #[test]
-fn what_a_task_manager_wrote_after_the_end_of_its_job_is_deleted_when_it_comes_back() {
+fn files_written_after_the_jobs_end_are_deleted() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     let body = CommandBody::CancelJob { job: harness.spec.id };
@@ -126,7 +126,7 @@ fn what_a_task_manager_wrote_after_the_end_of_its_job_is_deleted_when_it_comes_b
 }
 
 #[test]
-fn a_job_that_fails_before_its_first_checkpoint_was_completed_leaves_no_files() {
+fn job_failing_before_any_checkpoint_leaves_no_files() {
     let mut harness = Harness::run(checkpointed());
     harness.acknowledge(ALL[0], 0, 1);
     harness.fail(1, 0, FailureKind::Panic);

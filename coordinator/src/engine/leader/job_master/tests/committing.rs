@@ -32,7 +32,7 @@ fn committing(spec: JobSpec) -> Harness {
 }
 
 #[test]
-fn a_commit_that_fails_is_repeated_with_the_pauses_of_the_restart_strategy() {
+fn failed_commit_is_retried_with_the_restart_delays() {
     let restart = RestartStrategy::ExponentialDelay {
         initial: PAUSE,
         max: SECOND * 60,
@@ -57,7 +57,7 @@ fn a_commit_that_fails_is_repeated_with_the_pauses_of_the_restart_strategy() {
 }
 
 #[test]
-fn a_commit_is_given_up_where_a_restart_would_be_and_not_before_five_tries() {
+fn commit_is_retried_at_least_five_times() {
     let mut harness = committing(checkpointed());
     let last = harness.latest();
     for at in [1, 2, 1, 2] {
@@ -80,7 +80,7 @@ fn a_commit_is_given_up_where_a_restart_would_be_and_not_before_five_tries() {
 }
 
 #[test]
-fn a_new_leader_goes_on_with_a_commit_that_fails() {
+fn new_leader_continues_a_failing_commit() {
     let mut harness = committing(checkpointed());
     let job = harness.spec.id;
     let failed = FinalizationReport { job, kind: COMMIT, failure: Some(failure(FailureKind::Io)) };
@@ -112,7 +112,7 @@ fn a_cancelled_commit_is_not_repeated_and_its_checkpoint_stays() {
 }
 
 #[test]
-fn a_commit_that_no_task_manager_can_carry_out_can_be_cancelled() {
+fn commit_without_a_task_manager_can_be_cancelled() {
     let job = committing(checkpointed()).master.job().clone();
     let mut harness = Harness::inherit(job);
     harness.step(JobMasterEvent::Started);

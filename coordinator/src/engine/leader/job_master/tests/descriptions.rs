@@ -30,7 +30,7 @@ fn described(id: u64, outcome: Result<(), &str>) -> JobMasterEvent {
 }
 
 #[test]
-fn a_completion_is_decided_when_the_checkpoint_describes_itself() {
+fn checkpoint_completes_after_its_description_is_written() {
     let mut harness = Harness::run(checkpointed());
     assert_eq!(harness.acknowledged_by_all(1), ["describe checkpoint 1"]);
     assert_eq!(harness.latest(), None);
@@ -40,7 +40,7 @@ fn a_completion_is_decided_when_the_checkpoint_describes_itself() {
 }
 
 #[test]
-fn a_checkpoint_that_cannot_be_described_has_failed_with_the_reason() {
+fn failed_description_fails_the_checkpoint() {
     let mut harness = Harness::run(checkpointed());
     harness.acknowledged_by_all(1);
     let failed = harness.step(described(1, Err("the disk is full")));
@@ -51,7 +51,7 @@ fn a_checkpoint_that_cannot_be_described_has_failed_with_the_reason() {
 }
 
 #[test]
-fn a_description_goes_with_its_checkpoint_also_when_that_has_no_file() {
+fn description_is_deleted_with_its_checkpoint() {
     let mut harness = Harness::run(checkpointed());
     harness.complete_inline(1);
     harness.tick_after(SECOND);
@@ -62,7 +62,7 @@ fn a_description_goes_with_its_checkpoint_also_when_that_has_no_file() {
 }
 
 #[test]
-fn what_describes_a_checkpoint_that_came_to_nothing_is_deleted_at_once_and_not_before_it_is_written() {
+fn aborted_checkpoints_description_is_deleted_after_writing() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     harness.tick_after(SECOND);

@@ -11,7 +11,7 @@ use crate::engine::fixture::{finished, task_manager};
 use crate::engine::replicated::Ending;
 
 #[test]
-fn a_job_commits_when_all_tasks_have_finished_and_ends_when_its_sinks_have_committed() {
+fn job_commits_after_its_tasks_finish_and_then_ends() {
     let mut harness = Harness::running();
     for (vertex, subtask) in [(0, 0), (0, 1), (1, 0)] {
         harness.change(vertex, subtask, ExecutionState::Terminal(finished()));
@@ -38,7 +38,7 @@ fn a_job_commits_when_all_tasks_have_finished_and_ends_when_its_sinks_have_commi
 }
 
 #[test]
-fn a_panic_fails_the_job_without_a_restart_and_removes_what_is_staged() {
+fn panic_fails_the_job_and_removes_staged_output() {
     let mut harness = Harness::running();
     let failed = harness.fail(1, 0, FailureKind::Panic);
     expect![[r#"
@@ -122,7 +122,7 @@ fn a_cancelled_job_stops_its_tasks_first() {
 }
 
 #[test]
-fn a_removal_that_fails_everywhere_does_not_keep_a_cancelled_job_from_its_end() {
+fn failed_cleanup_does_not_block_a_cancellation() {
     let mut harness = Harness::running();
     let body = CommandBody::CancelJob { job: harness.spec.id };
     harness.step(JobMasterEvent::Applied { body, stamp: Timestamp(9), response: Response::Done });
@@ -171,7 +171,7 @@ fn a_job_cancelled_between_two_schedules_waits_for_no_attempt() {
 }
 
 #[test]
-fn a_commit_that_was_lost_with_its_stream_is_asked_for_again_of_the_same_task_manager() {
+fn commit_is_resent_after_a_broken_stream() {
     let mut harness = Harness::running();
     for (vertex, subtask) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
         harness.change(vertex, subtask, ExecutionState::Terminal(finished()));
@@ -183,7 +183,7 @@ fn a_commit_that_was_lost_with_its_stream_is_asked_for_again_of_the_same_task_ma
 }
 
 #[test]
-fn an_abort_that_was_lost_with_its_stream_is_asked_for_again() {
+fn abort_is_resent_after_a_broken_stream() {
     let mut harness = Harness::running();
     harness.fail(0, 0, FailureKind::ExecutorLost);
     harness.stopped(0);
@@ -195,7 +195,7 @@ fn an_abort_that_was_lost_with_its_stream_is_asked_for_again() {
 }
 
 #[test]
-fn attempts_that_were_replaced_before_a_cancellation_are_told_again_to_stop() {
+fn cancellation_also_stops_replaced_attempts() {
     let mut harness = Harness::running();
     harness.fail(0, 0, FailureKind::ExecutorLost);
     let body = CommandBody::CancelJob { job: harness.spec.id };
@@ -211,7 +211,7 @@ fn attempts_that_were_replaced_before_a_cancellation_are_told_again_to_stop() {
 }
 
 #[test]
-fn output_is_removed_again_when_a_task_manager_that_was_given_up_comes_back() {
+fn cleanup_is_repeated_when_a_lost_task_manager_returns() {
     let mut harness = Harness::running();
     let body = CommandBody::CancelJob { job: harness.spec.id };
     harness.step(JobMasterEvent::Applied { body, stamp: Timestamp(9), response: Response::Done });
@@ -234,7 +234,7 @@ fn output_is_removed_again_when_a_task_manager_that_was_given_up_comes_back() {
 }
 
 #[test]
-fn what_is_staged_while_the_end_is_being_decided_is_removed_before_the_job_is_released() {
+fn output_staged_during_the_ending_is_removed_before_release() {
     let mut harness = Harness::running();
     let job = harness.spec.id;
     let body = CommandBody::CancelJob { job };

@@ -4,7 +4,7 @@ use super::checkpoints::{SECOND, checkpointed};
 use super::{Harness, JobMasterEvent, host};
 
 #[test]
-fn a_checkpoint_that_takes_too_long_fails_a_job_that_stands_still_and_not_one_that_is_slow() {
+fn checkpoint_timeout_fails_a_stalled_job_but_not_a_slow_one() {
     let mut spec = checkpointed();
     spec.settings.checkpointing.as_mut().expect("it takes some").failures_tolerable = 0;
     let mut harness = Harness::run(spec);

@@ -49,7 +49,7 @@ fn only_the_region_of_a_failure_is_replaced() {
 }
 
 #[test]
-fn people_see_the_process_of_each_attempt_number() {
+fn status_shows_the_process_of_each_attempt() {
     let mut harness = Harness::run(pipelines());
     let process = |attempt, process_id| JobMasterEvent::ExecutorStarted {
         task_manager: host(1),
@@ -77,7 +77,7 @@ fn a_region_that_fails_while_another_waits_is_replaced_with_it() {
 }
 
 #[test]
-fn a_crash_that_ends_several_regions_one_after_the_other_is_one_failure() {
+fn one_crash_across_several_regions_counts_as_one_failure() {
     let mut spec = pipelines();
     let interval = Duration::from_secs(60);
     let delay = Duration::from_secs(1);
@@ -95,7 +95,7 @@ fn a_crash_that_ends_several_regions_one_after_the_other_is_one_failure() {
 }
 
 #[test]
-fn a_failure_during_a_relocation_is_one_for_the_restart_strategy() {
+fn failure_during_a_relocation_counts_for_the_restart_strategy() {
     let mut job = Harness::run(pipelines()).master.job().clone();
     job.spec.settings.restart = RestartStrategy::None;
     let leaving = [attempt(&job.spec, 0, 1, 0).vertex].into();
@@ -108,7 +108,7 @@ fn a_failure_during_a_relocation_is_one_for_the_restart_strategy() {
 }
 
 #[test]
-fn what_else_fails_of_a_region_that_is_about_to_be_replaced_causes_no_second_failover() {
+fn further_failures_in_a_region_cause_no_second_failover() {
     let mut harness = Harness::run(spec(5));
     let failed = |harness: &Harness, vertex, kind| {
         let state = ExecutionState::Terminal(TerminalState::Failed(failure(kind)));
@@ -131,7 +131,7 @@ fn what_else_fails_of_a_region_that_is_about_to_be_replaced_causes_no_second_fai
 }
 
 #[test]
-fn a_region_that_has_finished_is_not_run_again_when_its_task_manager_is_lost() {
+fn finished_region_is_not_rerun_after_a_task_manager_loss() {
     let mut harness = Harness::run(pipelines());
     for vertex in [0, 1] {
         harness.change(vertex, 1, ExecutionState::Terminal(finished()));
@@ -142,7 +142,7 @@ fn a_region_that_has_finished_is_not_run_again_when_its_task_manager_is_lost() {
 }
 
 #[test]
-fn a_new_leader_adopts_one_region_and_goes_on_replacing_the_other() {
+fn new_leader_adopts_one_region_and_replaces_the_other() {
     let mut former = Harness::run(pipelines());
     former.fail(0, 1, FailureKind::ExecutorLost);
     let mut harness = Harness::inherit(former.master.job().clone());

@@ -25,7 +25,7 @@ impl Harness {
 }
 
 #[test]
-fn a_job_runs_on_where_it_drains_until_there_are_slots_elsewhere_and_that_is_no_failure() {
+fn draining_job_runs_until_slots_are_free_elsewhere() {
     let mut harness = Harness::run(spec(5));
     assert_eq!(harness.drain(2, true), "request 1 slots\n");
     assert_eq!(harness.status(), "RUNNING");
@@ -62,7 +62,7 @@ fn only_the_regions_that_have_to_leave_are_replaced() {
 }
 
 #[test]
-fn a_drain_that_is_taken_back_before_there_was_room_moves_nothing() {
+fn undrain_before_slots_are_free_moves_nothing() {
     let mut harness = Harness::run(spec(5));
     harness.drain(2, true);
     assert_eq!(harness.drain(2, false), "request 0 slots\n");
@@ -71,7 +71,7 @@ fn a_drain_that_is_taken_back_before_there_was_room_moves_nothing() {
 }
 
 #[test]
-fn slots_for_a_move_that_is_taken_back_before_it_is_decided_are_given_back() {
+fn undrain_releases_the_slots_reserved_for_the_move() {
     let mut harness = Harness::inherit(Harness::running_job());
     let reports = harness.running_reports(0);
     harness.register(1, reports);
@@ -90,7 +90,7 @@ fn slots_for_a_move_that_is_taken_back_before_it_is_decided_are_given_back() {
 }
 
 #[test]
-fn what_fails_on_a_draining_task_manager_is_not_started_there_again() {
+fn failed_task_avoids_a_draining_task_manager() {
     let mut harness = Harness::run(spec(5));
     harness.drain(2, true);
     harness.fail(0, 1, FailureKind::ExecutorLost);
@@ -104,7 +104,7 @@ fn what_fails_on_a_draining_task_manager_is_not_started_there_again() {
 }
 
 #[test]
-fn what_has_finished_needs_no_other_place() {
+fn finished_tasks_are_not_relocated() {
     let mut harness = Harness::run(pipelines());
     for vertex in [0, 1] {
         harness.change(vertex, 1, ExecutionState::Terminal(crate::engine::fixture::finished()));
@@ -113,7 +113,7 @@ fn what_has_finished_needs_no_other_place() {
 }
 
 #[test]
-fn a_draining_task_manager_is_not_asked_to_remove_output_of_others_when_there_is_another() {
+fn cleanup_avoids_a_draining_task_manager() {
     let mut harness = Harness::run(spec(5));
     harness.register(3, vec![]);
     harness.register(4, vec![]);
@@ -131,7 +131,7 @@ fn a_draining_task_manager_is_not_asked_to_remove_output_of_others_when_there_is
 }
 
 #[test]
-fn slots_that_are_lost_are_not_held_again_when_a_drain_is_taken_back_before_the_failover() {
+fn undrain_does_not_revive_lost_slots() {
     let mut harness = Harness::running();
     let lost = JobMasterEvent::TaskManagerLost { task_manager: host(1), reason: "silent".into() };
     assert!(harness.step_unapplied(lost).contains("propose failover of v0[1] v1[1]"));

@@ -11,7 +11,7 @@ use crate::engine::fixture::task_manager;
 use crate::engine::leader::SlotRequestId;
 
 #[test]
-fn a_master_that_begins_anew_gives_back_slots_that_it_knows_nothing_of_and_asks_by_other_numbers() {
+fn restarted_job_master_releases_unknown_slots() {
     let mut harness = Harness::new();
     harness.step(JobMasterEvent::Started);
     harness.register(1, vec![]);
@@ -37,7 +37,7 @@ fn a_master_that_begins_anew_gives_back_slots_that_it_knows_nothing_of_and_asks_
 }
 
 #[test]
-fn a_job_leaves_a_task_manager_that_cannot_run_it_and_its_failure_says_which() {
+fn job_leaves_a_task_manager_that_cannot_run_it() {
     let mut harness = Harness::running();
     let failed = harness.fail(0, 1, FailureKind::Io);
     expect![[r#"

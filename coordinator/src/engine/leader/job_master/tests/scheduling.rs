@@ -13,7 +13,7 @@ use crate::engine::leader::{JobMasterAction, SlotRequestId};
 use crate::engine::replicated::{CommandBody, Response};
 
 #[test]
-fn a_new_job_asks_for_slots_and_deploys_only_what_is_applied() {
+fn new_job_deploys_only_after_its_schedule_is_applied() {
     let mut harness = Harness::new();
     harness.check(
         JobMasterEvent::Started,
@@ -56,7 +56,7 @@ fn a_job_that_only_waits_for_slots_needs_no_ticks() {
 }
 
 #[test]
-fn a_lost_executor_restarts_its_region_after_the_delay_and_when_the_old_attempts_have_stopped() {
+fn region_restarts_after_the_delay_and_the_old_attempts_end() {
     let mut harness = Harness::running();
     let failed = harness.fail(0, 0, FailureKind::ExecutorLost);
     expect![[r#"
@@ -111,7 +111,7 @@ fn a_late_state_of_a_superseded_attempt_changes_nothing() {
 }
 
 #[test]
-fn a_lost_task_manager_restarts_the_region_with_a_slot_for_what_was_there() {
+fn lost_task_manager_restarts_the_region_in_a_new_slot() {
     let mut harness = Harness::running();
     let lost = JobMasterEvent::TaskManagerLost { task_manager: task_manager(2).id, reason: "gone".into() };
     harness.check(
@@ -142,7 +142,7 @@ fn a_grant_on_a_task_manager_that_has_left_is_given_back() {
 }
 
 #[test]
-fn nothing_is_deployed_into_slots_that_were_lost_while_the_schedule_was_decided() {
+fn slots_lost_during_scheduling_get_no_deployment() {
     let mut harness = Harness::new();
     harness.step(JobMasterEvent::Started);
     harness.register(1, vec![]);
@@ -179,7 +179,7 @@ fn a_grant_that_answers_an_earlier_request_is_given_back() {
 }
 
 #[test]
-fn a_request_is_withdrawn_and_its_late_grant_given_back_once_the_held_slots_are_usable_again() {
+fn late_grant_of_a_withdrawn_request_is_released() {
     let mut harness = Harness::new();
     harness.step(JobMasterEvent::Started);
     harness.register(1, vec![]);
@@ -191,7 +191,7 @@ fn a_request_is_withdrawn_and_its_late_grant_given_back_once_the_held_slots_are_
 }
 
 #[test]
-fn a_schedule_that_a_cancellation_came_before_is_never_deployed() {
+fn cancelled_job_never_deploys_its_schedule() {
     let mut harness = Harness::new();
     harness.register(1, vec![]);
     harness.register(2, vec![]);
@@ -212,7 +212,7 @@ fn a_schedule_that_a_cancellation_came_before_is_never_deployed() {
 }
 
 #[test]
-fn a_job_that_waits_for_more_slots_lets_go_of_those_in_which_nothing_runs_and_asks_for_its_former_ones() {
+fn waiting_job_releases_its_idle_slots() {
     let mut harness = Harness::running();
     harness.step(JobMasterEvent::TaskManagerLost { task_manager: host(1), reason: "silent".into() });
     harness.stopped(0);

@@ -19,7 +19,7 @@ fn harness() -> Harness {
 }
 
 #[test]
-fn each_group_asks_for_slots_of_its_own_and_a_task_manager_gets_all_groups_in_one_deployment() {
+fn groups_get_their_own_slots_and_one_deployment() {
     let mut harness = Harness::inherit(JobState::new(grouped_spec(5), Timestamp(1)));
     harness.check(
         JobMasterEvent::Started,
@@ -38,7 +38,7 @@ fn each_group_asks_for_slots_of_its_own_and_a_task_manager_gets_all_groups_in_on
 }
 
 #[test]
-fn after_a_failure_every_group_is_placed_like_before_on_the_slots_that_it_holds() {
+fn groups_keep_their_placement_after_a_failure() {
     let mut harness = harness();
     harness.grant_four();
     harness.fail(0, 0, FailureKind::ExecutorLost);
@@ -69,7 +69,7 @@ fn a_new_leader_adopts_the_attempts_of_every_group() {
 }
 
 #[test]
-fn people_see_the_slot_of_each_attempt() {
+fn status_shows_the_slot_of_each_attempt() {
     let mut harness = harness();
     harness.grant_four();
     harness.change(1, 1, ExecutionState::Running);

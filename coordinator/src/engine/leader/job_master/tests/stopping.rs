@@ -52,7 +52,7 @@ fn a_job_is_suspended_by_the_entry_that_completes_its_savepoint() {
 }
 
 #[test]
-fn after_a_savepoint_that_takes_too_long_comes_a_checkpoint_and_the_job_runs_on() {
+fn savepoint_timeout_leaves_the_job_running() {
     let mut spec = checkpointed();
     // The default tolerates no failed checkpoint.
     spec.settings.checkpointing.as_mut().expect("it takes some").failures_tolerable = 0;
@@ -95,7 +95,7 @@ fn a_requested_savepoint_starts_at_once_and_stops_nothing() {
 }
 
 #[test]
-fn a_wish_for_a_savepoint_that_is_repeated_after_its_completion_takes_no_other_one() {
+fn repeated_savepoint_request_takes_no_second_savepoint() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     let wanted = |than| JobMasterEvent::SavepointWanted { newer_than: Some(CheckpointId(than)) };
@@ -108,7 +108,7 @@ fn a_wish_for_a_savepoint_that_is_repeated_after_its_completion_takes_no_other_o
 }
 
 #[test]
-fn a_savepoint_that_a_client_copies_stays_when_another_one_is_taken_and_goes_when_it_is_copied() {
+fn savepoint_is_retained_until_its_copy_completes() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     harness.step(SAVEPOINT_WANTED);
@@ -151,7 +151,7 @@ fn a_job_without_checkpoints_is_not_suspended_but_drains() {
 }
 
 #[test]
-fn the_wish_to_stop_outlives_a_leader_and_a_failure() {
+fn stop_request_survives_a_leader_change_and_a_failure() {
     let mut spec = checkpointed();
     spec.settings.checkpointing = Some(CheckpointSettings { interval: SECOND * 60, ..CheckpointSettings::default() });
     let mut harness = Harness::run(spec);

@@ -26,7 +26,7 @@ fn a_new_leader_adopts_every_running_attempt_and_restarts_none() {
 }
 
 #[test]
-fn what_never_arrived_is_deployed_again_under_the_same_id() {
+fn undelivered_deployment_is_resent_with_the_same_id() {
     let mut harness = Harness::inherit(Harness::running_job());
     let reports = harness.running_reports(0);
     harness.register(1, reports[..1].to_vec());
@@ -40,7 +40,7 @@ fn what_never_arrived_is_deployed_again_under_the_same_id() {
 }
 
 #[test]
-fn another_incarnation_at_the_same_place_has_lost_what_was_scheduled() {
+fn restarted_task_manager_has_lost_its_scheduled_attempts() {
     let mut harness = Harness::inherit(Harness::running_job());
     let reports = harness.running_reports(0);
     harness.register(1, reports);
@@ -55,7 +55,7 @@ fn another_incarnation_at_the_same_place_has_lost_what_was_scheduled() {
 }
 
 #[test]
-fn a_task_manager_that_stays_silent_is_given_up_after_the_reconcile_timeout() {
+fn silent_task_manager_is_lost_after_the_reconcile_timeout() {
     let mut harness = Harness::inherit(Harness::running_job());
     let reports = harness.running_reports(0);
     harness.register(1, reports);
@@ -99,7 +99,7 @@ fn a_new_leader_repeats_the_commit() {
 }
 
 #[test]
-fn a_failure_that_was_replicated_but_not_decided_about_restarts_the_job() {
+fn undecided_failure_restarts_the_job_after_a_takeover() {
     let mut job = Harness::running_job();
     let failed = TerminalState::Failed(failure(FailureKind::ExecutorLost));
     let ended = [(0, 0), (0, 1), (1, 0), (1, 1)].map(|(v, s)| (attempt(&job.spec, v, s, 0), failed.clone())).into();
@@ -115,7 +115,7 @@ fn a_failure_that_was_replicated_but_not_decided_about_restarts_the_job() {
 }
 
 #[test]
-fn a_panic_that_was_replicated_but_not_decided_about_fails_the_job() {
+fn undecided_panic_fails_the_job_after_a_takeover() {
     let mut job = Harness::running_job();
     let failed = TerminalState::Failed(failure(FailureKind::Panic));
     let ended = vec![(attempt(&job.spec, 1, 0, 0), failed)];
@@ -131,7 +131,7 @@ fn a_panic_that_was_replicated_but_not_decided_about_fails_the_job() {
 }
 
 #[test]
-fn what_is_left_of_a_superseded_attempt_is_cancelled_beside_the_deployment_or_else_released() {
+fn superseded_attempts_are_cancelled_or_released() {
     let mut harness = Harness::running();
     harness.fail(0, 0, FailureKind::ExecutorLost);
     harness.tick_after(Duration::from_secs(1));
@@ -146,7 +146,7 @@ fn what_is_left_of_a_superseded_attempt_is_cancelled_beside_the_deployment_or_el
 }
 
 #[test]
-fn an_attempt_whose_task_manager_returns_before_the_failover_is_applied_is_told_to_stop() {
+fn returning_attempt_is_cancelled_during_a_pending_failover() {
     let mut harness = Harness::running();
     let lost = JobMasterEvent::TaskManagerLost { task_manager: task_manager(2).id, reason: "silent".into() };
     let proposed = harness.master.step(Instant::default(), lost);
