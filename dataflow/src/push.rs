@@ -57,7 +57,7 @@ pub trait Push<T> {
 
 /// The operator and record that caused a panic in user code.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Blamed {
+pub(crate) struct PanicAttribution {
     pub(crate) operator: String,
     /// The record as text; `None` if it is unavailable.
     pub(crate) record: Option<String>,
@@ -65,7 +65,7 @@ pub(crate) struct Blamed {
 
 thread_local! {
     /// The attribution of this thread's current panic.
-    static BLAMED: RefCell<Option<Blamed>> = const { RefCell::new(None) };
+    static BLAMED: RefCell<Option<PanicAttribution>> = const { RefCell::new(None) };
 }
 
 thread_local! {
@@ -78,7 +78,7 @@ thread_local! {
 fn set_blamed(operator: &OperatorName, record: impl FnOnce() -> Option<String>) {
     if BLAMED.with(|blamed| blamed.borrow().is_none()) {
         let record = record().or_else(|| SHOWN.with(|shown| shown.borrow_mut().take()));
-        let blame = Blamed { operator: operator.to_string(), record };
+        let blame = PanicAttribution { operator: operator.to_string(), record };
         BLAMED.with(|blamed| *blamed.borrow_mut() = Some(blame));
     }
 }
@@ -135,9 +135,9 @@ pub(crate) fn blame_key<T: Serialize, R>(operator: &OperatorName, record: &T, us
 const KEPT_BYTES: usize = 64;
 
 /// A guard that formats the record during unwinding. Forgotten on normal return.
-struct Shown<'a, T: Serialize>(&'a T);
+struct RecordTextGuard<'a, T: Serialize>(&'a T);
 
-impl<T: Serialize> Drop for Shown<'_, T> {
+impl<T: Serialize> Drop for RecordTextGuard<'_, T> {
     #[cold]
     fn drop(&mut self) {
         SHOWN.with(|shown| *shown.borrow_mut() = Some(record_text(self.0)));
@@ -152,14 +152,14 @@ pub(crate) fn showing<T: Clone + Serialize, R>(record: T, user_code: impl FnOnce
         return user_code(record);
     }
     let kept = record.clone();
-    let guard = Shown(&kept);
+    let guard = RecordTextGuard(&kept);
     let result = user_code(record);
     std::mem::forget(guard);
     result
 }
 
 /// Returns and clears the attribution of this thread's last panic.
-pub(crate) fn take_blamed() -> Option<Blamed> {
+pub(crate) fn take_blamed() -> Option<PanicAttribution> {
     BLAMED.with(|blamed| blamed.borrow_mut().take())
 }
 
@@ -174,7 +174,7 @@ mod tests {
             blame(&outer, || blame(&inner, || std::panic::resume_unwind(Box::new("on purpose"))))
         }));
         let _: Result<(), _> = result;
-        assert_eq!(take_blamed(), Some(Blamed { operator: inner.to_string(), record: None }));
+        assert_eq!(take_blamed(), Some(PanicAttribution { operator: inner.to_string(), record: None }));
         assert_eq!(take_blamed(), None);
         blame(&outer, || ());
         blame_on(&outer, &1, || ());
@@ -185,7 +185,7 @@ mod tests {
         let _: Result<(), _> = result;
         assert_eq!(
             take_blamed(),
-            Some(Blamed { operator: inner.to_string(), record: Some("(\"word\", 7)".to_owned()) })
+            Some(PanicAttribution { operator: inner.to_string(), record: Some("(\"word\", 7)".to_owned()) })
         );
     }
 

@@ -49,7 +49,7 @@ struct Renderer<'a>(&'a mut String);
 impl<'a> Renderer<'a> {
     fn put(&mut self, text: impl Display) -> Result<(), Stop> {
         // Written by parts, so that a long text is never held as a whole.
-        write!(Bounded(self.0), "{text}").map_err(|_| Stop::Full)
+        write!(BoundedWriter(self.0), "{text}").map_err(|_| Stop::Full)
     }
 
     /// Opens a compound value and stores its closing delimiter.
@@ -61,9 +61,9 @@ impl<'a> Renderer<'a> {
 }
 
 /// A writer that stops at the size limit.
-struct Bounded<'a>(&'a mut String);
+struct BoundedWriter<'a>(&'a mut String);
 
-impl Write for Bounded<'_> {
+impl Write for BoundedWriter<'_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         let room = TEXT_BYTES_MAX.saturating_sub(self.0.len());
         if text.len() <= room {
@@ -304,9 +304,9 @@ mod tests {
         assert_eq!(record_text(&vec![7u8; 1_000_000]).len(), TEXT_BYTES_MAX + 3);
     }
 
-    struct Failing(bool);
+    struct FailingRecord(bool);
 
-    impl Serialize for Failing {
+    impl Serialize for FailingRecord {
         fn serialize<S: ser::Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
             assert!(self.0, "on purpose");
             Err(ser::Error::custom("on purpose"))
@@ -314,7 +314,7 @@ mod tests {
     }
 
     /// Shows a record while the thread unwinds.
-    struct OnDrop<'a>(&'a mut String, Failing);
+    struct OnDrop<'a>(&'a mut String, FailingRecord);
 
     impl Drop for OnDrop<'_> {
         fn drop(&mut self) {
@@ -327,7 +327,7 @@ mod tests {
         for fails in [true, false] {
             let mut text = String::new();
             let outer = catch_unwind(AssertUnwindSafe(|| {
-                let _shown = OnDrop(&mut text, Failing(fails));
+                let _shown = OnDrop(&mut text, FailingRecord(fails));
                 std::panic::resume_unwind(Box::new("outer"));
             }));
             assert!(outer.is_err());

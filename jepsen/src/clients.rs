@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
-use crate::topo::Entrance;
+use crate::topo::NetworkAccess;
 
 const THREADS: usize = 2;
 const HTTP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ impl Clients {
     /// # Errors
     ///
     /// The host's network cannot be entered.
-    pub fn start(entrance: &Entrance) -> anyhow::Result<Self> {
+    pub fn start(entrance: &NetworkAccess) -> anyhow::Result<Self> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         builder.worker_threads(THREADS).thread_name("jepsen-client").enable_all();
         let runtime = entrance.within(|| builder.build().context("start the clients' runtime"))?;

@@ -12,7 +12,7 @@ use crate::clock;
 use crate::cluster::Cluster;
 use crate::host::{Host, Role};
 use crate::process::procfs;
-use crate::record::{ExecutorsLook, JobLook, LoadLook, Run, StatusLook};
+use crate::record::{ExecutorsSample, JobSample, LoadSample, Run, StatusSample};
 use crate::workload::Stage;
 
 /// Sampling interval for each coordinator.
@@ -24,20 +24,20 @@ const PROCESS_PACE: Duration = Duration::from_millis(50);
 
 /// Shared collector of samples.
 #[derive(Debug, Clone, Default)]
-pub struct Seen {
-    looks: Arc<Mutex<Looks>>,
+pub struct SampleCollector {
+    looks: Arc<Mutex<ObservedSamples>>,
 }
 
 #[derive(Debug, Default)]
-struct Looks {
-    statuses: Vec<StatusLook>,
-    jobs: Vec<JobLook>,
-    executors: Vec<ExecutorsLook>,
-    loads: Vec<LoadLook>,
+struct ObservedSamples {
+    statuses: Vec<StatusSample>,
+    jobs: Vec<JobSample>,
+    executors: Vec<ExecutorsSample>,
+    loads: Vec<LoadSample>,
 }
 
-impl Seen {
-    fn with<T>(&self, change: impl FnOnce(&mut Looks) -> T) -> T {
+impl SampleCollector {
+    fn with<T>(&self, change: impl FnOnce(&mut ObservedSamples) -> T) -> T {
         change(&mut self.looks.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -54,7 +54,7 @@ impl Seen {
 }
 
 /// Spawns tasks that sample the coordinators and the job until the stage is over.
-pub fn watch_cluster(cluster: &Cluster, job: JobId, stage: &Stage, seen: &Seen) {
+pub fn watch_cluster(cluster: &Cluster, job: JobId, stage: &Stage, seen: &SampleCollector) {
     for (host, address) in cluster.addresses() {
         let stage = stage.clone();
         let seen = seen.clone();
@@ -84,9 +84,9 @@ pub fn watch_cluster(cluster: &Cluster, job: JobId, stage: &Stage, seen: &Seen) 
     });
 }
 
-fn status_look(node: Host, status: &ClusterStatus, job: JobId) -> StatusLook {
+fn status_look(node: Host, status: &ClusterStatus, job: JobId) -> StatusSample {
     let of_job = status.takeovers.iter().filter(|takeover| takeover.job == job);
-    StatusLook {
+    StatusSample {
         at: clock::now(),
         node,
         leader: status.leader().and_then(|leader| leader.name.parse().ok()),
@@ -99,12 +99,12 @@ fn status_look(node: Host, status: &ClusterStatus, job: JobId) -> StatusLook {
     }
 }
 
-fn job_look(details: &JobDetails) -> JobLook {
+fn job_look(details: &JobDetails) -> JobSample {
     let attempt = |attempt: &tidemill::job_client::AttemptDetails| {
         let state = attempt.report.state.name().to_owned();
         (attempt.report.attempt.to_string(), state, attempt.process_id)
     };
-    JobLook {
+    JobSample {
         at: clock::now(),
         status: details.status.name().to_owned(),
         attempts: details.attempts.iter().map(attempt).collect(),
@@ -122,19 +122,19 @@ pub struct ProcessWatch {
 impl ProcessWatch {
     /// Starts sampling. Tracks only the task manager processes that exist now.
     #[must_use]
-    pub fn start(cluster: &Cluster, seen: &Seen) -> Self {
+    pub fn start(cluster: &Cluster, seen: &SampleCollector) -> Self {
         let process = |host: Host| cluster.process(host).map(|process| (host, process.id));
         let agents: Vec<(Host, u32)> = cluster.hosts(Role::TaskManager).into_iter().filter_map(process).collect();
         let over = Arc::new(AtomicBool::new(false));
         let ended = over.clone();
         let seen = seen.clone();
         let thread = std::thread::spawn(move || {
-            let mut last: BTreeMap<Host, ExecutorsLook> = BTreeMap::new();
+            let mut last: BTreeMap<Host, ExecutorsSample> = BTreeMap::new();
             let processors =
                 std::thread::available_parallelism().map_or(1, |count| u32::try_from(count.get()).unwrap_or(1));
             while !ended.load(Ordering::Relaxed) {
                 if let Some(runnable) = procfs::runnable() {
-                    let look = LoadLook { at: clock::now(), runnable, processors };
+                    let look = LoadSample { at: clock::now(), runnable, processors };
                     seen.with(|looks| looks.loads.push(look));
                 }
                 for look in look(&agents) {
@@ -164,13 +164,13 @@ impl Drop for ProcessWatch {
     }
 }
 
-fn look(agents: &[(Host, u32)]) -> Vec<ExecutorsLook> {
+fn look(agents: &[(Host, u32)]) -> Vec<ExecutorsSample> {
     let living = procfs::living();
     let at = clock::now();
     let of = |&(host, process_id): &(Host, u32)| {
         let children = living.values().filter(|stat| stat.parent == process_id).map(|stat| stat.key).collect();
         let task_manager = living.get(&process_id).map(|stat| stat.key);
-        ExecutorsLook { at, host, task_manager, executors: children }
+        ExecutorsSample { at, host, task_manager, executors: children }
     };
     agents.iter().map(of).collect()
 }

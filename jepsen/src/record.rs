@@ -47,7 +47,7 @@ pub enum Proof {
 
 /// A sample of a coordinator's status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StatusLook {
+pub struct StatusSample {
     /// Time of the response.
     pub at: u64,
     pub node: Host,
@@ -65,7 +65,7 @@ pub struct StatusLook {
 
 /// A sample of the streaming job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JobLook {
+pub struct JobSample {
     /// Time of the response.
     pub at: u64,
     pub status: String,
@@ -76,7 +76,7 @@ pub struct JobLook {
 
 /// A host's live executors, from `at` until the next sample.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ExecutorsLook {
+pub struct ExecutorsSample {
     pub at: u64,
     pub host: Host,
     /// `None`: the task manager was dead.
@@ -86,7 +86,7 @@ pub struct ExecutorsLook {
 
 /// A sample of the machine's load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LoadLook {
+pub struct LoadSample {
     pub at: u64,
     /// Number of runnable threads on the machine.
     pub runnable: u32,
@@ -127,11 +127,11 @@ pub struct Run {
     /// The faults, in order.
     pub faults: Vec<FaultRecord>,
     pub history: Vec<crate::history::Op>,
-    pub statuses: Vec<StatusLook>,
-    pub jobs: Vec<JobLook>,
+    pub statuses: Vec<StatusSample>,
+    pub jobs: Vec<JobSample>,
     /// Changes of the executors.
-    pub executors: Vec<ExecutorsLook>,
-    pub loads: Vec<LoadLook>,
+    pub executors: Vec<ExecutorsSample>,
+    pub loads: Vec<LoadSample>,
     /// Event logs of coordinators and task managers.
     pub events: Vec<tidemill_model::event::EventRecord>,
     /// Output of the streaming job.

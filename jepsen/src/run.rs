@@ -14,12 +14,12 @@ use crate::cluster::{Cluster, Folders, Plan, SLOTS};
 use crate::history::CallKind;
 use crate::host::{Host, Role};
 use crate::nemesis;
-use crate::observe::{self, ProcessWatch, Seen};
+use crate::observe::{self, ProcessWatch, SampleCollector};
 use crate::process::{self, procfs};
 use crate::record::{PhaseTimes, Run};
 use crate::schedule::{Fault, Form, Phase, Schedule, Work};
 use crate::seed::Stream;
-use crate::sequence::conduct::Conduct;
+use crate::sequence::conduct::SequenceDriver;
 use crate::workload::{Stage, metadata, registers};
 
 /// Rate of the streaming job in records per second.
@@ -91,7 +91,7 @@ struct Stepper {
     stream: Option<JobId>,
     stage: Stage,
     recorder: Recorder,
-    seen: Seen,
+    seen: SampleCollector,
     workers: Vec<tokio::task::JoinHandle<()>>,
     watch: ProcessWatch,
     chance: Stream,
@@ -101,7 +101,7 @@ impl Stepper {
     fn new(cluster: &Cluster, job: JobId, bug: Option<DiskBug>, (folder, seed): (PathBuf, u64)) -> Self {
         let stage = Stage::new();
         let recorder = Recorder::default();
-        let seen = Seen::default();
+        let seen = SampleCollector::default();
         observe::watch_cluster(cluster, job, &stage, &seen);
         let watch = ProcessWatch::start(cluster, &seen);
         let client = |preference| Client::new(recorder.clone(), cluster, preference);
@@ -195,7 +195,7 @@ impl Stepper {
     /// Runs a sequence phase, first cancelling the streaming job to free its slots.
     fn sequence(&mut self, cluster: &mut Cluster, phase: &Phase, form: Form, run: &mut Run) -> anyhow::Result<()> {
         self.end_stream(cluster, run)?;
-        let mut conduct = Conduct::new(cluster, &self.folder, phase, form)?;
+        let mut conduct = SequenceDriver::new(cluster, &self.folder, phase, form)?;
         let mut stepped = conduct.begin(cluster);
         if stepped.is_ok() {
             stepped = self.break_things(cluster, phase, run);

@@ -125,10 +125,10 @@ impl TestCluster {
     /// # Errors
     ///
     /// The program exits before submitting. The error includes its standard error.
-    pub async fn submit(&self, program: &Path, arguments: &[&str]) -> Result<Submitted> {
+    pub async fn submit(&self, program: &Path, arguments: &[&str]) -> Result<SubmittedProgram> {
         let mut command = Command::new(program);
         command.args(arguments).arg("--coordinators").arg(self.processes.addresses().join(","));
-        Submitted::start(command).await
+        SubmittedProgram::start(command).await
     }
 
     /// Submits the `sequence` job of `tidemill-test-job`. The second half of its input waits for [`HeldJob::go_on`],
@@ -236,7 +236,7 @@ pub struct HeldJob {
     pub job: JobId,
     pub output: PathBuf,
     gate: PathBuf,
-    submitted: Submitted,
+    submitted: SubmittedProgram,
 }
 
 impl HeldJob {
@@ -259,8 +259,8 @@ impl HeldJob {
     ///
     /// # Errors
     ///
-    /// A gate file cannot be written, or [`Submitted::wait`] fails.
-    pub async fn release(self) -> Result<Ended> {
+    /// A gate file cannot be written, or [`SubmittedProgram::wait`] fails.
+    pub async fn release(self) -> Result<ProgramExit> {
         self.go_on()?;
         std::fs::write(self.gate.with_extension("end"), "").context("open the gate of the end")?;
         self.submitted.wait().await
@@ -268,13 +268,13 @@ impl HeldJob {
 }
 
 /// A program that has submitted a job and waits for its end.
-pub struct Submitted {
+pub struct SubmittedProgram {
     pub job: JobId,
     client: Client,
     errors: std::thread::JoinHandle<String>,
 }
 
-impl Submitted {
+impl SubmittedProgram {
     async fn start(mut command: Command) -> Result<Self> {
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().context("start the program")?;
         let mut client = Client(child);
@@ -300,12 +300,12 @@ impl Submitted {
     /// # Errors
     ///
     /// The wait times out, or the client's output cannot be read.
-    pub async fn wait(mut self) -> Result<Ended> {
-        let waiting = std::thread::spawn(move || -> Result<Ended> {
+    pub async fn wait(mut self) -> Result<ProgramExit> {
+        let waiting = std::thread::spawn(move || -> Result<ProgramExit> {
             let mut stdout = String::new();
             self.client.0.stdout.take().context("a pipe")?.read_to_string(&mut stdout)?;
             let code = self.client.0.wait()?.code();
-            Ok(Ended { code, stdout, stderr: self.errors.join().unwrap_or_default() })
+            Ok(ProgramExit { code, stdout, stderr: self.errors.join().unwrap_or_default() })
         });
         until("the program ends", || async { waiting.is_finished().then_some(()) }).await?;
         waiting.join().map_err(|_| anyhow::anyhow!("reading the program's output panicked"))?
@@ -340,7 +340,7 @@ fn read_errors(stderr: ChildStderr, told: tokio::sync::oneshot::Sender<JobId>) -
 
 /// Exit code and output of a program.
 #[derive(Debug)]
-pub struct Ended {
+pub struct ProgramExit {
     /// Exit code; `None`: killed by a signal.
     pub code: Option<i32>,
     pub stdout: String,

@@ -7,7 +7,7 @@ use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{AttemptDetails, JobDetails};
 use tidemill_model::id::{CheckpointId, JobId, TaskManagerName};
 
-use crate::cluster::{Submitted, TestCluster, sorted_lines};
+use crate::cluster::{SubmittedProgram, TestCluster, sorted_lines};
 use crate::orders;
 
 /// Settings for frequent checkpoints and many immediate restarts.
@@ -89,7 +89,7 @@ impl OrdersCluster {
     /// # Errors
     ///
     /// The job is not accepted.
-    pub async fn submit(&self, output: &str, parallelism: u32, more: &[&str]) -> Result<Submitted> {
+    pub async fn submit(&self, output: &str, parallelism: u32, more: &[&str]) -> Result<SubmittedProgram> {
         self.submit_with(&self.cluster, output, parallelism, more, &[]).await
     }
 
@@ -104,7 +104,7 @@ impl OrdersCluster {
         output: &str,
         parallelism: u32,
         more: &[&str],
-    ) -> Result<Submitted> {
+    ) -> Result<SubmittedProgram> {
         self.submit_with(cluster, output, parallelism, more, &[]).await
     }
 
@@ -113,7 +113,7 @@ impl OrdersCluster {
     /// # Errors
     ///
     /// The job is not accepted.
-    pub async fn submit_detached(&self, output: &str, parallelism: u32, more: &[&str]) -> Result<Submitted> {
+    pub async fn submit_detached(&self, output: &str, parallelism: u32, more: &[&str]) -> Result<SubmittedProgram> {
         self.submit_with(&self.cluster, output, parallelism, more, &["--detached"]).await
     }
 
@@ -124,7 +124,7 @@ impl OrdersCluster {
         parallelism: u32,
         more: &[&str],
         flags: &[&str],
-    ) -> Result<Submitted> {
+    ) -> Result<SubmittedProgram> {
         let directory = format!("execution.checkpointing.dir={}", self.checkpoints);
         let input = self.text("in")?;
         let output = self.text(output)?;
@@ -167,7 +167,7 @@ impl OrdersCluster {
     /// # Errors
     ///
     /// The job did not succeed, or the output differs.
-    pub async fn check_result(&self, submitted: Submitted, output: &str) -> Result<()> {
+    pub async fn check_result(&self, submitted: SubmittedProgram, output: &str) -> Result<()> {
         let ended = submitted.wait().await?;
         ensure!(ended.code == Some(0), "{}", ended.stderr);
         orders::check(&sorted_lines(Path::new(&self.text(output)?))?, self.lines)

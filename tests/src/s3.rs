@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 /// The proxy's fault mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Mood {
+pub enum FaultMode {
     /// Forwards all requests.
     Well,
     /// Answers every second request with S3's 503 Slow Down.
@@ -64,7 +64,7 @@ impl S3Server {
             process,
             address: address.context("moto_server says where it listens")?,
             proxy: listener.local_addr()?.to_string(),
-            mood: Arc::new(AtomicU8::new(Mood::Well as u8)),
+            mood: Arc::new(AtomicU8::new(FaultMode::Well as u8)),
             requests: Arc::default(),
         };
         let upstream = server.address.clone();
@@ -85,7 +85,7 @@ impl S3Server {
     }
 
     /// Sets the fault mode for subsequent requests.
-    pub fn set(&self, mood: Mood) {
+    pub fn set(&self, mood: FaultMode) {
         self.mood.store(mood as u8, Ordering::SeqCst);
     }
 
@@ -95,7 +95,7 @@ impl S3Server {
         self.requests.load(Ordering::SeqCst).div_ceil(2)
     }
 
-    /// Returns whether `Mood::Holding` has blocked a request.
+    /// Returns whether `FaultMode::Holding` has blocked a request.
     #[must_use]
     pub fn holds(&self) -> bool {
         self.requests.load(Ordering::SeqCst) > 0
@@ -158,20 +158,20 @@ fn serve(client: TcpStream, upstream: &str, mood: &AtomicU8, requests: &AtomicU6
         let mut body = vec![0; length];
         reader.read_exact(&mut body)?;
         let tries = !head.starts_with("PUT ") || head.contains(".tidemill-check-");
-        if mood.load(Ordering::SeqCst) == Mood::Holding as u8 && !tries {
+        if mood.load(Ordering::SeqCst) == FaultMode::Holding as u8 && !tries {
             requests.fetch_add(1, Ordering::SeqCst);
-            while mood.load(Ordering::SeqCst) == Mood::Holding as u8 {
+            while mood.load(Ordering::SeqCst) == FaultMode::Holding as u8 {
                 std::thread::sleep(Duration::from_millis(10));
             }
         }
         let mood = mood.load(Ordering::SeqCst);
-        if mood == Mood::Away as u8 {
+        if mood == FaultMode::Away as u8 {
             return Ok(());
-        } else if mood == Mood::Denying as u8 {
+        } else if mood == FaultMode::Denying as u8 {
             refuse(&mut client, "403 Forbidden", "AccessDenied", "Access Denied")?;
-        } else if mood == Mood::Ignorant as u8 {
+        } else if mood == FaultMode::Ignorant as u8 {
             refuse(&mut client, "404 Not Found", "NotFound", "no such backend")?;
-        } else if mood == Mood::Throttling as u8 && requests.fetch_add(1, Ordering::SeqCst).is_multiple_of(2) {
+        } else if mood == FaultMode::Throttling as u8 && requests.fetch_add(1, Ordering::SeqCst).is_multiple_of(2) {
             refuse(&mut client, "503 Slow Down", "SlowDown", "Please reduce your request rate.")?;
         } else {
             let mut server = TcpStream::connect(upstream)?;

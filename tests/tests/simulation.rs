@@ -1,6 +1,6 @@
 //! Seeded simulations of the control plane check every invariant after each step, and eventual recovery.
 
-use tidemill_tests::sim::{Scenario, Telling, play, simulate, simulate_all};
+use tidemill_tests::sim::{Scenario, TraceMode, play, simulate, simulate_all};
 
 /// Commands that leaders propose in simulations. Publishing never fails permanently there.
 const DECISIONS: [&str; 16] = [
@@ -50,16 +50,16 @@ fn two_hundred_seeds_hold_every_invariant_and_heal() {
 #[test]
 fn two_runs_of_a_seed_are_equal() {
     for seed in [3, 17, 58] {
-        let [first, second] = [(); 2].map(|()| simulate(seed, Telling::Silent));
+        let [first, second] = [(); 2].map(|()| simulate(seed, TraceMode::Silent));
         assert_eq!(first, second, "seed {seed}");
-        assert_ne!(first.hash, simulate(seed + 1, Telling::Silent).hash);
+        assert_ne!(first.hash, simulate(seed + 1, TraceMode::Silent).hash);
     }
 }
 
 #[test]
 fn directed_scenarios_hold_every_invariant_and_heal() {
     for scenario in Scenario::ALL {
-        let outcome = play(scenario, Telling::Silent);
+        let outcome = play(scenario, TraceMode::Silent);
         assert_eq!(outcome.failure, None, "{scenario}");
         let faults = match scenario {
             Scenario::LeaderStopped | Scenario::JobEndedMeanwhile | Scenario::DestinationAway => 1..=1,

@@ -9,7 +9,7 @@ use tidemill_model::id::ClusterId;
 use tidemill_proto::{convert, pb};
 
 use super::connections::Stub;
-use super::leader_search::Audience;
+use super::leader_search::EligibleCoordinators;
 use super::{Error, JobClient};
 
 /// Length of the file's trailer, a digest of the preceding bytes.
@@ -42,8 +42,8 @@ impl JobClient {
             return Err(Error::File { path: path.display().to_string(), reason: exists.to_owned() });
         }
         let call = |mut stub: Stub| async move { stub.backup(pb::BackupRequest {}).await };
-        let mut stream = self.ask(Audience::Reader, None, call).await?.into_inner();
-        let mut file = Partial::create(path).map_err(|error| unwritable(path, &error))?;
+        let mut stream = self.ask(EligibleCoordinators::Reader, None, call).await?.into_inner();
+        let mut file = PartialFile::create(path).map_err(|error| unwritable(path, &error))?;
         let mut info = pb::BackupInfo::default();
         loop {
             let chunk = stream.message().await.map_err(|status| broken(path, status.message()))?;
@@ -59,7 +59,7 @@ impl JobClient {
 }
 
 /// A temporary file that is renamed into place when complete.
-struct Partial {
+struct PartialFile {
     path: PathBuf,
     partial: PathBuf,
     file: BufWriter<File>,
@@ -69,7 +69,7 @@ struct Partial {
     bytes: u64,
 }
 
-impl Partial {
+impl PartialFile {
     fn create(path: &Path) -> io::Result<Self> {
         let mut partial = path.as_os_str().to_owned();
         partial.push(".partial");
@@ -107,7 +107,7 @@ impl Partial {
     }
 }
 
-impl Drop for Partial {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         // An empty path means that `finish` has renamed the file.
         if self.path != Path::new("") {
@@ -145,7 +145,7 @@ mod tests {
         let content = b"a backup of some length, longer than its digest".repeat(3);
         let sealed = [&content[..], &Sha256::digest(&content)[..]].concat();
         let write = |bytes: &[u8]| -> io::Result<u64> {
-            let mut file = Partial::create(&path)?;
+            let mut file = PartialFile::create(&path)?;
             for piece in bytes.chunks(7) {
                 file.write(piece)?;
             }

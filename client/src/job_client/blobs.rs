@@ -12,7 +12,7 @@ use tidemill_proto::{convert, pb};
 
 use super::connections::Stub;
 use super::known_hashes::{FileIdentity, KnownHashes};
-use super::leader_search::Audience;
+use super::leader_search::EligibleCoordinators;
 use super::{ANSWER_TIMEOUT, Error, JobClient};
 
 /// Chunk size: well below the message limit, but large enough to amortize per-message overhead.
@@ -61,12 +61,12 @@ impl JobClient {
     /// [`Error::NotFound`] when no coordinator has the blob.
     pub async fn get_blob(&self, id: BlobId) -> Result<Bytes, Error> {
         let call = |stub: Stub| download(stub, id);
-        self.ask(Audience::Anyone, None, call).await
+        self.ask(EligibleCoordinators::Anyone, None, call).await
     }
 
     async fn has_blob(&self, id: BlobId) -> Result<bool, Error> {
         let call = |mut stub: Stub| async move { stub.has_blob(pb::BlobId { id: convert::blob_bytes(id) }).await };
-        Ok(self.ask(Audience::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner().exists)
+        Ok(self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner().exists)
     }
 
     async fn put(&self, id: BlobId, source: Source) -> Result<BlobId, Error> {
@@ -81,7 +81,7 @@ impl JobClient {
             let chunks = stream::iter(Chunks::new(id, source.clone()));
             async move { stub.put_blob(chunks).await }
         };
-        self.ask(Audience::Upload, None, call).await?;
+        self.ask(EligibleCoordinators::Upload, None, call).await?;
         Ok(id)
     }
 }
@@ -89,10 +89,10 @@ impl JobClient {
 /// Chunks of an upload; the first carries the id. A read error truncates the upload, which then fails the hash check.
 struct Chunks {
     id: Option<BlobId>,
-    rest: Rest,
+    rest: RemainingBytes,
 }
 
-enum Rest {
+enum RemainingBytes {
     Memory(Bytes),
     File(Option<File>),
 }
@@ -100,8 +100,8 @@ enum Rest {
 impl Chunks {
     fn new(id: BlobId, source: Source) -> Self {
         let rest = match source {
-            Source::Memory(bytes) => Rest::Memory(bytes),
-            Source::File(path) => Rest::File(File::open(path).ok()),
+            Source::Memory(bytes) => RemainingBytes::Memory(bytes),
+            Source::File(path) => RemainingBytes::File(File::open(path).ok()),
         };
         Self { id: Some(id), rest }
     }
@@ -112,9 +112,9 @@ impl Iterator for Chunks {
 
     fn next(&mut self) -> Option<pb::BlobChunk> {
         let data = match &mut self.rest {
-            Rest::Memory(bytes) => bytes.split_to(bytes.len().min(CHUNK_BYTES)),
-            Rest::File(None) => Bytes::new(),
-            Rest::File(Some(file)) => {
+            RemainingBytes::Memory(bytes) => bytes.split_to(bytes.len().min(CHUNK_BYTES)),
+            RemainingBytes::File(None) => Bytes::new(),
+            RemainingBytes::File(Some(file)) => {
                 let mut chunk = Vec::with_capacity(CHUNK_BYTES);
                 let limit = u64::try_from(CHUNK_BYTES).expect("usize fits u64");
                 match Read::take(file, limit).read_to_end(&mut chunk) {

@@ -5,7 +5,7 @@ use tidemill_model::id::ClusterId;
 use tidemill_proto::{convert, pb};
 
 use super::connections::{Stub, Verdict};
-use super::leader_search::{Audience, LeaderSearch, Refusal};
+use super::leader_search::{EligibleCoordinators, LeaderSearch, Refusal};
 use super::{ANSWER_TIMEOUT, ATTACH_PAUSE_MAX, ClusterStatus, Error, JobClient, pause};
 use crate::clock;
 
@@ -89,7 +89,7 @@ impl JobClient {
         let request =
             pb::InitClusterRequest { coordinators: u32::try_from(self.coordinators.len()).unwrap_or(u32::MAX) };
         let call = |mut stub: Stub| async move { stub.init_cluster(request).await };
-        let answer = self.search(search, Audience::Anyone, None, call).await?.into_inner();
+        let answer = self.search(search, EligibleCoordinators::Anyone, None, call).await?.into_inner();
         convert::cluster_id(&answer.cluster_id, "InitClusterResponse.cluster_id")
             .map_err(|error| self.malformed(&error))
     }
@@ -114,7 +114,7 @@ impl JobClient {
 
     async fn status_at(&self, address: &str, forwarded: bool) -> Result<ClusterStatus, Error> {
         let call = |mut stub: Stub| async move { stub.cluster_status(pb::ClusterStatusRequest::default()).await };
-        match self.try_one(Audience::Leader, (address, forwarded), Some(ANSWER_TIMEOUT), &call).await {
+        match self.try_one(EligibleCoordinators::Leader, (address, forwarded), Some(ANSWER_TIMEOUT), &call).await {
             Ok(answer) => ClusterStatus::try_from(answer.into_inner()).map_err(|error| self.malformed(&error)),
             Err(Verdict::Final(error)) => Err(error),
             Err(Verdict::Next(refusal)) => {

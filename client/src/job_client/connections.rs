@@ -15,7 +15,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
 use super::error::Error;
-use super::leader_search::{Audience, Refusal};
+use super::leader_search::{EligibleCoordinators, Refusal};
 
 /// Long enough for a live host, but short enough that a dead host does not stall the leader search.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -152,7 +152,7 @@ impl Connections {
 }
 
 /// Classifies a failed call. A status without Tidemill's error detail comes from the transport.
-pub(crate) fn judge(audience: Audience, coordinator: &str, status: &tonic::Status) -> Verdict {
+pub(crate) fn judge(audience: EligibleCoordinators, coordinator: &str, status: &tonic::Status) -> Verdict {
     let message = status.message().to_owned();
     let Some(detail) = convert::error_detail(status) else {
         return judge_transport(coordinator, status);
@@ -164,14 +164,16 @@ pub(crate) fn judge(audience: Audience, coordinator: &str, status: &tonic::Statu
         pb::ErrorKind::NoLeader | pb::ErrorKind::UnknownOutcome => Verdict::Next(Refusal::NoLeader(message)),
         pb::ErrorKind::NotInitialized => Verdict::Next(Refusal::NotInitialized),
         pb::ErrorKind::NotFound => match audience {
-            Audience::Leader | Audience::Upload | Audience::Reader => Verdict::Final(Error::NotFound(message)),
-            Audience::Anyone => Verdict::Next(Refusal::NotFound(message)),
+            EligibleCoordinators::Leader | EligibleCoordinators::Upload | EligibleCoordinators::Reader => {
+                Verdict::Final(Error::NotFound(message))
+            }
+            EligibleCoordinators::Anyone => Verdict::Next(Refusal::NotFound(message)),
         },
         pb::ErrorKind::Internal | pb::ErrorKind::Unspecified => match audience {
-            Audience::Leader | Audience::Upload => {
+            EligibleCoordinators::Leader | EligibleCoordinators::Upload => {
                 Verdict::Final(Error::Internal { coordinator: coordinator.to_owned(), message })
             }
-            Audience::Reader | Audience::Anyone => Verdict::Next(Refusal::Unreachable(message)),
+            EligibleCoordinators::Reader | EligibleCoordinators::Anyone => Verdict::Next(Refusal::Unreachable(message)),
         },
     }
 }

@@ -9,7 +9,7 @@ use tidemill_proto::{convert, pb};
 use super::JobClient;
 use super::connections::Stub;
 use super::error::Error;
-use super::leader_search::Audience;
+use super::leader_search::EligibleCoordinators;
 
 /// Response timeout, which includes the leader's bounded wait for task managers.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -69,7 +69,7 @@ impl JobClient {
             let request = pb::ListLogsRequest { job_id: convert::uuid_bytes(job.0) };
             async move { stub.list_logs(request).await }
         };
-        let answer = self.ask(Audience::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
+        let answer = self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
         let mut found = JobLogs { logs: Vec::new(), unavailable: Vec::new() };
         for pb::TaskManagerLogs { task_manager, logs, unavailable } in answer.task_managers {
             let task_manager = TaskManagerName(task_manager);
@@ -128,7 +128,7 @@ impl JobClient {
                 };
                 async move { stub.read_log(request).await }
             };
-            let piece = self.ask(Audience::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
+            let piece = self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
             if piece.data.is_empty() {
                 break;
             }

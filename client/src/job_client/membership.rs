@@ -8,7 +8,7 @@ use tidemill_proto::pb::membership_change::Change;
 use super::JobClient;
 use super::connections::Stub;
 use super::error::Error;
-use super::leader_search::Audience;
+use super::leader_search::EligibleCoordinators;
 use super::{ClusterStatus, NodeStatus};
 
 /// Status of a coordinator, as reported by the leader and by the coordinator itself.
@@ -104,7 +104,7 @@ impl JobClient {
             async move { stub.change_membership(request).await }
         };
         // No timeout: a new member may take long to catch up. The leader aborts if it makes no progress.
-        let changed = self.ask(Audience::Leader, None, call).await?.into_inner();
+        let changed = self.ask(EligibleCoordinators::Leader, None, call).await?.into_inner();
         let nodes = changed.nodes.into_iter().map(NodeStatus::from).collect();
         Ok(MembershipChanged { node: NodeId(changed.node_id), name: changed.name, nodes })
     }

@@ -44,7 +44,7 @@ pub use self::backup::BackupSummary;
 use self::connections::{Connections, Route, Stub, Verdict, judge};
 pub use self::error::Error;
 pub use self::fall_back::{FallBack, FallBackError};
-use self::leader_search::{Audience, LeaderSearch, Refusal, Step};
+use self::leader_search::{EligibleCoordinators, LeaderSearch, Refusal, Step};
 pub use self::logs::{JobLogs, KeptLog, LogText};
 pub use self::membership::{MemberStatus, MembershipChanged};
 pub use self::once::{Answered, CallError, ChaosAnswer, ChaosOperation, OnceClient};
@@ -141,7 +141,7 @@ impl JobClient {
             let request = pb::SubmitJobRequest { spec: Some(spec.clone()) };
             async move { stub.submit_job(request).await }
         };
-        Ok(self.ask(Audience::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner().created)
+        Ok(self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner().created)
     }
 
     /// Returns a job's details by a linearizable read. [`read_job`](Self::read_job) allows weaker consistency.
@@ -169,7 +169,7 @@ impl JobClient {
     /// [`Error::NotFound`] when there is no such job.
     pub async fn cancel_job(&self, job: JobId) -> Result<(), Error> {
         let call = |mut stub: Stub| async move { stub.cancel_job(job_request(job)).await };
-        self.ask(Audience::Leader, Some(ANSWER_TIMEOUT), call).await?;
+        self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?;
         Ok(())
     }
 
@@ -196,7 +196,7 @@ impl JobClient {
         let mut heard = clock::now();
         loop {
             let call = |mut stub: Stub| async move { stub.watch_job(read_request(job)).await };
-            let mut stream = match self.ask(Audience::Reader, Some(ANSWER_TIMEOUT), call).await {
+            let mut stream = match self.ask(EligibleCoordinators::Reader, Some(ANSWER_TIMEOUT), call).await {
                 Ok(answer) => answer.into_inner(),
                 Err(error) if error.retryable() && clock::now() < heard + WATCH_PATIENCE => continue,
                 Err(error) => return Err(error),
@@ -213,7 +213,12 @@ impl JobClient {
     }
 
     /// Retries `call` across coordinators until it succeeds, fails permanently or times out.
-    async fn ask<T, F, A>(&self, audience: Audience, answer_timeout: Option<Duration>, call: F) -> Result<T, Error>
+    async fn ask<T, F, A>(
+        &self,
+        audience: EligibleCoordinators,
+        answer_timeout: Option<Duration>,
+        call: F,
+    ) -> Result<T, Error>
     where
         F: Fn(Stub) -> A,
         A: Future<Output = Result<T, tonic::Status>>,
@@ -227,7 +232,7 @@ impl JobClient {
     async fn search<T, F, A>(
         &self,
         mut search: LeaderSearch,
-        audience: Audience,
+        audience: EligibleCoordinators,
         answer_timeout: Option<Duration>,
         call: F,
     ) -> Result<T, Error>
@@ -250,8 +255,10 @@ impl JobClient {
                     self.forwarded.fetch_or(search.forwarded, Ordering::Relaxed);
                     match audience {
                         // Remembering a follower is harmless: it redirects leader-only calls.
-                        Audience::Leader | Audience::Upload | Audience::Reader => self.remember_leader(Some(address)),
-                        Audience::Anyone => {}
+                        EligibleCoordinators::Leader | EligibleCoordinators::Upload | EligibleCoordinators::Reader => {
+                            self.remember_leader(Some(address))
+                        }
+                        EligibleCoordinators::Anyone => {}
                     }
                     return Ok(value);
                 }
@@ -263,7 +270,7 @@ impl JobClient {
 
     async fn try_one<T, F, A>(
         &self,
-        audience: Audience,
+        audience: EligibleCoordinators,
         (address, forwarded): (&str, bool),
         answer_timeout: Option<Duration>,
         call: &F,
@@ -274,7 +281,7 @@ impl JobClient {
     {
         let stub = self
             .connections
-            .stub(address, Route { forwarded, upload: audience == Audience::Upload })
+            .stub(address, Route { forwarded, upload: audience == EligibleCoordinators::Upload })
             .map_err(Verdict::Next)?;
         let answer = match answer_timeout {
             None => call(stub).await,
@@ -296,7 +303,7 @@ impl JobClient {
             Ok(None) => Ok(None),
             Err(status) => {
                 let leader = self.remembered_leader().unwrap_or_default();
-                match judge(Audience::Leader, &leader, &status) {
+                match judge(EligibleCoordinators::Leader, &leader, &status) {
                     Verdict::Final(error) => Err(error),
                     Verdict::Next(Refusal::NotLeader { leader }) => {
                         self.remember_leader(leader);

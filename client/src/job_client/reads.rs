@@ -9,7 +9,7 @@ use tidemill_proto::{convert, pb};
 
 use super::connections::Stub;
 use super::error::Error;
-use super::leader_search::Audience;
+use super::leader_search::EligibleCoordinators;
 use super::{ANSWER_TIMEOUT, JobClient};
 use super::{JobDetails, JobSummary};
 
@@ -47,10 +47,10 @@ impl FromStr for Consistency {
 }
 
 impl Consistency {
-    pub(super) fn audience(self) -> Audience {
+    pub(super) fn audience(self) -> EligibleCoordinators {
         match self {
-            Self::Linearizable | Self::Lease => Audience::Reader,
-            Self::Stale => Audience::Anyone,
+            Self::Linearizable | Self::Lease => EligibleCoordinators::Reader,
+            Self::Stale => EligibleCoordinators::Anyone,
         }
     }
 

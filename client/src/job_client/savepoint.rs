@@ -12,7 +12,7 @@ use tidemill_model::time::Timestamp;
 use tidemill_proto::{convert, pb};
 use tidemill_storage::{CheckpointStorage, JobStorage};
 
-use super::{ANSWER_TIMEOUT, Audience, Consistency, Error, JobClient, JobDetails, Stub};
+use super::{ANSWER_TIMEOUT, Consistency, EligibleCoordinators, Error, JobClient, JobDetails, Stub};
 
 /// Maximum polling interval while waiting for a savepoint.
 const LOOK: Duration = Duration::from_millis(50);
@@ -153,7 +153,7 @@ impl JobClient {
                 let request = request.clone();
                 async move { stub.trigger_savepoint(request).await }
             };
-            self.ask(Audience::Leader, Some(ANSWER_TIMEOUT), call).await?;
+            self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?;
             super::pause(LOOK).await;
             let newest = self.get_savepoint(job).await?;
             if newest.checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.checkpoint > before) {
@@ -181,7 +181,7 @@ impl JobClient {
             let request = request.clone();
             async move { stub.stop_job(request).await }
         };
-        self.ask(Audience::Leader, Some(ANSWER_TIMEOUT), call).await?;
+        self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?;
         Ok(())
     }
 

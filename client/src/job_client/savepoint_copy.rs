@@ -7,7 +7,9 @@ use tidemill_proto::{convert, pb};
 use tidemill_storage::CheckpointStorage;
 use uuid::Uuid;
 
-use super::{ANSWER_TIMEOUT, Audience, Error, JobClient, JobSavepoint, SavepointError, Stub, TakenSavepoint};
+use super::{
+    ANSWER_TIMEOUT, EligibleCoordinators, Error, JobClient, JobSavepoint, SavepointError, Stub, TakenSavepoint,
+};
 
 /// Lease duration. Allows for a paused client or a search for a new leader.
 const KEEP: Duration = Duration::from_secs(60);
@@ -70,6 +72,6 @@ impl JobClient {
             let request = request.clone();
             async move { stub.keep_savepoint(request).await }
         };
-        self.ask(Audience::Leader, Some(ANSWER_TIMEOUT), call).await.map(drop)
+        self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await.map(drop)
     }
 }

@@ -9,7 +9,7 @@ use tidemill_proto::{convert, pb};
 use tidemill_security::{Token, clock, digest};
 
 use super::connections::{Stub, Transport};
-use super::leader_search::Audience;
+use super::leader_search::EligibleCoordinators;
 use super::{Error, JobClient};
 
 /// The leader's view of the cluster's security. `security.proto` describes the fields.
@@ -67,7 +67,7 @@ impl JobClient {
         A: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
         let call = |stub: Stub| call(SecurityClient::new(stub.transport), request.clone());
-        Ok(self.ask(Audience::Leader, None, call).await?.into_inner())
+        Ok(self.ask(EligibleCoordinators::Leader, None, call).await?.into_inner())
     }
 
     pub(crate) async fn security_status(&self) -> Result<SecurityStatus, Error> {

@@ -6,7 +6,7 @@ use tidemill_proto::{convert, pb};
 use super::TaskManagerStatus;
 use super::connections::Stub;
 use super::error::Error;
-use super::leader_search::Audience;
+use super::leader_search::EligibleCoordinators;
 use super::{ANSWER_TIMEOUT, JobClient};
 
 /// The task manager whose drain status was set.
@@ -52,7 +52,7 @@ impl JobClient {
             let request = pb::SetDrainingRequest { task_manager: task_manager.to_owned(), draining };
             async move { stub.set_draining(request).await }
         };
-        let set = self.ask(Audience::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
+        let set = self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
         let id = convert::task_manager_id(&set.id, "DrainingSet.id").map_err(|error| self.malformed(&error))?;
         Ok(DrainingSet { id, name: TaskManagerName(set.name) })
     }

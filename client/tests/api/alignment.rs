@@ -17,7 +17,7 @@ const FAST_END: i64 = 20_000;
 
 /// Behaviour of the slow split after its last record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Then {
+enum SplitEnd {
     End,
     /// Stay idle until the fast split has ended.
     Silence,
@@ -27,7 +27,7 @@ enum Then {
 /// State shared by all splits of a test.
 #[derive(Debug)]
 struct Race {
-    then: Then,
+    then: SplitEnd,
     /// Latest timestamp of the slow split.
     slow: AtomicI64,
     fast: AtomicI64,
@@ -37,7 +37,7 @@ struct Race {
 }
 
 impl Race {
-    fn new(then: Then) -> Arc<Self> {
+    fn new(then: SplitEnd) -> Arc<Self> {
         let slow = AtomicI64::new(0);
         let fast = AtomicI64::new(0);
         let ahead = AtomicI64::new(0);
@@ -64,15 +64,15 @@ struct Racer {
 impl Source for Racer {
     type Out = i64;
     type Split = Split;
-    type Enumerator = Once;
+    type Enumerator = SingleDiscovery;
     type Reader = RacerReader;
 
     fn boundedness(&self) -> Boundedness {
         self.boundedness
     }
 
-    fn enumerator(&self, _readers: u32, _restored: Option<()>) -> Result<Once, UserError> {
-        Ok(Once(self.splits.clone()))
+    fn enumerator(&self, _readers: u32, _restored: Option<()>) -> Result<SingleDiscovery, UserError> {
+        Ok(SingleDiscovery(self.splits.clone()))
     }
 
     fn reader(&self, split: Split) -> Result<RacerReader, UserError> {
@@ -80,9 +80,9 @@ impl Source for Racer {
     }
 }
 
-struct Once(Vec<Split>);
+struct SingleDiscovery(Vec<Split>);
 
-impl SplitEnumerator for Once {
+impl SplitEnumerator for SingleDiscovery {
     type Split = Split;
     type State = ();
 
@@ -105,10 +105,10 @@ impl RacerReader {
         let fast = self.race.fast.load(Ordering::SeqCst);
         if last == SLOW_END {
             let reading = match self.race.then {
-                Then::Silence if fast < FAST_END => Reading::Wait(Duration::from_millis(1)),
-                Then::Silence | Then::End => Reading::Ended,
-                Then::Error if fast <= last + DRIFT => Reading::Wait(Duration::from_millis(1)),
-                Then::Error => {
+                SplitEnd::Silence if fast < FAST_END => Reading::Wait(Duration::from_millis(1)),
+                SplitEnd::Silence | SplitEnd::End => Reading::Ended,
+                SplitEnd::Error if fast <= last + DRIFT => Reading::Wait(Duration::from_millis(1)),
+                SplitEnd::Error => {
                     self.race.slow_has_ended.store(true, Ordering::SeqCst);
                     return Err("no more of this".into());
                 }
@@ -163,7 +163,7 @@ fn run(parallelism: u32, race: &Arc<Race>, boundedness: Boundedness, sources: &[
     env.set_runtime_mode(RuntimeMode::Streaming);
     let mut strategy = WatermarkStrategy::monotonous(|time: &i64| *time)
         .with_alignment("racers", Duration::from_millis(DRIFT.unsigned_abs()));
-    if race.then == Then::Silence {
+    if race.then == SplitEnd::Silence {
         strategy = strategy.with_idleness(Duration::from_millis(5));
     }
     let source = |splits: &[Split]| {
@@ -186,7 +186,7 @@ fn expected() -> usize {
 fn fast_source_waits_for_a_slow_one_until_that_ends() {
     for parallelism in 1..=3 {
         for sources in [[&[FAST][..], &[SLOW][..]], [&[SLOW][..], &[FAST][..]]] {
-            let race = Race::new(Then::End);
+            let race = Race::new(SplitEnd::End);
             assert_eq!(run(parallelism, &race, Boundedness::Bounded, &sources).unwrap(), expected());
             let ahead = race.ahead.load(Ordering::SeqCst);
             assert!(ahead > DRIFT, "it may be ahead, but was only by {ahead}");
@@ -198,7 +198,7 @@ fn fast_source_waits_for_a_slow_one_until_that_ends() {
 #[test]
 fn splits_align_within_and_across_subtasks() {
     for parallelism in 1..=3 {
-        let race = Race::new(Then::End);
+        let race = Race::new(SplitEnd::End);
         assert_eq!(run(parallelism, &race, Boundedness::Unbounded, &[&[SLOW, FAST]]).unwrap(), expected());
         let ahead = race.ahead.load(Ordering::SeqCst);
         assert!(ahead <= DRIFT + BATCH, "{ahead} ahead in {parallelism} subtasks");
@@ -208,7 +208,7 @@ fn splits_align_within_and_across_subtasks() {
 #[test]
 fn alignment_ignores_an_idle_split() {
     for sources in [&[&[FAST][..], &[SLOW][..]][..], &[&[SLOW, FAST][..]][..]] {
-        let race = Race::new(Then::Silence);
+        let race = Race::new(SplitEnd::Silence);
         assert_eq!(run(1, &race, Boundedness::Unbounded, sources).unwrap(), expected());
     }
 }
@@ -216,7 +216,7 @@ fn alignment_ignores_an_idle_split() {
 #[test]
 fn source_failure_ends_a_job_with_a_waiting_source() {
     for sources in [&[&[FAST][..], &[SLOW][..]][..], &[&[SLOW, FAST][..]][..]] {
-        let race = Race::new(Then::Error);
+        let race = Race::new(SplitEnd::Error);
         let error = run(1, &race, Boundedness::Unbounded, sources).unwrap_err();
         assert!(error.to_string().contains("no more of this"), "{error}");
         assert!(race.ahead.load(Ordering::SeqCst) <= DRIFT + BATCH);
@@ -228,7 +228,7 @@ fn batch_mode_disables_alignment() {
     let env = Environment::with_arguments(["-p", "1"]).unwrap();
     env.set_runtime_mode(RuntimeMode::Batch);
     let strategy = WatermarkStrategy::monotonous(|time: &i64| *time).with_alignment("racers", Duration::ZERO);
-    let race = Race::new(Then::Silence);
+    let race = Race::new(SplitEnd::Silence);
     let source = |split| Racer { splits: vec![split], boundedness: Boundedness::Bounded, race: Arc::clone(&race) };
     let slow = env.from_source_with_watermarks(source(SLOW), strategy.clone());
     let records = slow.union(env.from_source_with_watermarks(source(FAST), strategy)).collect();

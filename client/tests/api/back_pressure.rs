@@ -105,13 +105,13 @@ fn a_slow_sink_does_not_keep_a_job_from_its_checkpoints() {
 
 /// Sink whose subtask 0 blocks until subtask 1 fails. Subtask 1 fails when its input stalls.
 #[derive(Clone)]
-struct Stuck {
+struct StuckSink {
     subtask: u32,
     taken: u64,
     failed: Arc<AtomicBool>,
 }
 
-impl SinkFunction<u64> for Stuck {
+impl SinkFunction<u64> for StuckSink {
     fn open(&mut self, subtask: Subtask) -> Result<(), UserError> {
         self.subtask = subtask.index;
         Ok(())
@@ -138,7 +138,7 @@ impl SinkFunction<u64> for Stuck {
 #[test]
 fn a_job_is_cancelled_while_everything_is_blocked() {
     let env = environment(1);
-    let stuck = Stuck { subtask: 0, taken: 0, failed: Arc::default() };
+    let stuck = StuckSink { subtask: 0, taken: 0, failed: Arc::default() };
     env.generate_sequence(0.., None).rebalance().set_parallelism(2).sink_to(stuck);
     let Err(Error::JobFailed { failure, .. }) = env.execute("stuck") else { panic!("it ended in another way") };
     assert_eq!(failure.message, "everything is stuck");

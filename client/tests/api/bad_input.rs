@@ -25,15 +25,15 @@ fn check(number: &u64) -> u64 {
 
 /// Record that panics when formatting `BAD`.
 #[derive(Clone, Serialize, Deserialize)]
-struct Shy(u64);
+struct PanickingRecord(u64);
 
-impl fmt::Display for Shy {
+impl fmt::Display for PanickingRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", check(&self.0))
     }
 }
 
-impl fmt::Debug for Shy {
+impl fmt::Debug for PanickingRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", check(&self.0))
     }
@@ -86,10 +86,15 @@ fn panic_names_operator_subtask_and_borrowed_record() {
         }),
         ("Sink: text", "Shy(4321)", |env| {
             let path = std::env::temp_dir().join(format!("tidemill-bad-input-{}", std::process::id()));
-            env.generate_sequence(0..10_000, None).map(Shy).write_as_text(path).overwrite().name("Sink: text").end();
+            env.generate_sequence(0..10_000, None)
+                .map(PanickingRecord)
+                .write_as_text(path)
+                .overwrite()
+                .name("Sink: text")
+                .end();
         }),
         ("Print", "Shy(4321)", |env| {
-            env.generate_sequence(BAD..BAD + 1, None).map(Shy).print().name("Print").end();
+            env.generate_sequence(BAD..BAD + 1, None).map(PanickingRecord).print().name("Print").end();
         }),
     ];
     for (operator, record, program) in cases {

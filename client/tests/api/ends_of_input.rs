@@ -107,9 +107,9 @@ fn an_aggregate_before_a_window_is_refused_in_batch_mode() {
 }
 
 #[derive(Clone)]
-pub(crate) struct AfterEach;
+pub(crate) struct TimerPerRecord;
 
-impl tidemill::WatermarkGenerator<Row> for AfterEach {
+impl tidemill::WatermarkGenerator<Row> for TimerPerRecord {
     fn on_record(&mut self, _: &Row, time: i64) -> Option<i64> {
         Some(time)
     }
@@ -124,7 +124,7 @@ fn records_of_unread_tags_are_counted() {
     let env = environment("streaming", 1);
     let rows = env.from_collection(vec![(500, 1), (0, 1), (700, -1)]);
     let rows = rows.try_map(|row| u8::try_from(row.1).map(|_| *row)).divert_errors(&OutputTag::new("bad"));
-    let rows = rows.assign_timestamps_and_watermarks(WatermarkStrategy::new(|row: &Row| row.0, AfterEach));
+    let rows = rows.assign_timestamps_and_watermarks(WatermarkStrategy::new(|row: &Row| row.0, TimerPerRecord));
     let counts = rows.window_all(Windows::tumbling(ms(100))).late_output(&OutputTag::new("late")).count();
     counts.side_output(&OutputTag::<Row>::new("Late")).discard();
     counts.discard();

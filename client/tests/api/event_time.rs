@@ -19,9 +19,9 @@ const MINUTE: i64 = 60_000;
 
 /// Emits reminders 10, 30 and 60 minutes after an order. Each timer registers the next.
 #[derive(Clone)]
-struct Reminders;
+struct ReminderTimers;
 
-impl KeyedProcessFunction<i64, i64> for Reminders {
+impl KeyedProcessFunction<i64, i64> for ReminderTimers {
     type Out = i64;
 
     fn process(
@@ -65,7 +65,7 @@ fn chained_timers_stop_at_the_last_event_time() {
         let orders =
             env.generate_sequence(0..ORDERS as u64, rate).map(|number| i64::try_from(number).unwrap() * MINUTE);
         let orders = orders.assign_timestamps_and_watermarks(WatermarkStrategy::monotonous(|time: &i64| *time));
-        let reminders = orders.key_by(|time| *time).process(Reminders).collect();
+        let reminders = orders.key_by(|time| *time).process(ReminderTimers).collect();
         let result = env.execute("reminders").unwrap();
         let reminders = result.collected(&reminders).unwrap();
         let counts = expected.map(|(age, _)| (age, reminders.iter().filter(|other| **other == age).count()));
@@ -77,9 +77,9 @@ fn chained_timers_stop_at_the_last_event_time() {
 
 /// Emits a watermark for every record.
 #[derive(Clone)]
-struct Punctuated;
+struct PunctuatedWatermarks;
 
-impl WatermarkGenerator<i64> for Punctuated {
+impl WatermarkGenerator<i64> for PunctuatedWatermarks {
     fn on_record(&mut self, _: &i64, time: i64) -> Option<i64> {
         Some(time - 1)
     }
@@ -111,7 +111,7 @@ fn files_with_overlapping_times_have_no_late_records() {
     let folder = logs(4);
     for (mode, parallelism) in [(RuntimeMode::Batch, 1), (RuntimeMode::Streaming, 1), (RuntimeMode::Streaming, 3)] {
         let env = environment(parallelism, mode);
-        let strategy = WatermarkStrategy::new(|time: &i64| *time, Punctuated);
+        let strategy = WatermarkStrategy::new(|time: &i64| *time, PunctuatedWatermarks);
         let times = times(&env, &folder).assign_timestamps_and_watermarks(strategy);
         let counts = times.key_by(|_| ()).window(Windows::tumbling(Duration::from_secs(60))).count().collect();
         let result = env.execute("logs").unwrap();
@@ -123,9 +123,9 @@ fn files_with_overlapping_times_have_no_late_records() {
 
 /// Emits the distance from the current watermark to each record's timestamp.
 #[derive(Clone)]
-struct Behind;
+struct LaggingWatermarks;
 
-impl ProcessFunction<i64> for Behind {
+impl ProcessFunction<i64> for LaggingWatermarks {
     type Out = i64;
 
     fn process(
@@ -141,13 +141,13 @@ impl ProcessFunction<i64> for Behind {
 
 #[test]
 fn ordered_files_advance_event_time_within_and_across_files() {
-    let strategy = || WatermarkStrategy::new(|time: &i64| *time, Punctuated);
+    let strategy = || WatermarkStrategy::new(|time: &i64| *time, PunctuatedWatermarks);
     let folder = logs(2);
     let behind = |in_order: bool, file: &str| {
         let env = environment(1, RuntimeMode::Streaming);
         let strategy = if in_order { strategy().with_splits_in_order() } else { strategy() };
         let times = env.read_text_file(folder.path().join(file)).map(|line| line.parse::<i64>().unwrap());
-        let behind = times.assign_timestamps_and_watermarks(strategy).process(Behind).collect();
+        let behind = times.assign_timestamps_and_watermarks(strategy).process(LaggingWatermarks).collect();
         env.execute("times").unwrap().collected(&behind).unwrap()
     };
     // Records are one second apart, and each watermark trails its record by one millisecond.

@@ -94,25 +94,25 @@ static DROPPED_ELSEWHERE: AtomicU64 = AtomicU64::new(0);
 
 /// A record that notices when another thread drops it than the one that made or cloned it.
 #[derive(Serialize, Deserialize)]
-struct Homely {
+struct ThreadBoundRecord {
     number: u64,
     #[serde(skip)]
     home: Option<ThreadId>,
 }
 
-impl Homely {
+impl ThreadBoundRecord {
     fn new(number: u64) -> Self {
         Self { number, home: Some(thread::current().id()) }
     }
 }
 
-impl Clone for Homely {
+impl Clone for ThreadBoundRecord {
     fn clone(&self) -> Self {
         Self::new(self.number)
     }
 }
 
-impl Drop for Homely {
+impl Drop for ThreadBoundRecord {
     fn drop(&mut self) {
         let is_elsewhere = self.home.is_some_and(|home| home != thread::current().id());
         DROPPED_ELSEWHERE.fetch_add(is_elsewhere.into(), Ordering::Relaxed);
@@ -122,7 +122,7 @@ impl Drop for Homely {
 #[test]
 fn records_are_dropped_by_the_thread_that_made_them() {
     let env = environment("batch", 2);
-    let records = env.generate_sequence(0..1_000_000, None).map(Homely::new).rebalance();
+    let records = env.generate_sequence(0..1_000_000, None).map(ThreadBoundRecord::new).rebalance();
     let sums = records.key_by(|record| record.number % 2).fold(0, |sum: &mut u64, record| *sum += record.number);
     let sums = sums.collect();
     let mut sums = env.execute("home").unwrap().collected(&sums).unwrap();

@@ -163,9 +163,9 @@ fn every_format_can_be_watched() {
 }
 
 /// Deterministic xorshift generator.
-struct Chance(u64);
+struct Xorshift(u64);
 
-impl Chance {
+impl Xorshift {
     fn below(&mut self, end: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -180,7 +180,7 @@ impl Chance {
 
 /// A CSV dialect and file encoding.
 #[derive(Debug, Clone, Copy)]
-struct Habit {
+struct CsvDialect {
     delimiter: char,
     line_end: &'static str,
     encoding: &'static str,
@@ -191,8 +191,8 @@ struct Habit {
     shouts: bool,
 }
 
-impl Habit {
-    fn by_chance(chance: &mut Chance) -> Self {
+impl CsvDialect {
+    fn by_chance(chance: &mut Xorshift) -> Self {
         let mut yes = || chance.below(2) == 1;
         let quotes_all = yes();
         let decimal_comma = yes();
@@ -263,7 +263,7 @@ impl Habit {
 }
 
 /// Generates rows with awkward cell values. Each item starts with its row number, so the order can be restored.
-fn table(chance: &mut Chance) -> Vec<Order> {
+fn table(chance: &mut Xorshift) -> Vec<Order> {
     let words = ["tea", "M\u{fc}ller", "say \"hi\"", "a, b; c\td | e", "two\nlines", " blank ", "=1+1", "5\" pipe"];
     let rows = chance.pick(&[1, 30, 3000]);
     let order = |number: usize| Order {
@@ -276,10 +276,10 @@ fn table(chance: &mut Chance) -> Vec<Order> {
 
 #[test]
 fn csv_dialects_give_the_same_records() {
-    let mut chance = Chance(0x7469_6465_6d69_6c6c);
+    let mut chance = Xorshift(0x7469_6465_6d69_6c6c);
     let mut tried = BTreeMap::<&str, usize>::new();
     for _ in 0..60 {
-        let habit = Habit::by_chance(&mut chance);
+        let habit = CsvDialect::by_chance(&mut chance);
         let orders = table(&mut chance);
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("table");

@@ -15,9 +15,9 @@ const SEEDS: u64 = 24;
 type Pair = (u16, i64);
 
 /// `SplitMix64`.
-struct Random(u64);
+struct SplitMix64(u64);
 
-impl Random {
+impl SplitMix64 {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;
@@ -51,7 +51,7 @@ impl Drop for Reproduction<'_> {
 }
 
 /// Runs a test for every seed. The seed selects the parallelism and runtime mode.
-fn with_seeds(name: &str, test: impl Fn(&mut Random, &Environment, RuntimeMode)) {
+fn with_seeds(name: &str, test: impl Fn(&mut SplitMix64, &Environment, RuntimeMode)) {
     let given = std::env::var("SEED").ok().map(|seed| seed.parse().expect("SEED is a number"));
     for seed in given.map_or(0..SEEDS, |seed| seed..seed + 1) {
         let _reproduction = Reproduction(name, seed);
@@ -59,7 +59,7 @@ fn with_seeds(name: &str, test: impl Fn(&mut Random, &Environment, RuntimeMode))
         let env = Environment::with_arguments(["-p", &parallelism]).unwrap();
         let mode = if seed / 4 % 2 == 0 { RuntimeMode::Streaming } else { RuntimeMode::Batch };
         env.set_runtime_mode(mode);
-        test(&mut Random(seed), &env, mode);
+        test(&mut SplitMix64(seed), &env, mode);
     }
 }
 
@@ -212,9 +212,9 @@ impl KeyedCoProcessFunction<u16, Pair, Pair> for Paired {
 
 /// Tags each record with the receiving subtask.
 #[derive(Clone, Default)]
-struct Located(u32);
+struct SubtaskTagger(u32);
 
-impl ProcessFunction<Pair> for Located {
+impl ProcessFunction<Pair> for SubtaskTagger {
     type Out = (u32, Pair);
 
     fn open(&mut self, subtask: Subtask) -> Result<(), UserError> {
@@ -239,7 +239,7 @@ fn partitioners_route_records_as_documented() {
         let pairs = random.pairs();
         let consumers = u32::try_from(1 + random.below(4)).unwrap();
         fn end<P: Pipe<Out = Pair>>(stream: DataStream<P>, consumers: u32) -> tidemill::Collected<(u32, Pair)> {
-            stream.process(Located::default()).set_parallelism(consumers).collect()
+            stream.process(SubtaskTagger::default()).set_parallelism(consumers).collect()
         }
         let stream = || env.from_collection(pairs.clone());
         let forward = end(stream().forward(), env.parallelism());

@@ -214,13 +214,13 @@ fn counts_recover() {
 
 /// Forwards the main stream, and fails on a duplicate broadcast record.
 #[derive(Clone)]
-struct Once;
+struct SingleDiscovery;
 
 fn insert(number: u64, seen: &mut BTreeSet<u64>) -> Result<(), UserError> {
     if seen.insert(number) { Ok(()) } else { Err(format!("number {number} comes again").into()) }
 }
 
-impl BroadcastProcessFunction<u64, u64> for Once {
+impl BroadcastProcessFunction<u64, u64> for SingleDiscovery {
     type State = BTreeSet<u64>;
     type Out = u64;
 
@@ -255,7 +255,7 @@ impl BroadcastProcessFunction<u64, u64> for Once {
     }
 }
 
-impl KeyedBroadcastProcessFunction<u64, u64, u64> for Once {
+impl KeyedBroadcastProcessFunction<u64, u64, u64> for SingleDiscovery {
     type State = BTreeSet<u64>;
     type Out = u64;
 
@@ -285,7 +285,7 @@ impl KeyedBroadcastProcessFunction<u64, u64, u64> for Once {
 fn broadcast_state_recovers() {
     check(
         |env, fail_once| {
-            let seen = numbers(env, "left").connect_broadcast(numbers(env, "right")).process(Once);
+            let seen = numbers(env, "left").connect_broadcast(numbers(env, "right")).process(SingleDiscovery);
             seen.uid("seen").process(fail_once).uid("fails").collect()
         },
         0..COUNT,
@@ -293,7 +293,7 @@ fn broadcast_state_recovers() {
     check(
         |env, fail_once| {
             let keyed = numbers(env, "left").key_by(|number| number % KEYS);
-            let seen = keyed.connect_broadcast(numbers(env, "right")).process(Once);
+            let seen = keyed.connect_broadcast(numbers(env, "right")).process(SingleDiscovery);
             seen.uid("seen").process(fail_once).uid("fails").collect()
         },
         0..COUNT,

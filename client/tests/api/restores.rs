@@ -177,9 +177,9 @@ fn an_ordered_file_has_no_late_line_after_rescaling() {
 }
 
 #[derive(Clone)]
-struct Pass;
+struct PassThrough;
 
-impl BroadcastProcessFunction<Row, String> for Pass {
+impl BroadcastProcessFunction<Row, String> for PassThrough {
     type State = ();
     type Out = Row;
 
@@ -211,7 +211,8 @@ fn inputs_without_files_or_watermarks_hold_nothing_back() {
     let rows = timed(env.read_csv(Files::new(folder.path()).watch(ms(5))));
     let rules = env.from_stream(futures::stream::pending::<String>);
     let settings = timed(env.from_stream(futures::stream::pending::<Row>)).without_event_time();
-    let sums = sliding(rows.connect_broadcast(rules).process(Pass).union(settings).boxed(), 10, 10, 0).receiver();
+    let sums =
+        sliding(rows.connect_broadcast(rules).process(PassThrough).union(settings).boxed(), 10, 10, 0).receiver();
     let job = env.execute_async("watched").unwrap();
     for start in (0..100).step_by(10) {
         put(folder.path(), &start.to_string(), start + 1..=start + 10);
@@ -253,8 +254,10 @@ fn a_history_of_overlapping_files_has_no_late_line() {
     ["a", "b", "c"].iter().for_each(|name| put(folders[0].path(), name, 0..100));
     put(folders[1].path(), "d", 100..200);
     let rows = env.read_csv::<Row>(folders[0].path()).followed_by(env.read_csv(folders[1].path()));
-    let rows = rows
-        .assign_timestamps_and_watermarks(WatermarkStrategy::new(|row: &Row| row.0, crate::ends_of_input::AfterEach));
+    let rows = rows.assign_timestamps_and_watermarks(WatermarkStrategy::new(
+        |row: &Row| row.0,
+        crate::ends_of_input::TimerPerRecord,
+    ));
     let sums = sliding(rows.boxed(), 50, 50, 0).collect();
     let sums = env.execute("history").unwrap().collected(&sums).unwrap();
     assert_eq!(sums.iter().map(|sum| sum.2).collect::<Vec<_>>(), [150, 150, 50, 50]);

@@ -27,7 +27,7 @@ fn failure(result: Result<tidemill::JobExecutionResult, Error>) -> Failure {
 
 /// Behaviour of a split after its last record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-enum Then {
+enum SplitEnd {
     End,
     /// Stay idle until the test sets `over`.
     Silence,
@@ -42,10 +42,10 @@ struct Numbers {
     next: i64,
     end: i64,
     step: i64,
-    then: Then,
+    then: SplitEnd,
 }
 
-fn numbers(name: char, end: i64, step: i64, then: Then) -> Numbers {
+fn numbers(name: char, end: i64, step: i64, then: SplitEnd) -> Numbers {
     Numbers { name, next: step, end, step, then }
 }
 
@@ -135,7 +135,7 @@ impl SplitReader for NumbersReader {
     type Split = Numbers;
 
     fn read<O: SourceOutput<(char, i64)>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
-        if self.split.then == Then::Silence && self.over.load(Ordering::SeqCst) {
+        if self.split.then == SplitEnd::Silence && self.over.load(Ordering::SeqCst) {
             return Ok(Reading::Ended);
         }
         if self.split.next <= self.split.end {
@@ -147,10 +147,10 @@ impl SplitReader for NumbersReader {
             return Ok(Reading::More);
         }
         match self.split.then {
-            Then::Silence => Ok(Reading::Wait(Duration::from_millis(1))),
-            Then::End => Ok(Reading::Ended),
-            Then::Error => Err("no more of this".into()),
-            Then::Panic => panic!("on purpose"),
+            SplitEnd::Silence => Ok(Reading::Wait(Duration::from_millis(1))),
+            SplitEnd::End => Ok(Reading::Ended),
+            SplitEnd::Error => Err("no more of this".into()),
+            SplitEnd::Panic => panic!("on purpose"),
         }
     }
 
@@ -163,7 +163,7 @@ impl SplitReader for NumbersReader {
 fn all_splits_are_read_once_whenever_they_are_found() {
     for parallelism in 1..=3 {
         for boundedness in [Boundedness::Bounded, Boundedness::Unbounded] {
-            let rounds = |round: i64| (0..7).map(|split| numbers('x', round * 10 + split, 1, Then::End)).collect();
+            let rounds = |round: i64| (0..7).map(|split| numbers('x', round * 10 + split, 1, SplitEnd::End)).collect();
             let script = Script::new(boundedness, (0..10).map(rounds).collect());
             script.over.store(true, Ordering::SeqCst);
             let env = environment(parallelism);
@@ -188,7 +188,7 @@ fn all_splits_are_read_once_whenever_they_are_found() {
 #[test]
 fn a_source_has_side_outputs() {
     let env = environment(2);
-    let splits = vec![numbers('x', 250, 1, Then::End), numbers('y', 100, 10, Then::End)];
+    let splits = vec![numbers('x', 250, 1, SplitEnd::End), numbers('y', 100, 10, SplitEnd::End)];
     let records = env.from_source(Script::new(Boundedness::Bounded, vec![splits]));
     let hundreds = records.side_output(&OutputTag::<i64>::new("hundreds")).collect();
     records.discard();
@@ -200,7 +200,7 @@ fn a_source_has_side_outputs() {
 #[test]
 fn bounded_splits_are_sequential_and_unbounded_interleave() {
     let order = |boundedness| {
-        let splits = vec![numbers('a', 100_000, 1, Then::End), numbers('b', 100_000, 1, Then::End)];
+        let splits = vec![numbers('a', 100_000, 1, SplitEnd::End), numbers('b', 100_000, 1, SplitEnd::End)];
         let script = Script::new(boundedness, vec![splits]);
         script.over.store(true, Ordering::SeqCst);
         let env = environment(1);
@@ -223,24 +223,24 @@ fn errors_and_panics_name_the_source_and_the_split() {
         (failure.kind, failure.message)
     };
     let script = |split| Script::new(Boundedness::Bounded, vec![vec![split]]);
-    let (kind, message) = run(script(numbers('e', 2, 1, Then::Error)));
+    let (kind, message) = run(script(numbers('e', 2, 1, SplitEnd::Error)));
     assert_eq!(kind, FailureKind::Io);
     let split = "Numbers { name: 'e', next: 3, end: 2, step: 1, then: Error }";
     assert_eq!(message, format!("cannot read split {split} of \"Script\": no more of this"));
-    let (_, message) = run(script(numbers('o', 2, 0, Then::End)));
+    let (_, message) = run(script(numbers('o', 2, 0, SplitEnd::End)));
     assert!(message.starts_with("cannot open split Numbers { name: 'o'"), "{message}");
     assert!(message.ends_with("of \"Script\": a step of nothing"), "{message}");
-    let (kind, message) = run(script(numbers('p', 2, 1, Then::Panic)));
+    let (kind, message) = run(script(numbers('p', 2, 1, SplitEnd::Panic)));
     assert_eq!((kind, message.contains("on purpose")), (FailureKind::Panic, true));
-    let (_, message) = run(Script { fail: true, ..script(numbers('x', 2, 1, Then::End)) });
+    let (_, message) = run(Script { fail: true, ..script(numbers('x', 2, 1, SplitEnd::End)) });
     assert_eq!(message, "cannot discover splits of \"Script\": nothing more to be found");
 }
 
 /// Emits a watermark for every record.
 #[derive(Clone)]
-struct Always;
+struct EndlessDiscovery;
 
-impl WatermarkGenerator<(char, i64)> for Always {
+impl WatermarkGenerator<(char, i64)> for EndlessDiscovery {
     fn on_record(&mut self, _record: &(char, i64), time: i64) -> Option<i64> {
         Some(time)
     }
@@ -286,7 +286,7 @@ fn watermarks(parallelism: u32, idle: Option<Duration>, limit: i64, splits: Vec<
     let watch = Watch { limit, over, highest: Arc::default(), seen: Arc::default() };
     let seen = Arc::clone(&watch.seen);
     let env = environment(parallelism);
-    let strategy = WatermarkStrategy::new(|record: &(char, i64)| record.1, Always);
+    let strategy = WatermarkStrategy::new(|record: &(char, i64)| record.1, EndlessDiscovery);
     let strategy = match idle {
         Some(after) => strategy.with_idleness(after),
         None => strategy,
@@ -298,7 +298,7 @@ fn watermarks(parallelism: u32, idle: Option<Duration>, limit: i64, splits: Vec<
 
 #[test]
 fn the_watermark_is_that_of_the_split_that_lags_behind() {
-    let endless = |(name, step)| numbers(name, i64::MAX / 2, step, Then::Silence);
+    let endless = |(name, step)| numbers(name, i64::MAX / 2, step, SplitEnd::Silence);
     let splits = [('a', 100), ('b', 1), ('c', 3)].map(endless).to_vec();
     let mut latest = BTreeMap::new();
     let mut highest = i64::MIN;
@@ -314,7 +314,7 @@ fn the_watermark_is_that_of_the_split_that_lags_behind() {
 #[test]
 fn idle_splits_and_readers_do_not_hold_back_the_watermark() {
     for parallelism in 1..=3 {
-        let splits = vec![numbers('a', i64::MAX / 2, 1, Then::Silence), numbers('b', 5, 5, Then::Silence)];
+        let splits = vec![numbers('a', i64::MAX / 2, 1, SplitEnd::Silence), numbers('b', 5, 5, SplitEnd::Silence)];
         let seen = watermarks(parallelism, Some(Duration::from_millis(5)), 50, splits);
         assert!(seen.iter().any(|(_, _, watermark)| *watermark >= 50));
     }

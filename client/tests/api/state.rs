@@ -46,11 +46,11 @@ impl Aggregate<u64> for Sum {
     }
 }
 
-type Known = (u64, u64, Vec<u64>, Vec<(u64, u64)>, u64, String);
+type KeyContents = (u64, u64, Vec<u64>, Vec<(u64, u64)>, u64, String);
 
 /// Tracks a key's numbers in every kind of state, and emits the contents at the end of input.
 #[derive(Clone, Default)]
-struct KnowAll {
+struct AllStateKinds {
     count: ValueState<u64>,
     last_three: ListState<u64>,
     digits: MapState<u64, u64>,
@@ -59,8 +59,8 @@ struct KnowAll {
     expiring: bool,
 }
 
-impl KeyedProcessFunction<u64, u64> for KnowAll {
-    type Out = Known;
+impl KeyedProcessFunction<u64, u64> for AllStateKinds {
+    type Out = KeyContents;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
         let one_hour = TimeToLive::new(Duration::from_secs(3600)).refreshed_by_reads();
@@ -80,7 +80,7 @@ impl KeyedProcessFunction<u64, u64> for KnowAll {
         &mut self,
         number: u64,
         context: &mut KeyedContext<'_, u64>,
-        _: &mut Collector<Known>,
+        _: &mut Collector<KeyContents>,
     ) -> Result<(), UserError> {
         *self.count.get_or_insert_with(context, || 0) += 1;
         self.last_three.add(context, number);
@@ -107,7 +107,7 @@ impl KeyedProcessFunction<u64, u64> for KnowAll {
         &mut self,
         _: Timer,
         context: &mut KeyedContext<'_, u64>,
-        out: &mut Collector<Known>,
+        out: &mut Collector<KeyContents>,
     ) -> Result<(), UserError> {
         let mut last_three = self.last_three.get(context).to_vec();
         last_three.sort_unstable();
@@ -150,7 +150,7 @@ fn every_kind_of_state<const KEYS: u64>(settings: &[&str]) {
     for (parallelism, expiring) in [(1, false), (2, true), (3, false), (3, true)] {
         let env = environment_with(parallelism, "streaming", settings);
         let numbers = env.generate_sequence(0..COUNT, None).key_by(|number| number % KEYS);
-        let known = numbers.process(KnowAll { expiring, ..KnowAll::default() }).collect();
+        let known = numbers.process(AllStateKinds { expiring, ..AllStateKinds::default() }).collect();
         let result = env.execute("all").unwrap();
         assert_eq!(folders_of(result.job_id()), Vec::<PathBuf>::new());
         let mut known = result.collected(&known).unwrap();
@@ -181,9 +181,9 @@ fn folders_of(job: JobId) -> Vec<PathBuf> {
 #[test]
 fn duplicate_state_name_fails_the_job() {
     #[derive(Clone)]
-    struct Twice;
+    struct DuplicateStateName;
 
-    impl KeyedProcessFunction<u64, u64> for Twice {
+    impl KeyedProcessFunction<u64, u64> for DuplicateStateName {
         type Out = u64;
 
         fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
@@ -198,7 +198,7 @@ fn duplicate_state_name_fails_the_job() {
     }
 
     let env = environment(1, "batch");
-    env.generate_sequence(0..1, None).key_by(|number| *number).process(Twice).name("Twice").discard();
+    env.generate_sequence(0..1, None).key_by(|number| *number).process(DuplicateStateName).name("Twice").discard();
     let failure = failure(env.execute("twice"));
     assert_eq!(failure.operator.as_deref(), Some("Twice"));
     assert!(failure.message.contains("register state \"same\""), "{}", failure.message);

@@ -15,13 +15,13 @@ use tidemill::{
 use tidemill_dataflow::engine::snapshot::SnapshotIndex;
 
 /// The public types that a program can put into its own state.
-type Public = (Either<BadRecord, SmolStr>, Stamped<TimeWindow>, CustomState, TimeDomain);
+type PublicTypes = (Either<BadRecord, SmolStr>, Stamped<TimeWindow>, CustomState, TimeDomain);
 
 /// A sink that only has state.
 #[derive(Clone)]
-struct Nowhere;
+struct StateOnlySink;
 
-impl TransactionalSink<u64> for Nowhere {
+impl TransactionalSink<u64> for StateOnlySink {
     type Transaction = u8;
 
     fn begin(&mut self) -> Result<u8, UserError> {
@@ -41,7 +41,7 @@ impl TransactionalSink<u64> for Nowhere {
     }
 }
 
-impl MarkedSink<u64> for Nowhere {
+impl MarkedSink<u64> for StateOnlySink {
     fn stage(&mut self, _: u64, _: i64, _: &mut Vec<u8>) -> Result<(), UserError> {
         Ok(())
     }
@@ -81,12 +81,13 @@ fn run(folder: &Path, checkpoints: PathBuf) {
     let windows = || Windows::tumbling(minute);
 
     let evicting = keyed().window(windows()).evictor(Evictor::count(1)).reduce(|_, _| ()).uid("evictor");
-    evicting.map(|_| 0_u64).uid("zero").sink_with_marks(Nowhere).uid("marks");
+    evicting.map(|_| 0_u64).uid("zero").sink_with_marks(StateOnlySink).uid("marks");
     let joined = keyed().join(keyed()).window(windows()).apply(|left, _| *left).uid("window join");
-    joined.sink_in_transactions(Nowhere).uid("transactions");
+    joined.sink_in_transactions(StateOnlySink).uid("transactions");
     let paired = keyed().interval_join(keyed(), 1, 1).process(|left, _| *left).uid("interval join");
     paired.write_as_text(folder.join("staged")).uid("staged files");
-    let own = numbers.stream().map(|_| None::<Public>).uid("none").key_by(|_| 0_u8).reduce(|_, _| ()).uid("own state");
+    let own =
+        numbers.stream().map(|_| None::<PublicTypes>).uid("none").key_by(|_| 0_u8).reduce(|_, _| ()).uid("own state");
     let _ = own.collect();
     let lines = env.watch_text_files(folder.join("input"), minute).uid("files");
     lines.write_as_text(folder.join("rolling")).rolling(1 << 20, minute).uid("rolling files");

@@ -47,9 +47,9 @@ fn mark(watermark: i64) -> Event {
 
 /// Emits the watermark that each record carries.
 #[derive(Clone)]
-struct AsSaid;
+struct RecordWatermarks;
 
-impl WatermarkGenerator<Event> for AsSaid {
+impl WatermarkGenerator<Event> for RecordWatermarks {
     fn on_record(&mut self, record: &Event, _time: i64) -> Option<i64> {
         record.watermark
     }
@@ -61,7 +61,7 @@ impl WatermarkGenerator<Event> for AsSaid {
 
 /// Streams the events in order, with their timestamps and watermarks.
 fn timed(env: &Environment, events: &[Event]) -> DataStream<impl Pipe<Out = Event> + use<>> {
-    let strategy = WatermarkStrategy::new(|event: &Event| event.time, AsSaid);
+    let strategy = WatermarkStrategy::new(|event: &Event| event.time, RecordWatermarks);
     env.from_collection(events.to_vec()).set_parallelism(1).assign_timestamps_and_watermarks(strategy)
 }
 
@@ -74,16 +74,16 @@ fn untimed(env: &Environment, events: &[Event]) -> DataStream<impl Pipe<Out = Ev
 #[derive(Clone)]
 struct Values;
 
-type Fired = (u64, i64, i64, Vec<u64>);
+type FiredWindow = (u64, i64, i64, Vec<u64>);
 
 impl ProcessWindowFunction<u64, Event> for Values {
-    type Out = Fired;
+    type Out = FiredWindow;
 
     fn process(
         &mut self,
         records: &[Event],
         context: &mut WindowContext<'_, u64>,
-        out: &mut Collector<Fired>,
+        out: &mut Collector<FiredWindow>,
     ) -> Result<(), UserError> {
         let window = context.window();
         let key = *context.key();
@@ -227,9 +227,9 @@ fn global_window_fires_only_by_trigger_and_obeys_its_evictor() {
 }
 
 /// Fires every 100 ms of event time, and always registers another timer.
-struct Again;
+struct RepeatingTrigger;
 
-impl CustomTrigger<Event> for Again {
+impl CustomTrigger<Event> for RepeatingTrigger {
     fn on_element(&self, _: &Event, time: i64, _: TimeWindow, context: &mut TriggerContext<'_>) -> TriggerResult {
         context.register(TimeDomain::Event, time / 100 * 100 + 100);
         TriggerResult::Continue
@@ -256,7 +256,7 @@ fn endlessly_rearming_trigger_does_not_block_the_jobs_end() {
         global(Trigger::continuous_event_time(ms(1))),
         global(by_clock()),
         global(Trigger::processing_time()),
-        global(Trigger::custom(Again)),
+        global(Trigger::custom(RepeatingTrigger)),
         keyed().window(days).trigger(by_clock()).count().collect(),
     ];
     let result = env.execute("for ever").unwrap();
@@ -272,7 +272,7 @@ fn custom_trigger_gets_its_timers_until_the_window_expires() {
     let env = environment(1);
     let events = [event(0, 10, 1), mark(99), event(0, 110, 2), event(0, 120, 3), mark(250), event(0, 320, 4)];
     let windows = timed(&env, &events).key_by(|event| event.key).window(Windows::tumbling(ms(400)));
-    let counts = windows.trigger(Trigger::custom(Again)).process(Values).map(|fired| fired.3).collect();
+    let counts = windows.trigger(Trigger::custom(RepeatingTrigger)).process(Values).map(|fired| fired.3).collect();
     let counts = env.execute("again").unwrap().collected(&counts).unwrap();
     // Fires at 100 and 200. The end of input also fires the timer at 300.
     assert_eq!(counts, [vec![1, 2, 3], vec![1, 2, 3], vec![1, 2, 3, 4]]);

@@ -9,9 +9,9 @@ use tidemill::{
 /// The time limit of any wait. It allows for an overloaded machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-struct Taken<T>(Vec<T>);
+struct TakenRecords<T>(Vec<T>);
 
-impl<T> SourceOutput<T> for Taken<T> {
+impl<T> SourceOutput<T> for TakenRecords<T> {
     fn emit(&mut self, record: T) {
         self.0.push(record);
     }
@@ -48,7 +48,7 @@ pub(crate) fn read_until<R: SplitReader>(
     reader: &mut R,
     mut is_enough: impl FnMut(&[R::Out], Option<SplitStatus>) -> bool,
 ) -> Result<Vec<R::Out>, UserError> {
-    let (mut taken, mut status, started) = (Taken(Vec::new()), None, Instant::now());
+    let (mut taken, mut status, started) = (TakenRecords(Vec::new()), None, Instant::now());
     while !is_enough(&taken.0, status.take()) {
         assert!(
             started.elapsed() < PATIENCE,

@@ -17,4 +17,4 @@ pub use source::{SourceFixture, check_source};
 /// Doc tests for the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/connectors/own.md")]
-struct Manual;
+struct ManualDocTests;

@@ -13,10 +13,10 @@ use tidemill::{BadRecord, BadRecords, UserError};
 use crate::location::InputFile;
 
 /// The records of a part. The outer error concerns the whole file, and the inner error one record.
-pub(crate) type Records<T> = Box<dyn Iterator<Item = Result<Decoded<T>, UserError>>>;
+pub(crate) type Records<T> = Box<dyn Iterator<Item = Result<DecodedRecord<T>, UserError>>>;
 
 /// The box keeps a good record small.
-pub(crate) type Decoded<T> = Result<T, Box<BadRecord>>;
+pub(crate) type DecodedRecord<T> = Result<T, Box<BadRecord>>;
 
 /// A format that a source can read.
 pub trait ReadFormat<T>: Clone + Send + Sync + 'static {
@@ -93,7 +93,9 @@ fn of_text<T>(records: impl Iterator<Item = Result<Result<T, BadRecord>, UserErr
 
 /// Joins the records of blocks or batches.
 #[cfg(any(feature = "avro", feature = "parquet"))]
-fn flatten<T: 'static>(mut batches: impl Iterator<Item = Result<Vec<Decoded<T>>, UserError>> + 'static) -> Records<T> {
+fn flatten<T: 'static>(
+    mut batches: impl Iterator<Item = Result<Vec<DecodedRecord<T>>, UserError>> + 'static,
+) -> Records<T> {
     let mut batch = Vec::new().into_iter();
     Box::new(std::iter::from_fn(move || {
         while batch.len() == 0 {

@@ -26,4 +26,4 @@ pub use tidemill_types::TimeUnit;
 /// Doc tests for the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/connectors/files.md")]
-struct Manual;
+struct ManualDocTests;

@@ -132,14 +132,14 @@ pub(crate) struct Filled<T>(pub(crate) T);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Filled<T> {
     fn deserialize<D: Deserializer<'de>>(line: D) -> Result<Self, D::Error> {
-        T::deserialize(Filling(line)).map(Self)
+        T::deserialize(FolderFieldAdapter(line)).map(Self)
     }
 }
 
 /// Wraps a line's deserializer, or a struct's visitor.
-struct Filling<I>(I);
+struct FolderFieldAdapter<I>(I);
 
-impl<'de, D: Deserializer<'de>> Deserializer<'de> for Filling<D> {
+impl<'de, D: Deserializer<'de>> Deserializer<'de> for FolderFieldAdapter<D> {
     type Error = D::Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
@@ -160,11 +160,11 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Filling<D> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, D::Error> {
-        self.0.deserialize_struct(name, fields, Filling(visitor))
+        self.0.deserialize_struct(name, fields, FolderFieldAdapter(visitor))
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        self.0.deserialize_map(Filling(visitor))
+        self.0.deserialize_map(FolderFieldAdapter(visitor))
     }
 
     serde::forward_to_deserialize_any! {
@@ -173,7 +173,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Filling<D> {
     }
 }
 
-impl<'de, V: Visitor<'de>> Visitor<'de> for Filling<V> {
+impl<'de, V: Visitor<'de>> Visitor<'de> for FolderFieldAdapter<V> {
     type Value = V::Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

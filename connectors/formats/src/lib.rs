@@ -18,4 +18,4 @@ pub use tidemill_types::TimeUnit;
 /// Doc tests for the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/connectors/formats.md")]
-struct Manual;
+struct ManualDocTests;

@@ -11,7 +11,7 @@ use rdkafka::config::FromClientConfigAndContext;
 use rdkafka::error::KafkaError;
 use tidemill::{UserError, permanent};
 
-use crate::client::{Observed, Observer};
+use crate::client::{ObservedClient, Observer};
 use crate::native;
 
 /// Options on which the guarantees depend, each with the advice for a user who sets it.
@@ -107,7 +107,7 @@ impl Brokers {
     }
 
     /// Creates a client. The user's options override `defaults`, and `fixed` overrides both.
-    pub(crate) fn connect<C: FromClientConfigAndContext<Observer> + Observed>(
+    pub(crate) fn connect<C: FromClientConfigAndContext<Observer> + ObservedClient>(
         &self,
         defaults: &[(&str, &str)],
         fixed: &[(&str, &str)],

@@ -121,7 +121,7 @@ pub(crate) struct Topic {
 }
 
 /// A consumer or a producer.
-pub(crate) trait Observed {
+pub(crate) trait ObservedClient {
     fn handle(&self) -> &Client<Observer>;
 
     /// Passes one queued event to the observer.
@@ -220,7 +220,7 @@ fn advice(code: Option<Code>) -> &'static str {
     }
 }
 
-impl Observed for AdminClient<Observer> {
+impl ObservedClient for AdminClient<Observer> {
     fn handle(&self) -> &Client<Observer> {
         self.inner()
     }
@@ -228,7 +228,7 @@ impl Observed for AdminClient<Observer> {
     fn serve(&self) {}
 }
 
-impl Observed for BaseConsumer<Observer> {
+impl ObservedClient for BaseConsumer<Observer> {
     fn handle(&self) -> &Client<Observer> {
         self.client()
     }
@@ -238,7 +238,7 @@ impl Observed for BaseConsumer<Observer> {
     }
 }
 
-impl Observed for BaseProducer<Observer> {
+impl ObservedClient for BaseProducer<Observer> {
     fn handle(&self) -> &Client<Observer> {
         self.client()
     }

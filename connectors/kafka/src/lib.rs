@@ -19,4 +19,4 @@ pub use source::{KafkaRecords, KafkaSource, KeyedMessages, Messages, StartingOff
 /// Doc tests for the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/connectors/kafka.md")]
-struct Manual;
+struct ManualDocTests;

@@ -17,9 +17,9 @@ use crate::OAuthToken;
 use crate::client::Observer;
 
 /// A pointer that is released when this value is dropped.
-struct Owned<T>(NonNull<T>, unsafe extern "C" fn(*mut T));
+struct OwnedPointer<T>(NonNull<T>, unsafe extern "C" fn(*mut T));
 
-impl<T> Owned<T> {
+impl<T> OwnedPointer<T> {
     /// Takes a pointer that `release` frees. Returns `None` for null.
     unsafe fn new(pointer: *mut T, release: unsafe extern "C" fn(*mut T)) -> Option<Self> {
         NonNull::new(pointer).map(|pointer| Self(pointer, release))
@@ -30,7 +30,7 @@ impl<T> Owned<T> {
     }
 }
 
-impl<T> Drop for Owned<T> {
+impl<T> Drop for OwnedPointer<T> {
     fn drop(&mut self) {
         // SAFETY: `new` was given the pointer's owner and its release function.
         unsafe { (self.1)(self.get()) }
@@ -75,15 +75,15 @@ pub(crate) fn identify<'a>(
     // SAFETY: The client and the names outlive the call. All results belong to the event, and are copied before its end.
     unsafe {
         let topics = c::rd_kafka_TopicCollection_of_topic_names(pointers.as_mut_ptr(), pointers.len());
-        let topics = Owned::new(topics, c::rd_kafka_TopicCollection_destroy).ok_or_else(failed)?;
+        let topics = OwnedPointer::new(topics, c::rd_kafka_TopicCollection_destroy).ok_or_else(failed)?;
         let options = c::rd_kafka_AdminOptions_new(handle, c::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBETOPICS);
-        let options = Owned::new(options, c::rd_kafka_AdminOptions_destroy).ok_or_else(failed)?;
+        let options = OwnedPointer::new(options, c::rd_kafka_AdminOptions_destroy).ok_or_else(failed)?;
         c::rd_kafka_AdminOptions_set_request_timeout(options.get(), milliseconds(timeout), ptr::null_mut(), 0);
-        let queue = Owned::new(c::rd_kafka_queue_new(handle), c::rd_kafka_queue_destroy).ok_or_else(failed)?;
+        let queue = OwnedPointer::new(c::rd_kafka_queue_new(handle), c::rd_kafka_queue_destroy).ok_or_else(failed)?;
         c::rd_kafka_DescribeTopics(handle, topics.get(), options.get(), queue.get());
         // The request's own timeout ends this wait.
         let event =
-            Owned::new(c::rd_kafka_queue_poll(queue.get(), -1), c::rd_kafka_event_destroy).ok_or_else(failed)?;
+            OwnedPointer::new(c::rd_kafka_queue_poll(queue.get(), -1), c::rd_kafka_event_destroy).ok_or_else(failed)?;
         let code = Code::from(c::rd_kafka_event_error(event.get()));
         if code != Code::NoError {
             return Err(KafkaError::MetadataFetch(code));
@@ -137,8 +137,8 @@ pub(crate) fn set_token(client: &Client<Observer>, token: &OAuthToken) -> Result
 /// One queue for the messages and errors of all partitions. librdkafka's limits then apply to their sum.
 pub(crate) struct FetchQueue {
     /// The forwarded queues. Like `queue`, they are declared before the client, which must outlive them.
-    partitions: Vec<Owned<c::rd_kafka_queue_t>>,
-    queue: Owned<c::rd_kafka_queue_t>,
+    partitions: Vec<OwnedPointer<c::rd_kafka_queue_t>>,
+    queue: OwnedPointer<c::rd_kafka_queue_t>,
     client: Arc<BaseConsumer<Observer>>,
 }
 
@@ -148,8 +148,9 @@ unsafe impl Send for FetchQueue {}
 impl FetchQueue {
     pub(crate) fn new(client: Arc<BaseConsumer<Observer>>) -> Option<Self> {
         // SAFETY: The value retains the client.
-        let queue =
-            unsafe { Owned::new(c::rd_kafka_queue_new(client.client().native_ptr()), c::rd_kafka_queue_destroy) }?;
+        let queue = unsafe {
+            OwnedPointer::new(c::rd_kafka_queue_new(client.client().native_ptr()), c::rd_kafka_queue_destroy)
+        }?;
         Some(Self { partitions: Vec::new(), queue, client })
     }
 
@@ -158,7 +159,7 @@ impl FetchQueue {
         let (name, handle) = (CString::new(topic).ok()?, self.client.client().native_ptr());
         // SAFETY: Both queues belong to the retained client.
         unsafe {
-            let own = Owned::new(
+            let own = OwnedPointer::new(
                 c::rd_kafka_queue_get_partition(handle, name.as_ptr(), partition),
                 c::rd_kafka_queue_destroy,
             )?;
@@ -175,11 +176,11 @@ impl FetchQueue {
     }
 
     #[inline]
-    pub(crate) fn poll(&self) -> Option<Fetched<'_>> {
+    pub(crate) fn poll(&self) -> Option<FetchResult<'_>> {
         // SAFETY: The message is ours, and its lifetime ties it to the client.
         let message =
-            unsafe { Owned::new(c::rd_kafka_consume_queue(self.queue.get(), 0), c::rd_kafka_message_destroy) }?;
-        Some(Fetched { message, _queue: self })
+            unsafe { OwnedPointer::new(c::rd_kafka_consume_queue(self.queue.get(), 0), c::rd_kafka_message_destroy) }?;
+        Some(FetchResult { message, _queue: self })
     }
 
     /// Fetches from `offset` again, after the leader has confirmed that its log of `epoch` reaches that far.
@@ -217,13 +218,13 @@ impl Drop for FetchQueue {
 }
 
 /// A message, the end of a partition, or a partition's error.
-pub(crate) struct Fetched<'a> {
-    message: Owned<c::rd_kafka_message_t>,
+pub(crate) struct FetchResult<'a> {
+    message: OwnedPointer<c::rd_kafka_message_t>,
     _queue: &'a FetchQueue,
 }
 
 /// Each method reads the live message, and borrows no longer than it lives.
-impl Fetched<'_> {
+impl FetchResult<'_> {
     fn fields(&self) -> &c::rd_kafka_message_t {
         // SAFETY: see above.
         unsafe { self.message.0.as_ref() }

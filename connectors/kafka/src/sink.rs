@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use tidemill::{Counter, Data, Encode, MarkedSink, SinkFunction, Subtask, UserError, permanent};
 
-use self::output::{Output, Refused};
+use self::output::{Output, RefusalPolicy};
 use self::producer::Sender;
-use self::staged::Staged;
+use self::staged::StagedMessage;
 use self::writer::Writer;
 use crate::{Brokers, Header};
 
@@ -78,7 +78,7 @@ impl<T: Data, E: Encode<T>> KafkaSink<T, E> {
             has_further_topics: false,
             marks_topic: MARKS_TOPIC.to_owned(),
             id_prefix: "tidemill-".to_owned(),
-            refused: Refused::Fail,
+            refused: RefusalPolicy::Fail,
             diverted_bytes_max: usize::MAX,
             topics: topics::Topics::default(),
         };
@@ -107,7 +107,7 @@ impl<T: Data, E: Encode<T>> KafkaSink<T, E> {
 
     /// Skips and counts records that their topic refuses. By default, they fail the job.
     pub fn skip_refused(mut self, counter: Counter) -> Self {
-        self.output.refused = Refused::Skip(counter);
+        self.output.refused = RefusalPolicy::Skip(counter);
         self
     }
 
@@ -116,7 +116,7 @@ impl<T: Data, E: Encode<T>> KafkaSink<T, E> {
     /// The sink cuts a value that is too large for this topic too, and puts its length into the header
     /// `tidemill.length`. If that is not enough, it also drops the key and the record's own headers.
     pub fn divert_refused(mut self, topic: impl Into<String>) -> Self {
-        self.output.refused = Refused::Divert(topic.into());
+        self.output.refused = RefusalPolicy::Divert(topic.into());
         self
     }
 
@@ -196,11 +196,11 @@ impl<T: Data, E: Encode<T>> MarkedSink<T> for KafkaSink<T, E> {
         let start = out.len();
         self.encode(record, time, out)?;
         let Output { brokers, topic, topics, refused, .. } = &mut self.output;
-        let mut message = Staged::take(&mut &out[start..], topic)?;
+        let mut message = StagedMessage::take(&mut &out[start..], topic)?;
         match (topics.refusal(brokers, &mut message)?, refused) {
-            (None, _) | (Some(_), Refused::Divert(_)) => {}
-            (Some(reason), Refused::Fail) => return Err(Output::failure(&message, &reason)),
-            (Some(_), Refused::Skip(counter)) => {
+            (None, _) | (Some(_), RefusalPolicy::Divert(_)) => {}
+            (Some(reason), RefusalPolicy::Fail) => return Err(Output::failure(&message, &reason)),
+            (Some(_), RefusalPolicy::Skip(counter)) => {
                 counter.add(1);
                 out.truncate(start);
             }
@@ -259,7 +259,7 @@ impl<T: Data, E: Encode<T>> SinkFunction<T> for AtLeastOnce<T, E> {
         self.message.clear();
         self.sink.stage(record, time, &mut self.message)?;
         if !self.message.is_empty() {
-            let message = Staged::take(&mut &self.message[..], &self.topic)?;
+            let message = StagedMessage::take(&mut &self.message[..], &self.topic)?;
             self.sink.output.send(self.sender.get()?, message, None)?;
         }
         Ok(())

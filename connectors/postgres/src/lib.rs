@@ -19,4 +19,4 @@ pub use sink::{ChangeSink, PostgresSink};
 /// Doc tests for the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/connectors/postgres.md")]
-struct Manual;
+struct ManualDocTests;

@@ -154,4 +154,4 @@ impl<T: Data, E: Encode<T>> BatchSink<T> for RedisSink<T, E> {
 /// Doc tests for the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/connectors/redis.md")]
-struct Manual;
+struct ManualDocTests;

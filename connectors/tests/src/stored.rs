@@ -42,7 +42,7 @@ pub(crate) fn job(
 ) -> Result<DataSink, UserError> {
     macro_rules! read {
         ($source:expr, $number:expr) => {{
-            let source = Limited { inner: $source, folder: recording.map(Path::to_owned), emitted: Arc::default() };
+            let source = RecordLimit { inner: $source, folder: recording.map(Path::to_owned), emitted: Arc::default() };
             let numbers = env.from_source(source).uid("source").set_parallelism(1).map($number).uid("numbers");
             numbers.set_parallelism(1).partition_custom(in_turn)
         }};
@@ -68,7 +68,7 @@ pub(crate) fn job(
     };
     macro_rules! with_marks {
         ($sink:expr) => {
-            numbers.sink_with_marks(Withholding { inner: $sink, withholds: recording.is_some() })
+            numbers.sink_with_marks(WithholdingSink { inner: $sink, withholds: recording.is_some() })
         };
     }
     let name = |record: &Number| record.number.to_string();
@@ -105,18 +105,18 @@ fn in_turn(record: &Number, subtasks: usize) -> usize {
 
 /// A source or reader that emits as many records as the file `limit` says, and then creates `reached-LIMIT`.
 #[derive(Clone)]
-struct Limited<S> {
+struct RecordLimit<S> {
     inner: S,
     /// The folder of both files. `None`: no limit.
     folder: Option<PathBuf>,
     emitted: Arc<AtomicU64>,
 }
 
-impl<S: Source> Source for Limited<S> {
+impl<S: Source> Source for RecordLimit<S> {
     type Out = S::Out;
     type Split = S::Split;
     type Enumerator = FewDiscoveries<S::Enumerator>;
-    type Reader = Limited<S::Reader>;
+    type Reader = RecordLimit<S::Reader>;
 
     fn boundedness(&self) -> Boundedness {
         self.inner.boundedness()
@@ -132,7 +132,7 @@ impl<S: Source> Source for Limited<S> {
     }
 
     fn reader(&self, split: S::Split) -> Result<Self::Reader, UserError> {
-        Ok(Limited { inner: self.inner.reader(split)?, folder: self.folder.clone(), emitted: self.emitted.clone() })
+        Ok(RecordLimit { inner: self.inner.reader(split)?, folder: self.folder.clone(), emitted: self.emitted.clone() })
     }
 
     fn set_job(&mut self, job: &str) {
@@ -144,7 +144,7 @@ impl<S: Source> Source for Limited<S> {
     }
 }
 
-impl<R: SplitReader> SplitReader for Limited<R> {
+impl<R: SplitReader> SplitReader for RecordLimit<R> {
     type Out = R::Out;
     type Split = R::Split;
 
@@ -156,7 +156,7 @@ impl<R: SplitReader> SplitReader for Limited<R> {
                 return Ok(Reading::Wait(Duration::from_millis(50)));
             }
         }
-        self.inner.read(&mut OneAtATime { out, emitted: &self.emitted })
+        self.inner.read(&mut SingleRecordOutput { out, emitted: &self.emitted })
     }
 
     fn split(&self) -> R::Split {
@@ -194,12 +194,12 @@ impl<E: SplitEnumerator> SplitEnumerator for FewDiscoveries<E> {
 }
 
 /// An output that counts records, and ends a reader's turn after each.
-struct OneAtATime<'a, O> {
+struct SingleRecordOutput<'a, O> {
     out: &'a mut O,
     emitted: &'a AtomicU64,
 }
 
-impl<T, O: SourceOutput<T>> SourceOutput<T> for OneAtATime<'_, O> {
+impl<T, O: SourceOutput<T>> SourceOutput<T> for SingleRecordOutput<'_, O> {
     fn emit(&mut self, record: T) {
         self.emitted.fetch_add(1, Ordering::Relaxed);
         self.out.emit(record);
@@ -221,12 +221,12 @@ impl<T, O: SourceOutput<T>> SourceOutput<T> for OneAtATime<'_, O> {
 
 /// A sink that gathers without end if it withholds, and otherwise writes at each checkpoint.
 #[derive(Clone)]
-struct Withholding<S> {
+struct WithholdingSink<S> {
     inner: S,
     withholds: bool,
 }
 
-impl<T, S: MarkedSink<T>> MarkedSink<T> for Withholding<S> {
+impl<T, S: MarkedSink<T>> MarkedSink<T> for WithholdingSink<S> {
     fn stage(&mut self, record: T, time: i64, staged: &mut Vec<u8>) -> Result<(), UserError> {
         self.inner.stage(record, time, staged)
     }

@@ -54,9 +54,9 @@ pub fn until_next(period: Duration) -> Duration {
 
 /// Last known offset of this process's wall clock from cluster time, in milliseconds.
 #[derive(Debug, Clone, Default)]
-pub struct Ahead(Arc<AtomicI64>);
+pub struct ClockOffset(Arc<AtomicI64>);
 
-impl Ahead {
+impl ClockOffset {
     /// Records the offset between two simultaneous readings.
     pub fn note(&self, wall: Timestamp, time: Timestamp) {
         let millis = |from: Timestamp, to: Timestamp| i64::try_from(to.since(from).as_millis()).unwrap_or(i64::MAX);
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn cluster_time_is_the_wall_clock_plus_its_offset() {
-        let ahead = Ahead::default();
+        let ahead = ClockOffset::default();
         assert_eq!(ahead.time(Timestamp(70_000)), Timestamp(70_000));
         ahead.note(Timestamp(10_000), Timestamp(15_000));
         assert_eq!((ahead.time(Timestamp(70_000)), ahead.seconds()), (Timestamp(75_000), -5.0));

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::journal::Journal;
 use crate::engine::replicated::{ClusterState, Command, CommandBody, Response};
-use crate::runtime::clock::Ahead;
+use crate::runtime::clock::ClockOffset;
 use crate::runtime::codec;
 use crate::runtime::failed_checkpoints::FailedCheckpoints;
 
@@ -79,7 +79,7 @@ pub struct SharedState {
     /// Cached (index, checksum) of the last request.
     checksum: Arc<Mutex<Option<(u64, u64)>>>,
     follower: Arc<Mutex<Option<mpsc::Sender<AppliedCommand>>>>,
-    ahead: Ahead,
+    ahead: ClockOffset,
     failed_checkpoints: FailedCheckpoints,
     journal: Journal,
 }
@@ -89,7 +89,7 @@ impl Default for SharedState {
         let applied = watch::Sender::new(0);
         let checksum = Arc::default();
         let follower = Arc::default();
-        let ahead = Ahead::default();
+        let ahead = ClockOffset::default();
         let failed_checkpoints = FailedCheckpoints::default();
         Self {
             state: Arc::default(),
@@ -130,7 +130,7 @@ impl SharedState {
 
     /// Returns the offset of this process's wall clock from cluster time.
     #[must_use]
-    pub fn ahead(&self) -> &Ahead {
+    pub fn ahead(&self) -> &ClockOffset {
         &self.ahead
     }
 

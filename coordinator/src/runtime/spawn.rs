@@ -21,9 +21,9 @@ where
 static PANICKED: LazyLock<watch::Sender<Option<&'static str>>> = LazyLock::new(watch::Sender::default);
 
 /// Reports a panic of its holder to [`vital_task_panicked`].
-pub struct Vital(pub &'static str);
+pub struct PanicReporter(pub &'static str);
 
-impl Drop for Vital {
+impl Drop for PanicReporter {
     fn drop(&mut self) {
         if std::thread::panicking() {
             PANICKED.send_modify(|first| *first = first.or(Some(self.0)));
@@ -34,7 +34,7 @@ impl Drop for Vital {
 /// Spawns a task without which the coordinator would only seem to work.
 pub fn spawn_vital(name: &'static str, future: impl Future<Output = ()> + Send + 'static) {
     spawn(name, async move {
-        let _vital = Vital(name);
+        let _vital = PanicReporter(name);
         future.await;
     });
 }

@@ -6,12 +6,12 @@ use std::process::{Child, Command, Output, Stdio};
 
 use crate::support::{Cluster, eventually};
 
-struct Running {
+struct RunningCoordinator {
     child: Child,
     ready: String,
 }
 
-impl Drop for Running {
+impl Drop for RunningCoordinator {
     fn drop(&mut self) {
         // The process may have exited already.
         let _ = self.child.kill();
@@ -29,12 +29,12 @@ fn command(dir: &Path) -> Command {
     command
 }
 
-fn start(command: &mut Command) -> Running {
+fn start(command: &mut Command) -> RunningCoordinator {
     let mut child = command.stderr(Stdio::null()).spawn().expect("the program is built");
     let mut ready = String::new();
     let stdout = child.stdout.take().expect("piped");
     BufReader::new(stdout).read_line(&mut ready).expect("a line");
-    Running { child, ready }
+    RunningCoordinator { child, ready }
 }
 
 fn output(command: &mut Command) -> Output {
@@ -100,7 +100,7 @@ fn a_closed_terminal_does_not_end_a_coordinator() {
     BufReader::new(child.stdout.take().expect("piped")).read_line(&mut ready).expect("a line");
     // Closing the pipe makes every log write fail.
     drop(child.stderr.take());
-    let mut running = Running { child, ready };
+    let mut running = RunningCoordinator { child, ready };
     for signal in ["-HUP", "-TERM"] {
         let sent = Command::new("kill").arg(signal).arg(running.child.id().to_string()).status().expect("kill");
         assert!(sent.success());
@@ -129,6 +129,6 @@ fn a_configuration_file_is_read() {
     let mut child = child.arg("--config").arg(file).stderr(Stdio::null()).spawn().expect("the program is built");
     let mut ready = String::new();
     BufReader::new(child.stdout.take().expect("piped")).read_line(&mut ready).expect("a line");
-    let running = Running { child, ready };
+    let running = RunningCoordinator { child, ready };
     assert!(running.ready.contains("name=alpha "), "{}", running.ready);
 }

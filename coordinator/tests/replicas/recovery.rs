@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use crate::support::Cluster;
-use tidemill_coordinator::runtime::server::{Begun, RecoveryPlan};
+use tidemill_coordinator::runtime::server::{RecoveredCluster, RecoveryPlan};
 
-async fn recover(dir: &Path) -> Begun {
+async fn recover(dir: &Path) -> RecoveredCluster {
     let plan = RecoveryPlan::recover(dir, &Default::default()).await.expect("a survivor is here");
     let phrase = plan.phrase.clone();
     plan.carry_out(&phrase).await.expect("confirmed")

@@ -5,7 +5,8 @@ use std::hint::black_box;
 use criterion::{Criterion, Throughput};
 use tidemill_dataflow::engine::timers::TimerQueue;
 use tidemill_dataflow::engine::window::{
-    Added, Assigner, Contents, Host, KeyWindows, Now, Sharing, TimeDomain, TimeWindow, TimerSink, Windowing,
+    AddOutcome, Assigner, Contents, CurrentTimes, Host, KeyWindows, PaneSharing, TimeDomain, TimeWindow, TimerSink,
+    Windowing,
 };
 use tidemill_model::key::{Key, KeyHash};
 
@@ -31,7 +32,7 @@ pub(crate) fn benches(criterion: &mut Criterion) {
     for (name, assigner) in assigners {
         let assigner = assigner.expect("the lengths are positive");
         group.bench_function(name, |bencher| {
-            let windowing = Windowing::new(assigner, None, 0, Sharing::Panes).expect("the settings are lawful");
+            let windowing = Windowing::new(assigner, None, 0, PaneSharing::Panes).expect("the settings are lawful");
             let mut stream = Stream::new(windowing);
             bencher.iter_custom(|iterations| cpu::of_calls(iterations, || (0..RECORDS).for_each(|_| stream.record())));
         });
@@ -100,7 +101,7 @@ impl Stream {
         let key = usize::try_from(key).expect("small");
         let mut host = HostOfKey { timers: &mut self.timers, key, hash };
         let added = self.windowing.add(&mut self.keys[key], random >> 32, time, now, &mut host);
-        assert!(matches!(added, Added::Kept), "records come in order");
+        assert!(matches!(added, AddOutcome::Kept), "records come in order");
         if self.number.is_multiple_of(RECORDS_PER_WATERMARK) {
             self.advance(time - 1);
         }
@@ -117,7 +118,7 @@ impl Stream {
         }
     }
 
-    fn now(&self) -> Now {
-        Now { watermark: self.watermark, processing_time: 0 }
+    fn now(&self) -> CurrentTimes {
+        CurrentTimes { watermark: self.watermark, processing_time: 0 }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{Mutex, OnceLock, PoisonError, RwLock};
 use super::columns::Columns;
 use super::named::Writer;
 use super::texts::Texts;
-use super::trial::{Found, attempt, explore};
+use super::trial::{TrialOutcome, attempt, explore};
 use crate::record::{Data, Error};
 
 /// Maximum number of values sampled per list while the encoding is undecided.
@@ -59,12 +59,12 @@ impl Kind {
     fn find<T: Data>(&self, texts: &Texts) -> Option<&Result<Carrier, String>> {
         let mut columns = Columns::default();
         let found = match explore(texts, &mut |from| attempt::<T>(from, &mut columns)) {
-            Found::ByPosition => Ok(Carrier::Position),
-            Found::ByPositionOnly => Ok(Carrier::PositionOnly),
-            Found::ByPositionWithoutGaps => Ok(Carrier::PositionWithoutGaps),
-            Found::ByName => Ok(Carrier::Name),
-            Found::Lost(error) => Err(error.to_string()),
-            Found::Unsure => return None,
+            TrialOutcome::ByPosition => Ok(Carrier::Position),
+            TrialOutcome::ByPositionOnly => Ok(Carrier::PositionOnly),
+            TrialOutcome::ByPositionWithoutGaps => Ok(Carrier::PositionWithoutGaps),
+            TrialOutcome::ByName => Ok(Carrier::Name),
+            TrialOutcome::Lost(error) => Err(error.to_string()),
+            TrialOutcome::Unsure => return None,
         };
         Some(self.known.get_or_init(|| found))
     }

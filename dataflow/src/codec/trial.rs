@@ -6,10 +6,10 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
 
 use super::columns::Columns;
-use super::inventor::{EMPTY, Inventor, STYLES};
+use super::inventor::{EMPTY, STYLES, SampleGenerator};
 use super::named::{self, Writer};
 use super::texts::Texts;
-use crate::erased::{Awaited, Error, Format, Seed};
+use crate::erased::{Error, Format, PendingValue, Seed};
 
 /// Maximum number of values generated per style. A type that reaches the limit counts as covered.
 const VALUES_MAX: usize = 2048;
@@ -33,7 +33,7 @@ pub(super) enum Trip {
 
 /// Outcome for a whole type.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum TrialOutcome {
     /// All values round-trip by position.
     ByPosition,
     /// All values round-trip by position, but some fail by name.
@@ -99,7 +99,7 @@ pub(super) fn attempt<T: Serialize + DeserializeOwned>(
 }
 
 fn invent<T: DeserializeOwned>(from: &mut dyn Format<'static>) -> Result<T, Error> {
-    let mut value = Awaited::new(std::marker::PhantomData::<T>);
+    let mut value = PendingValue::new(std::marker::PhantomData::<T>);
     value.read(from)?;
     value.take()
 }
@@ -112,7 +112,7 @@ fn catching<R>(work: impl FnOnce() -> Result<R, Error>) -> Result<R, Error> {
 pub(crate) fn example<T: DeserializeOwned>() -> Option<T> {
     let texts = Texts::default();
     STYLES.into_iter().find_map(|style| {
-        let mut inventor = Inventor::new(style, &texts);
+        let mut inventor = SampleGenerator::new(style, &texts);
         loop {
             inventor.begin();
             match catching(|| invent(&mut inventor)) {
@@ -146,15 +146,15 @@ impl Trips {
         }
     }
 
-    fn found(self, is_whole: bool) -> Found {
+    fn found(self, is_whole: bool) -> TrialOutcome {
         match self.lost {
-            Some(error) if !self.by_position && !self.by_name && !self.with_gaps => Found::Lost(error),
-            Some(_) => Found::ByName,
-            None if self.by_name || self.with_gaps && !self.by_position => Found::ByName,
-            None if !is_whole => Found::Unsure,
-            None if self.without_names => Found::ByPositionOnly,
-            None if self.with_gaps => Found::ByPositionWithoutGaps,
-            None => Found::ByPosition,
+            Some(error) if !self.by_position && !self.by_name && !self.with_gaps => TrialOutcome::Lost(error),
+            Some(_) => TrialOutcome::ByName,
+            None if self.by_name || self.with_gaps && !self.by_position => TrialOutcome::ByName,
+            None if !is_whole => TrialOutcome::Unsure,
+            None if self.without_names => TrialOutcome::ByPositionOnly,
+            None if self.with_gaps => TrialOutcome::ByPositionWithoutGaps,
+            None => TrialOutcome::ByPosition,
         }
     }
 }
@@ -163,11 +163,11 @@ impl Trips {
 pub(super) fn explore(
     texts: &Texts,
     attempt: &mut dyn FnMut(&mut dyn Format<'static>) -> Result<Trip, Error>,
-) -> Found {
+) -> TrialOutcome {
     let mut trips = Trips::default();
     let mut is_whole = false;
     for (number, style) in STYLES.into_iter().enumerate() {
-        let mut inventor = Inventor::new(style, texts);
+        let mut inventor = SampleGenerator::new(style, texts);
         for count in 1..=VALUES_MAX {
             inventor.begin();
             match attempt(&mut inventor) {
@@ -178,7 +178,7 @@ pub(super) fn explore(
                         break;
                     }
                 }
-                Err(_) if inventor.asks => return Found::ByName,
+                Err(_) if inventor.asks => return TrialOutcome::ByName,
                 Err(_) if inventor.learn() => {}
                 Err(_) => break,
             }
@@ -189,7 +189,7 @@ pub(super) fn explore(
         }
     }
     // Success or failure of the minimal value does not generalize to other values.
-    if let Ok(trip @ (Trip::ByName | Trip::ByNameWithGaps)) = attempt(&mut Inventor::new(EMPTY, texts)) {
+    if let Ok(trip @ (Trip::ByName | Trip::ByNameWithGaps)) = attempt(&mut SampleGenerator::new(EMPTY, texts)) {
         trips.add(trip);
     }
     trips.found(is_whole)

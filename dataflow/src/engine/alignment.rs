@@ -61,7 +61,7 @@ impl GateWatermarks {
 
 /// Alignment deadline of a checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Expected {
+struct AlignmentDeadline {
     checkpoint: u64,
     overtake_at: Timestamp,
 }
@@ -82,7 +82,7 @@ pub struct Alignment {
     /// Newest aligned or aborted checkpoint. Barriers up to this id are ignored.
     settled: u64,
     /// Announced checkpoint that is not yet settled, if any.
-    expected: Option<Expected>,
+    expected: Option<AlignmentDeadline>,
     /// Unaligned checkpoint with outstanding barriers, if any.
     overtaking: Option<u64>,
     watermark: Option<Timestamp>,
@@ -353,7 +353,7 @@ impl Alignment {
     /// Registers a checkpoint that becomes unaligned if barriers are missing at `overtake_at`.
     pub fn expect(&mut self, checkpoint: u64, overtake_at: Timestamp) {
         if checkpoint > self.settled && self.expected.is_none_or(|expected| expected.checkpoint < checkpoint) {
-            self.expected = Some(Expected { checkpoint, overtake_at });
+            self.expected = Some(AlignmentDeadline { checkpoint, overtake_at });
         }
     }
 
@@ -366,7 +366,7 @@ impl Alignment {
     /// Returns the checkpoint to snapshot now despite missing barriers. All unprocessed and later elements before those
     /// barriers are in flight.
     pub fn overtake(&mut self, now: Timestamp) -> Option<u64> {
-        let Expected { checkpoint, .. } = self.expected.take_if(|expected| expected.overtake_at <= now)?;
+        let AlignmentDeadline { checkpoint, .. } = self.expected.take_if(|expected| expected.overtake_at <= now)?;
         let older = self.aligning.is_some_and(|aligning| checkpoint < aligning);
         if checkpoint <= self.settled || older || self.ended() {
             return None;

@@ -10,14 +10,14 @@ use tidemill_model::id::CheckpointId;
 /// The oldest checkpoints beyond the limit are therefore obsolete, and writing them would delay newer ones. If leaders
 /// change faster than a snapshot is written, every checkpoint would be late.
 #[derive(Debug)]
-pub(crate) struct Awaited {
+pub(crate) struct AwaitedCheckpoints {
     /// Maximum number of concurrent checkpoints.
     most: usize,
     /// Invariant: at most `most`.
     known: BTreeSet<CheckpointId>,
 }
 
-impl Awaited {
+impl AwaitedCheckpoints {
     pub(crate) fn new(concurrent_max: u32) -> Self {
         Self { most: usize::try_from(concurrent_max).unwrap_or(usize::MAX).max(1), known: BTreeSet::new() }
     }
@@ -46,13 +46,13 @@ impl Awaited {
 mod tests {
     use super::*;
 
-    fn superseded(awaited: &mut Awaited, id: u64) -> Vec<u64> {
+    fn superseded(awaited: &mut AwaitedCheckpoints, id: u64) -> Vec<u64> {
         awaited.triggered(CheckpointId(id)).into_iter().map(|id| id.0).collect()
     }
 
     #[test]
     fn a_new_leaders_checkpoint_supersedes_its_predecessors() {
-        let mut awaited = Awaited::new(1);
+        let mut awaited = AwaitedCheckpoints::new(1);
         assert_eq!(superseded(&mut awaited, 1), [0; 0]);
         assert_eq!(superseded(&mut awaited, 1), [0; 0], "told twice");
         assert_eq!(superseded(&mut awaited, 65), [1]);
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn concurrent_checkpoints_are_all_awaited() {
-        let mut awaited = Awaited::new(2);
+        let mut awaited = AwaitedCheckpoints::new(2);
         assert_eq!(superseded(&mut awaited, 1), [0; 0]);
         assert_eq!(superseded(&mut awaited, 2), [0; 0]);
         awaited.aborted(CheckpointId(2));

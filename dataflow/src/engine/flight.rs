@@ -17,27 +17,27 @@ const GROWTH: usize = 4;
 
 /// A producer's estimate of one consumer's speed.
 #[derive(Debug, Clone)]
-pub struct Flight {
+pub struct ThroughputEstimate {
     /// Ring buffer of cumulative record counts, one per possible in-flight element.
     sent: Vec<u64>,
     /// Number of elements sent.
     elements: u64,
     /// Last sample of the full channel. `None`: no sample since the consumer caught up.
-    full: Option<Look>,
+    full: Option<ThroughputSample>,
     /// Maximum records per batch.
     records: usize,
 }
 
 /// Sample taken when the producer was unblocked.
 #[derive(Debug, Clone, Copy)]
-struct Look {
+struct ThroughputSample {
     at: Duration,
     elements: u64,
     /// Number of records consumed.
     taken: u64,
 }
 
-impl Flight {
+impl ThroughputEstimate {
     /// Creates an estimate for a channel of `room` elements. The first few records probe the consumer's speed.
     #[must_use]
     pub fn new(room: usize) -> Self {
@@ -62,14 +62,14 @@ impl Flight {
         let slot = usize::try_from(self.elements).unwrap_or_default() % room;
         let oldest = self.sent[slot];
         if let Some(at) = waited {
-            self.look(Look { at, elements: self.elements, taken: oldest });
+            self.look(ThroughputSample { at, elements: self.elements, taken: oldest });
         }
         let before = self.sent[(slot + room - 1) % room];
         self.sent[slot] = before + u64::try_from(records).unwrap_or(u64::MAX);
         self.elements += 1;
     }
 
-    fn look(&mut self, now: Look) {
+    fn look(&mut self, now: ThroughputSample) {
         let Some(last) = self.full else {
             self.full = Some(now);
             return;
@@ -99,14 +99,14 @@ mod tests {
 
     /// An unthrottled producer and its consumer.
     struct Channel {
-        flight: Flight,
+        flight: ThroughputEstimate,
         waiting: VecDeque<usize>,
         now: Duration,
     }
 
     impl Channel {
         fn new() -> Self {
-            Self { flight: Flight::new(ROOM), waiting: VecDeque::new(), now: Duration::ZERO }
+            Self { flight: ThroughputEstimate::new(ROOM), waiting: VecDeque::new(), now: Duration::ZERO }
         }
 
         /// Sends elements to a consumer that needs `each` per record.

@@ -15,7 +15,7 @@ pub enum Order {
 
 /// Identifies a started call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ticket {
+pub struct CallTicket {
     segment: u64,
     time: Timestamp,
 }
@@ -50,7 +50,7 @@ impl<R> Segment<R> {
 /// Invariants: `len` counts started calls whose results are not yet emitted, and is at most `capacity`. Only the last
 /// segment is open.
 #[derive(Debug)]
-pub struct Pending<R> {
+pub struct PendingCalls<R> {
     order: Order,
     capacity: usize,
     segments: VecDeque<Segment<R>>,
@@ -59,7 +59,7 @@ pub struct Pending<R> {
     len: usize,
 }
 
-impl<R> Pending<R> {
+impl<R> PendingCalls<R> {
     /// Creates an empty queue for `capacity` concurrent calls.
     #[must_use]
     pub fn new(order: Order, capacity: usize) -> Self {
@@ -80,7 +80,7 @@ impl<R> Pending<R> {
     }
 
     /// Registers a call for a record with event time `time`.
-    pub fn begin(&mut self, time: Timestamp) -> Ticket {
+    pub fn begin(&mut self, time: Timestamp) -> CallTicket {
         if self.segments.back().is_none_or(|last| last.closed) {
             self.segments.push_back(Segment::new());
         }
@@ -90,11 +90,11 @@ impl<R> Pending<R> {
             last.running += 1;
             last.closed = self.order == Order::Ordered;
         }
-        Ticket { segment, time }
+        CallTicket { segment, time }
     }
 
     /// Stores the result of a call. Call once per ticket.
-    pub fn complete(&mut self, ticket: Ticket, result: R) {
+    pub fn complete(&mut self, ticket: CallTicket, result: R) {
         let place = usize::try_from(ticket.segment - self.first).expect("it is among the segments");
         let segment = &mut self.segments[place];
         segment.running -= 1;

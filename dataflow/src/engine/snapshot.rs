@@ -283,7 +283,7 @@ mod tests {
 
     use super::*;
     use crate::engine::state_shape::{StateKind, StoredTimeToLive};
-    use crate::engine::window::{Assigner, Sharing, Windowing};
+    use crate::engine::window::{Assigner, PaneSharing, Windowing};
 
     fn index() -> SnapshotIndex {
         let id = |name: &str| StateId { operator: "count".to_owned(), name: name.to_owned() };
@@ -333,7 +333,8 @@ mod tests {
     #[test]
     fn state_shapes_are_appended_compatibly() {
         let time_to_live = StoredTimeToLive { milliseconds: Some(86_400_000), reads_count: true, ended: -1 };
-        let windowing = Windowing::<()>::new(Assigner::sliding(60, 20, 7).unwrap(), None, 5, Sharing::Panes).unwrap();
+        let windowing =
+            Windowing::<()>::new(Assigner::sliding(60, 20, 7).unwrap(), None, 5, PaneSharing::Panes).unwrap();
         let mut shaped = index();
         shaped.states[0].shape =
             Some(StateShape { time_to_live: Some(time_to_live), ..StateShape::of(StateKind::Map) });

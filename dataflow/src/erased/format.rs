@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess, Visitor};
 
-use super::{Elements, Entries, Error, Format, Item, Seed, Variant, Visit, Wanted};
+use super::{Elements, Entries, Error, Format, Item, RequestedKind, Seed, Variant, Visit};
 
 /// How a format is asked for the name of a field or variant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,20 +16,20 @@ pub(crate) enum Names {
 }
 
 /// Adapts an erased seed to `DeserializeSeed`.
-pub(crate) struct BySeed<'a, 'de>(pub(crate) &'a mut dyn Seed<'de>, pub(crate) Names);
+pub(crate) struct SeedAdapter<'a, 'de>(pub(crate) &'a mut dyn Seed<'de>, pub(crate) Names);
 
-impl<'de> DeserializeSeed<'de> for BySeed<'_, 'de> {
+impl<'de> DeserializeSeed<'de> for SeedAdapter<'_, 'de> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        self.0.read(&mut Once(Some(deserializer), self.1)).map_err(D::Error::custom)
+        self.0.read(&mut SingleUseDeserializer(Some(deserializer), self.1)).map_err(D::Error::custom)
     }
 }
 
 /// A single-use deserializer.
-struct Once<D>(Option<D>, Names);
+struct SingleUseDeserializer<D>(Option<D>, Names);
 
-impl<D> Once<D> {
+impl<D> SingleUseDeserializer<D> {
     fn take(&mut self) -> Result<D, Error> {
         self.0.take().ok_or_else(|| Error::custom("a value is read twice"))
     }
@@ -39,43 +39,43 @@ fn plain(error: impl fmt::Display) -> Error {
     Error::custom(error)
 }
 
-impl<'de, D: Deserializer<'de>> Format<'de> for Once<D> {
-    fn read(&mut self, wanted: Wanted, into: &mut dyn Visit<'de>) -> Result<(), Error> {
+impl<'de, D: Deserializer<'de>> Format<'de> for SingleUseDeserializer<D> {
+    fn read(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'de>) -> Result<(), Error> {
         let format = self.take()?;
-        let into = Visiting(into, self.1);
+        let into = VisitorAdapter(into, self.1);
         let read = match wanted {
-            Wanted::Any => format.deserialize_any(into),
-            Wanted::Ignored => format.deserialize_ignored_any(into),
-            Wanted::Bool => format.deserialize_bool(into),
-            Wanted::I8 => format.deserialize_i8(into),
-            Wanted::I16 => format.deserialize_i16(into),
-            Wanted::I32 => format.deserialize_i32(into),
-            Wanted::I64 => format.deserialize_i64(into),
-            Wanted::I128 => format.deserialize_i128(into),
-            Wanted::U8 => format.deserialize_u8(into),
-            Wanted::U16 => format.deserialize_u16(into),
-            Wanted::U32 => format.deserialize_u32(into),
-            Wanted::U64 => format.deserialize_u64(into),
-            Wanted::U128 => format.deserialize_u128(into),
-            Wanted::F32 => format.deserialize_f32(into),
-            Wanted::F64 => format.deserialize_f64(into),
-            Wanted::Char => format.deserialize_char(into),
-            Wanted::Str => format.deserialize_str(into),
-            Wanted::String => format.deserialize_string(into),
-            Wanted::Bytes => format.deserialize_bytes(into),
-            Wanted::ByteBuf => format.deserialize_byte_buf(into),
-            Wanted::Identifier if self.1 == Names::Text => format.deserialize_str(into),
-            Wanted::Identifier => format.deserialize_identifier(into),
-            Wanted::Option => format.deserialize_option(into),
-            Wanted::Unit => format.deserialize_unit(into),
-            Wanted::UnitStruct(name) => format.deserialize_unit_struct(name, into),
-            Wanted::NewtypeStruct(name) => format.deserialize_newtype_struct(name, into),
-            Wanted::Seq => format.deserialize_seq(into),
-            Wanted::Tuple(len) => format.deserialize_tuple(len, into),
-            Wanted::TupleStruct(name, len) => format.deserialize_tuple_struct(name, len, into),
-            Wanted::Map => format.deserialize_map(into),
-            Wanted::Struct(name, fields) => format.deserialize_struct(name, fields, into),
-            Wanted::Enum(name, variants) => format.deserialize_enum(name, variants, into),
+            RequestedKind::Any => format.deserialize_any(into),
+            RequestedKind::Ignored => format.deserialize_ignored_any(into),
+            RequestedKind::Bool => format.deserialize_bool(into),
+            RequestedKind::I8 => format.deserialize_i8(into),
+            RequestedKind::I16 => format.deserialize_i16(into),
+            RequestedKind::I32 => format.deserialize_i32(into),
+            RequestedKind::I64 => format.deserialize_i64(into),
+            RequestedKind::I128 => format.deserialize_i128(into),
+            RequestedKind::U8 => format.deserialize_u8(into),
+            RequestedKind::U16 => format.deserialize_u16(into),
+            RequestedKind::U32 => format.deserialize_u32(into),
+            RequestedKind::U64 => format.deserialize_u64(into),
+            RequestedKind::U128 => format.deserialize_u128(into),
+            RequestedKind::F32 => format.deserialize_f32(into),
+            RequestedKind::F64 => format.deserialize_f64(into),
+            RequestedKind::Char => format.deserialize_char(into),
+            RequestedKind::Str => format.deserialize_str(into),
+            RequestedKind::String => format.deserialize_string(into),
+            RequestedKind::Bytes => format.deserialize_bytes(into),
+            RequestedKind::ByteBuf => format.deserialize_byte_buf(into),
+            RequestedKind::Identifier if self.1 == Names::Text => format.deserialize_str(into),
+            RequestedKind::Identifier => format.deserialize_identifier(into),
+            RequestedKind::Option => format.deserialize_option(into),
+            RequestedKind::Unit => format.deserialize_unit(into),
+            RequestedKind::UnitStruct(name) => format.deserialize_unit_struct(name, into),
+            RequestedKind::NewtypeStruct(name) => format.deserialize_newtype_struct(name, into),
+            RequestedKind::Seq => format.deserialize_seq(into),
+            RequestedKind::Tuple(len) => format.deserialize_tuple(len, into),
+            RequestedKind::TupleStruct(name, len) => format.deserialize_tuple_struct(name, len, into),
+            RequestedKind::Map => format.deserialize_map(into),
+            RequestedKind::Struct(name, fields) => format.deserialize_struct(name, fields, into),
+            RequestedKind::Enum(name, variants) => format.deserialize_enum(name, variants, into),
         };
         read.map_err(plain)
     }
@@ -86,7 +86,7 @@ impl<'de, D: Deserializer<'de>> Format<'de> for Once<D> {
 }
 
 /// Adapts an erased visitor to `Visitor`.
-struct Visiting<'a, 'de>(&'a mut dyn Visit<'de>, Names);
+struct VisitorAdapter<'a, 'de>(&'a mut dyn Visit<'de>, Names);
 
 macro_rules! pass {
     ($($method:ident($type:ty) => $item:ident;)*) => {
@@ -96,7 +96,7 @@ macro_rules! pass {
     };
 }
 
-impl<'de> Visitor<'de> for Visiting<'_, 'de> {
+impl<'de> Visitor<'de> for VisitorAdapter<'_, 'de> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -133,19 +133,19 @@ impl<'de> Visitor<'de> for Visiting<'_, 'de> {
     }
 
     fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        self.0.visit(Item::Some(&mut Once(Some(deserializer), self.1))).map_err(D::Error::custom)
+        self.0.visit(Item::Some(&mut SingleUseDeserializer(Some(deserializer), self.1))).map_err(D::Error::custom)
     }
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        self.0.visit(Item::Newtype(&mut Once(Some(deserializer), self.1))).map_err(D::Error::custom)
+        self.0.visit(Item::Newtype(&mut SingleUseDeserializer(Some(deserializer), self.1))).map_err(D::Error::custom)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, elements: A) -> Result<(), A::Error> {
-        self.0.visit(Item::Seq(&mut Several(elements, self.1))).map_err(A::Error::custom)
+        self.0.visit(Item::Seq(&mut CompoundAccess(elements, self.1))).map_err(A::Error::custom)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, entries: A) -> Result<(), A::Error> {
-        self.0.visit(Item::Map(&mut Several(entries, self.1))).map_err(A::Error::custom)
+        self.0.visit(Item::Map(&mut CompoundAccess(entries, self.1))).map_err(A::Error::custom)
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, variant: A) -> Result<(), A::Error> {
@@ -154,11 +154,11 @@ impl<'de> Visitor<'de> for Visiting<'_, 'de> {
 }
 
 /// A compound value.
-struct Several<A>(A, Names);
+struct CompoundAccess<A>(A, Names);
 
-impl<'de, A: SeqAccess<'de>> Elements<'de> for Several<A> {
+impl<'de, A: SeqAccess<'de>> Elements<'de> for CompoundAccess<A> {
     fn next(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error> {
-        Ok(self.0.next_element_seed(BySeed(seed, self.1)).map_err(plain)?.is_some())
+        Ok(self.0.next_element_seed(SeedAdapter(seed, self.1)).map_err(plain)?.is_some())
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -166,13 +166,13 @@ impl<'de, A: SeqAccess<'de>> Elements<'de> for Several<A> {
     }
 }
 
-impl<'de, A: MapAccess<'de>> Entries<'de> for Several<A> {
+impl<'de, A: MapAccess<'de>> Entries<'de> for CompoundAccess<A> {
     fn next_key(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error> {
-        Ok(self.0.next_key_seed(BySeed(seed, self.1)).map_err(plain)?.is_some())
+        Ok(self.0.next_key_seed(SeedAdapter(seed, self.1)).map_err(plain)?.is_some())
     }
 
     fn next_value(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error> {
-        self.0.next_value_seed(BySeed(seed, self.1)).map_err(plain)
+        self.0.next_value_seed(SeedAdapter(seed, self.1)).map_err(plain)
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -204,7 +204,7 @@ impl<'de, A: EnumAccess<'de>> Variant<'de> for OneOf<A, A::Variant> {
         let Stage::Unnamed(variant) = std::mem::replace(&mut self.0, Stage::Read) else {
             return Err(Error::custom("the name of a variant is read twice"));
         };
-        let ((), content) = variant.variant_seed(BySeed(seed, self.1)).map_err(plain)?;
+        let ((), content) = variant.variant_seed(SeedAdapter(seed, self.1)).map_err(plain)?;
         self.0 = Stage::Named(content);
         Ok(())
     }
@@ -214,15 +214,15 @@ impl<'de, A: EnumAccess<'de>> Variant<'de> for OneOf<A, A::Variant> {
     }
 
     fn newtype(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error> {
-        self.content()?.newtype_variant_seed(BySeed(seed, self.1)).map_err(plain)
+        self.content()?.newtype_variant_seed(SeedAdapter(seed, self.1)).map_err(plain)
     }
 
-    fn fields(&mut self, wanted: Wanted, into: &mut dyn Visit<'de>) -> Result<(), Error> {
+    fn fields(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'de>) -> Result<(), Error> {
         let content = self.content()?;
-        let into = Visiting(into, self.1);
+        let into = VisitorAdapter(into, self.1);
         let read = match wanted {
-            Wanted::Struct(_, fields) => content.struct_variant(fields, into),
-            Wanted::Tuple(len) => content.tuple_variant(len, into),
+            RequestedKind::Struct(_, fields) => content.struct_variant(fields, into),
+            RequestedKind::Tuple(len) => content.tuple_variant(len, into),
             _ => return Err(Error::custom("a variant has fields or elements")),
         };
         read.map_err(plain)

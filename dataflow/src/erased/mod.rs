@@ -16,8 +16,8 @@ mod reader;
 
 use std::fmt::{self, Display};
 
-pub(crate) use self::format::{BySeed, Names};
-pub(crate) use self::reader::Awaited;
+pub(crate) use self::format::{Names, SeedAdapter};
+pub(crate) use self::reader::PendingValue;
 
 /// Why a value could not be read.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl serde::ser::Error for Error {
 
 /// The `deserialize_*` method that a type calls.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Wanted {
+pub(crate) enum RequestedKind {
     Any,
     Ignored,
     Bool,
@@ -111,7 +111,7 @@ pub(crate) enum Item<'a, 'de> {
 /// An erased deserializer for one value.
 pub(crate) trait Format<'de> {
     /// Passes the value to a visitor.
-    fn read(&mut self, wanted: Wanted, into: &mut dyn Visit<'de>) -> Result<(), Error>;
+    fn read(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'de>) -> Result<(), Error>;
 
     /// Returns whether types use their human-readable form, such as text for an address.
     fn is_human_readable(&self) -> bool;
@@ -151,5 +151,5 @@ pub(crate) trait Variant<'de> {
     fn unit(&mut self) -> Result<(), Error>;
     fn newtype(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error>;
     /// The fields of a tuple or a struct.
-    fn fields(&mut self, wanted: Wanted, into: &mut dyn Visit<'de>) -> Result<(), Error>;
+    fn fields(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'de>) -> Result<(), Error>;
 }

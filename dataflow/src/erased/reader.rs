@@ -4,15 +4,15 @@ use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess, Visitor};
 
-use super::{Elements, Entries, Error, Format, Item, Seed, Variant, Visit, Wanted};
+use super::{Elements, Entries, Error, Format, Item, RequestedKind, Seed, Variant, Visit};
 
 /// A value that is being read.
-pub(crate) struct Awaited<S, T> {
+pub(crate) struct PendingValue<S, T> {
     seed: Option<S>,
     value: Option<T>,
 }
 
-impl<S, T> Awaited<S, T> {
+impl<S, T> PendingValue<S, T> {
     pub(crate) fn new(seed: S) -> Self {
         Self { seed: Some(seed), value: None }
     }
@@ -32,7 +32,7 @@ fn unexpected() -> Error {
     Error::custom("the format has another value than it was asked for")
 }
 
-impl<'de, S: DeserializeSeed<'de>> Seed<'de> for Awaited<S, S::Value> {
+impl<'de, S: DeserializeSeed<'de>> Seed<'de> for PendingValue<S, S::Value> {
     fn read(&mut self, from: &mut dyn Format<'de>) -> Result<(), Error> {
         let seed = self.seed.take().ok_or_else(unexpected)?;
         self.value = Some(seed.deserialize(Reader(from))?);
@@ -41,16 +41,16 @@ impl<'de, S: DeserializeSeed<'de>> Seed<'de> for Awaited<S, S::Value> {
 }
 
 /// Passes an item to a visitor, accepting only the requested kind.
-type Hand<'de, V> = for<'i> fn(V, Item<'i, 'de>) -> Result<<V as Visitor<'de>>::Value, Error>;
+type KindVisitor<'de, V> = for<'i> fn(V, Item<'i, 'de>) -> Result<<V as Visitor<'de>>::Value, Error>;
 
 /// A visitor and its result.
-struct Visited<'de, V: Visitor<'de>> {
+struct VisitorSlot<'de, V: Visitor<'de>> {
     visitor: Option<V>,
-    hand: Hand<'de, V>,
+    hand: KindVisitor<'de, V>,
     value: Option<V::Value>,
 }
 
-impl<'de, V: Visitor<'de>> Visit<'de> for Visited<'de, V> {
+impl<'de, V: Visitor<'de>> Visit<'de> for VisitorSlot<'de, V> {
     fn value_type(&self) -> &'static str {
         std::any::type_name::<V::Value>()
     }
@@ -148,8 +148,13 @@ fn any<'de, V: Visitor<'de>>(visitor: V, item: Item<'_, 'de>) -> Result<V::Value
 struct Reader<'a, 'de>(&'a mut dyn Format<'de>);
 
 impl<'de> Reader<'_, 'de> {
-    fn read<V: Visitor<'de>>(self, wanted: Wanted, hand: Hand<'de, V>, visitor: V) -> Result<V::Value, Error> {
-        let mut visited = Visited { visitor: Some(visitor), hand, value: None };
+    fn read<V: Visitor<'de>>(
+        self,
+        wanted: RequestedKind,
+        hand: KindVisitor<'de, V>,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        let mut visited = VisitorSlot { visitor: Some(visitor), hand, value: None };
         self.0.read(wanted, &mut visited)?;
         visited.value.ok_or_else(missing)
     }
@@ -167,37 +172,37 @@ impl<'de> Deserializer<'de> for Reader<'_, 'de> {
     type Error = Error;
 
     ask! {
-        deserialize_any() => Wanted::Any, any;
-        deserialize_ignored_any() => Wanted::Ignored, any;
-        deserialize_bool() => Wanted::Bool, simple;
-        deserialize_i8() => Wanted::I8, number;
-        deserialize_i16() => Wanted::I16, number;
-        deserialize_i32() => Wanted::I32, number;
-        deserialize_i64() => Wanted::I64, number;
-        deserialize_i128() => Wanted::I128, number;
-        deserialize_u8() => Wanted::U8, number;
-        deserialize_u16() => Wanted::U16, number;
-        deserialize_u32() => Wanted::U32, number;
-        deserialize_u64() => Wanted::U64, number;
-        deserialize_u128() => Wanted::U128, number;
-        deserialize_f32() => Wanted::F32, number;
-        deserialize_f64() => Wanted::F64, number;
-        deserialize_char() => Wanted::Char, text;
-        deserialize_str() => Wanted::Str, text;
-        deserialize_string() => Wanted::String, text;
-        deserialize_bytes() => Wanted::Bytes, bytes;
-        deserialize_byte_buf() => Wanted::ByteBuf, bytes;
-        deserialize_identifier() => Wanted::Identifier, text;
-        deserialize_option() => Wanted::Option, simple;
-        deserialize_unit() => Wanted::Unit, simple;
-        deserialize_unit_struct(name: &'static str) => Wanted::UnitStruct(name), simple;
-        deserialize_newtype_struct(name: &'static str) => Wanted::NewtypeStruct(name), simple;
-        deserialize_seq() => Wanted::Seq, elements;
-        deserialize_tuple(len: usize) => Wanted::Tuple(len), elements;
-        deserialize_tuple_struct(name: &'static str, len: usize) => Wanted::TupleStruct(name, len), elements;
-        deserialize_map() => Wanted::Map, entries;
-        deserialize_struct(name: &'static str, fields: &'static [&'static str]) => Wanted::Struct(name, fields), entries;
-        deserialize_enum(name: &'static str, variants: &'static [&'static str]) => Wanted::Enum(name, variants), variant;
+        deserialize_any() => RequestedKind::Any, any;
+        deserialize_ignored_any() => RequestedKind::Ignored, any;
+        deserialize_bool() => RequestedKind::Bool, simple;
+        deserialize_i8() => RequestedKind::I8, number;
+        deserialize_i16() => RequestedKind::I16, number;
+        deserialize_i32() => RequestedKind::I32, number;
+        deserialize_i64() => RequestedKind::I64, number;
+        deserialize_i128() => RequestedKind::I128, number;
+        deserialize_u8() => RequestedKind::U8, number;
+        deserialize_u16() => RequestedKind::U16, number;
+        deserialize_u32() => RequestedKind::U32, number;
+        deserialize_u64() => RequestedKind::U64, number;
+        deserialize_u128() => RequestedKind::U128, number;
+        deserialize_f32() => RequestedKind::F32, number;
+        deserialize_f64() => RequestedKind::F64, number;
+        deserialize_char() => RequestedKind::Char, text;
+        deserialize_str() => RequestedKind::Str, text;
+        deserialize_string() => RequestedKind::String, text;
+        deserialize_bytes() => RequestedKind::Bytes, bytes;
+        deserialize_byte_buf() => RequestedKind::ByteBuf, bytes;
+        deserialize_identifier() => RequestedKind::Identifier, text;
+        deserialize_option() => RequestedKind::Option, simple;
+        deserialize_unit() => RequestedKind::Unit, simple;
+        deserialize_unit_struct(name: &'static str) => RequestedKind::UnitStruct(name), simple;
+        deserialize_newtype_struct(name: &'static str) => RequestedKind::NewtypeStruct(name), simple;
+        deserialize_seq() => RequestedKind::Seq, elements;
+        deserialize_tuple(len: usize) => RequestedKind::Tuple(len), elements;
+        deserialize_tuple_struct(name: &'static str, len: usize) => RequestedKind::TupleStruct(name, len), elements;
+        deserialize_map() => RequestedKind::Map, entries;
+        deserialize_struct(name: &'static str, fields: &'static [&'static str]) => RequestedKind::Struct(name, fields), entries;
+        deserialize_enum(name: &'static str, variants: &'static [&'static str]) => RequestedKind::Enum(name, variants), variant;
     }
 
     fn is_human_readable(&self) -> bool {
@@ -211,7 +216,7 @@ impl<'de> SeqAccess<'de> for ElementReader<'_, 'de> {
     type Error = Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
-        let mut element = Awaited::new(seed);
+        let mut element = PendingValue::new(seed);
         if self.0.next(&mut element)? { element.take().map(Some) } else { Ok(None) }
     }
 
@@ -226,12 +231,12 @@ impl<'de> MapAccess<'de> for EntryReader<'_, 'de> {
     type Error = Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
-        let mut key = Awaited::new(seed);
+        let mut key = PendingValue::new(seed);
         if self.0.next_key(&mut key)? { key.take().map(Some) } else { Ok(None) }
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
-        let mut value = Awaited::new(seed);
+        let mut value = PendingValue::new(seed);
         self.0.next_value(&mut value)?;
         value.take()
     }
@@ -248,7 +253,7 @@ impl<'de> EnumAccess<'de> for VariantReader<'_, 'de> {
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), Error> {
-        let mut name = Awaited::new(seed);
+        let mut name = PendingValue::new(seed);
         self.0.name(&mut name)?;
         Ok((name.take()?, self))
     }
@@ -262,23 +267,28 @@ impl<'de> VariantAccess<'de> for VariantReader<'_, 'de> {
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Error> {
-        let mut value = Awaited::new(seed);
+        let mut value = PendingValue::new(seed);
         self.0.newtype(&mut value)?;
         value.take()
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
-        self.fields(Wanted::Tuple(len), elements, visitor)
+        self.fields(RequestedKind::Tuple(len), elements, visitor)
     }
 
     fn struct_variant<V: Visitor<'de>>(self, fields: &'static [&'static str], visitor: V) -> Result<V::Value, Error> {
-        self.fields(Wanted::Struct("", fields), entries, visitor)
+        self.fields(RequestedKind::Struct("", fields), entries, visitor)
     }
 }
 
 impl<'de> VariantReader<'_, 'de> {
-    fn fields<V: Visitor<'de>>(self, wanted: Wanted, hand: Hand<'de, V>, visitor: V) -> Result<V::Value, Error> {
-        let mut visited = Visited { visitor: Some(visitor), hand, value: None };
+    fn fields<V: Visitor<'de>>(
+        self,
+        wanted: RequestedKind,
+        hand: KindVisitor<'de, V>,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        let mut visited = VisitorSlot { visitor: Some(visitor), hand, value: None };
         self.0.fields(wanted, &mut visited)?;
         visited.value.ok_or_else(missing)
     }

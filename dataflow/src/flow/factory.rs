@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidemill_model::execution::Failure;
 
 use super::UnkeyedPartitioning;
-use crate::ending::Ending;
+use crate::ending::ChainEnd;
 use crate::pipe::{Input, Pipe};
 use crate::push::Push;
 use crate::record::{self, Data};
@@ -29,12 +29,12 @@ pub(crate) trait MakeTask: Send + Sync {
 pub(crate) type TaskFactory = Arc<dyn MakeTask>;
 
 /// A chain and the function that opens its end.
-pub(super) struct Ended<P, E> {
+pub(super) struct TerminatedChain<P, E> {
     pub(super) pipe: P,
     pub(super) end: E,
 }
 
-impl<P, E, N> MakeTask for Ended<P, E>
+impl<P, E, N> MakeTask for TerminatedChain<P, E>
 where
     P: Pipe,
     N: Push<P::Out> + 'static,
@@ -56,7 +56,7 @@ where
 /// Returns the factory for a chain that ends in an unkeyed exchange.
 pub(crate) fn exchanging<P: Pipe>(pipe: P, partitioning: UnkeyedPartitioning) -> TaskFactory {
     let end = move |setup: &TaskSetup| UnkeyedPartitioner::<P::Out>::new(partitioning, setup);
-    Arc::new(Ended { pipe, end })
+    Arc::new(TerminatedChain { pipe, end })
 }
 
 /// A chain that ends in a sink, or in an exchange if the sink has its own vertex.
@@ -71,7 +71,7 @@ impl<P: Pipe, K: Sink<P::Out>> MakeTask for WithSink<P, K> {
         let exchange = || UnkeyedPartitioner::new(UnkeyedPartitioning::Rebalance, setup);
         // A debug build compiles the chain once, for both ends. A release build saves the branch per record instead.
         if cfg!(debug_assertions) {
-            let end = if self.is_parted { Ending::Other(exchange()?) } else { Ending::Usual(sink.open(setup)?) };
+            let end = if self.is_parted { ChainEnd::Other(exchange()?) } else { ChainEnd::Usual(sink.open(setup)?) };
             pipe.fuse(end, setup)
         } else if self.is_parted {
             pipe.fuse(exchange()?, setup)
@@ -92,12 +92,12 @@ impl<P: Pipe, K: Sink<P::Out>> MakeTask for WithSink<P, K> {
 }
 
 /// A sink directly after an exchange.
-struct SinkAlone<K, T> {
+struct SinkOnlyChain<K, T> {
     sink: K,
     records: PhantomData<fn(T)>,
 }
 
-impl<T: Data, K: Sink<T>> MakeTask for SinkAlone<K, T> {
+impl<T: Data, K: Sink<T>> MakeTask for SinkOnlyChain<K, T> {
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         Input::<T>::new().fuse(self.sink.open(setup)?, setup)
     }
@@ -113,7 +113,7 @@ impl<T: Data, K: Sink<T>> MakeTask for SinkAlone<K, T> {
 
 /// Returns factories for the whole chain, the chain without its sink, and the sink alone.
 pub(super) fn ending_in<P: Pipe, K: Sink<P::Out>>(pipe: P, sink: K) -> [TaskFactory; 3] {
-    let alone = SinkAlone { sink: sink.clone(), records: PhantomData };
+    let alone = SinkOnlyChain { sink: sink.clone(), records: PhantomData };
     let chain = Arc::new((pipe, sink));
     let whole = WithSink { chain: Arc::clone(&chain), is_parted: false };
     [Arc::new(whole), Arc::new(WithSink { chain, is_parted: true }), Arc::new(alone)]

@@ -38,18 +38,18 @@ pub fn add_source<S: Source, W: Times<S::Out>>(
         builder.confirmers.push((confirmer(source.clone()), operator));
     }
     builder.hide(hidden, vertex);
-    let enumerating = Enumerating { source: source.clone(), operator };
+    let enumerating = EnumeratorFactory { source: source.clone(), operator };
     builder.run_to(hidden, Arc::new(enumerating), (vertex, Partitioning::Custom));
     (vertex, operator, FromSplits::new(source, times, operator))
 }
 
 /// Creates a source's hidden enumerator subtask.
-struct Enumerating<S> {
+struct EnumeratorFactory<S> {
     source: S,
     operator: OperatorIndex,
 }
 
-impl<S: Source> MakeTask for Enumerating<S> {
+impl<S: Source> MakeTask for EnumeratorFactory<S> {
     fn open(&self, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         let attempt = setup.context().attempt();
         let submitted = attempt.job.unix_ms().filter(|_| attempt.attempt.0 > 0);

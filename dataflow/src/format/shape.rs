@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use serde::de::{DeserializeOwned, Error as _};
 
-use crate::erased::{Awaited, Error, Format, Item, Seed, Visit, Wanted};
+use crate::erased::{Error, Format, Item, PendingValue, RequestedKind, Seed, Visit};
 
 /// A type's outermost structure, ignoring options and newtypes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,26 +18,26 @@ pub(crate) enum Shape {
 }
 
 pub(crate) fn shape<T: DeserializeOwned>() -> Shape {
-    let mut asked = Asked(Shape::Other);
+    let mut asked = RequestRecorder(Shape::Other);
     // The probe supplies no value, so an error is expected.
-    let _ = Awaited::new(PhantomData::<T>).read(&mut asked);
+    let _ = PendingValue::new(PhantomData::<T>).read(&mut asked);
     asked.0
 }
 
 /// A format that records the request and then fails.
-struct Asked(Shape);
+struct RequestRecorder(Shape);
 
-impl Format<'static> for Asked {
-    fn read(&mut self, wanted: Wanted, into: &mut dyn Visit<'static>) -> Result<(), Error> {
-        if let Wanted::Option = wanted {
+impl Format<'static> for RequestRecorder {
+    fn read(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'static>) -> Result<(), Error> {
+        if let RequestedKind::Option = wanted {
             return into.visit(Item::Some(self));
         }
-        if let Wanted::NewtypeStruct(_) = wanted {
+        if let RequestedKind::NewtypeStruct(_) = wanted {
             return into.visit(Item::Newtype(self));
         }
-        if let Wanted::Struct(_, fields) = wanted {
+        if let RequestedKind::Struct(_, fields) = wanted {
             self.0 = Shape::Fields(fields);
-        } else if let Wanted::Seq = wanted {
+        } else if let RequestedKind::Seq = wanted {
             self.0 = Shape::List;
         }
         Err(Error::custom("only the question matters"))

@@ -2,7 +2,7 @@
 
 use tidemill_model::key::Key;
 
-use super::time_order::{Awaiting, time_of};
+use super::time_order::{RecordsByTime, time_of};
 use super::{Collector, Either, KeyedContext, KeyedProcessFunction, OutputTag, StateRegistry, Timer, ValueState};
 use crate::record::{Data, Timestamp};
 use crate::user_error::UserError;
@@ -18,7 +18,7 @@ pub struct AsOfJoin<L, R, F> {
     pub late: Option<OutputTag<L>>,
     /// Milliseconds of event time for which a version counts. `None`: until the next version.
     pub lifetime: Option<i64>,
-    awaiting: Awaiting<Either<L, R>>,
+    awaiting: RecordsByTime<Either<L, R>>,
     /// The newest version that the watermark has reached, with its time.
     current: ValueState<(Timestamp, R)>,
 }
@@ -26,7 +26,13 @@ pub struct AsOfJoin<L, R, F> {
 impl<L, R, F> AsOfJoin<L, R, F> {
     /// Creates the join.
     pub fn new(function: F) -> Self {
-        Self { function, late: None, lifetime: None, awaiting: Awaiting::default(), current: ValueState::default() }
+        Self {
+            function,
+            late: None,
+            lifetime: None,
+            awaiting: RecordsByTime::default(),
+            current: ValueState::default(),
+        }
     }
 
     /// Returns the time at which a version stops counting, or `None` if it never does.
@@ -42,7 +48,7 @@ where
     type Out = O;
 
     fn open(&mut self, states: &mut StateRegistry<'_, K>) -> Result<(), UserError> {
-        (self.awaiting, self.current) = (Awaiting::open(states)?, states.value("current")?);
+        (self.awaiting, self.current) = (RecordsByTime::open(states)?, states.value("current")?);
         Ok(())
     }
 

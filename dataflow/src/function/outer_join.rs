@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidemill_model::key::Key;
 
-use super::time_order::{Awaiting, time_of};
+use super::time_order::{RecordsByTime, time_of};
 use super::{Collector, Either, KeyedContext, KeyedProcessFunction, OutputTag, StateRegistry, Timer, ValueState};
 use crate::record::{Data, Timestamp};
 use crate::user_error::UserError;
@@ -20,7 +20,7 @@ pub struct OuterJoin<L, R, F> {
     upper: i64,
     function: F,
     late: (Option<OutputTag<L>>, Option<OutputTag<R>>),
-    awaiting: Awaiting<Either<L, R>>,
+    awaiting: RecordsByTime<Either<L, R>>,
     /// The highest time of the awaiting records.
     newest: ValueState<Timestamp>,
     open: ValueState<(Open<L>, Open<R>)>,
@@ -34,7 +34,7 @@ impl<L, R, F> OuterJoin<L, R, F> {
             upper,
             function,
             late,
-            awaiting: Awaiting::default(),
+            awaiting: RecordsByTime::default(),
             newest: ValueState::default(),
             open: ValueState::default(),
         }
@@ -55,7 +55,7 @@ where
 
     fn open(&mut self, states: &mut StateRegistry<'_, K>) -> Result<(), UserError> {
         (self.awaiting, self.newest, self.open) =
-            (Awaiting::open(states)?, states.value("newest")?, states.value("open")?);
+            (RecordsByTime::open(states)?, states.value("newest")?, states.value("open")?);
         Ok(())
     }
 

@@ -8,9 +8,9 @@ use crate::user_error::{UserError, permanent};
 
 /// The records of each key by their event times. Each time has a timer.
 #[derive(Clone)]
-pub(super) struct Awaiting<T>(MapState<Timestamp, Vec<T>>);
+pub(super) struct RecordsByTime<T>(MapState<Timestamp, Vec<T>>);
 
-impl<T> Default for Awaiting<T> {
+impl<T> Default for RecordsByTime<T> {
     fn default() -> Self {
         Self(MapState::default())
     }
@@ -23,7 +23,7 @@ pub(super) fn time_of<K: Key>(context: &KeyedContext<'_, K>) -> Result<Timestamp
     context.timestamp().ok_or_else(|| permanent(reason))
 }
 
-impl<T: Data> Awaiting<T> {
+impl<T: Data> RecordsByTime<T> {
     pub(super) fn open<K: Key>(states: &mut StateRegistry<'_, K>) -> Result<Self, UserError> {
         Ok(Self(states.map("awaiting")?))
     }
@@ -46,7 +46,7 @@ impl<T: Data> Awaiting<T> {
 /// Emits each key's records in the order of their event times.
 #[derive(Clone)]
 pub struct SortByTime<T> {
-    awaiting: Awaiting<T>,
+    awaiting: RecordsByTime<T>,
     late: Option<OutputTag<T>>,
 }
 
@@ -54,7 +54,7 @@ impl<T> SortByTime<T> {
     /// Creates the function. Without a tag, late records are discarded and counted.
     #[must_use]
     pub fn new(late: Option<OutputTag<T>>) -> Self {
-        Self { awaiting: Awaiting::default(), late }
+        Self { awaiting: RecordsByTime::default(), late }
     }
 }
 
@@ -62,7 +62,7 @@ impl<K: Key, T: Data> KeyedProcessFunction<K, T> for SortByTime<T> {
     type Out = T;
 
     fn open(&mut self, states: &mut StateRegistry<'_, K>) -> Result<(), UserError> {
-        Awaiting::open(states).map(|awaiting| self.awaiting = awaiting)
+        RecordsByTime::open(states).map(|awaiting| self.awaiting = awaiting)
     }
 
     fn process(&mut self, record: T, context: &mut KeyedContext<'_, K>, _: &mut Collector<T>) -> Result<(), UserError> {

@@ -13,7 +13,7 @@ use crate::runtime::task::{Task, TaskContext, TaskSetup};
 /// Inbox capacity. Each call feeds at most two elements and a mark, then waits until they are consumed.
 const INBOX_ELEMENTS: usize = 8;
 
-pub(super) enum Fed<T> {
+pub(super) enum FedElement<T> {
     Record(T, Timestamp),
     Control(Control),
 }
@@ -26,7 +26,7 @@ pub(super) trait Feed: Send {
 /// The feeding end of an input.
 #[derive(Debug)]
 pub struct Feeder<T> {
-    pub(super) elements: Sender<Fed<T>>,
+    pub(super) elements: Sender<FedElement<T>>,
 }
 
 impl<T> Clone for Feeder<T> {
@@ -36,7 +36,7 @@ impl<T> Clone for Feeder<T> {
 }
 
 impl<T> Feeder<T> {
-    pub(super) fn feed(&self, element: Fed<T>) -> Result<(), Error> {
+    pub(super) fn feed(&self, element: FedElement<T>) -> Result<(), Error> {
         self.elements.try_send(element).map_err(|_| Error::Stuck)
     }
 
@@ -47,13 +47,13 @@ impl<T> Feeder<T> {
 
 impl<T: Send> Feed for Feeder<T> {
     fn control(&self, control: Control) -> Result<(), Error> {
-        self.feed(Fed::Control(control))
+        self.feed(FedElement::Control(control))
     }
 }
 
 /// The records that a test feeds.
 pub struct FromTest<T> {
-    elements: Receiver<Fed<T>>,
+    elements: Receiver<FedElement<T>>,
 }
 
 impl<T> FromTest<T> {
@@ -95,7 +95,7 @@ impl<T: Data> Pipe for FromTest<T> {
 
 /// A chain that a test feeds.
 struct FedTask<T, N> {
-    elements: Receiver<Fed<T>>,
+    elements: Receiver<FedElement<T>>,
     /// The highest watermark that was fed.
     watermark: Timestamp,
     next: N,
@@ -104,7 +104,7 @@ struct FedTask<T, N> {
 
 impl<T, N: Push<T>> FedTask<T, N> {
     /// Waits for the next element. Returns `None` if mail arrives or an operator's wake-up is due first.
-    fn take(&mut self) -> Result<Option<Fed<T>>, Stopped> {
+    fn take(&mut self) -> Result<Option<FedElement<T>>, Stopped> {
         match self.elements.try_recv() {
             Ok(element) => return Ok(Some(element)),
             Err(TryRecvError::Empty) => self.next.flush()?,
@@ -144,8 +144,8 @@ impl<T, N: Push<T>> Task for FedTask<T, N> {
                 self.next.control(Control::ProcessingTime(now))?;
             }
             match element {
-                Some(Fed::Record(record, time)) => self.next.push(record, time)?,
-                Some(Fed::Control(control)) => {
+                Some(FedElement::Record(record, time)) => self.next.push(record, time)?,
+                Some(FedElement::Control(control)) => {
                     self.next.control(control)?;
                     if let Control::Watermark(time) = control {
                         self.watermark = self.watermark.max(time);

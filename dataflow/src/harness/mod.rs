@@ -25,8 +25,8 @@ use tidemill_model::protocol::ExecutorEvent;
 use tidemill_model::slot::SlotId;
 use uuid::Uuid;
 
-use self::input::{Fed, Feed};
-use self::output::{Place, Reached, Report};
+use self::input::{FedElement, Feed};
+use self::output::{OutputProgress, Place, Report};
 use crate::flow::Flow;
 use crate::record::{Control, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::clock::ProcessingClock;
@@ -129,7 +129,7 @@ pub struct Harness {
     events: Receiver<ExecutorEvent>,
     inputs: Vec<Input>,
     progress: Receiver<Report>,
-    reached: BTreeMap<Place, Reached>,
+    reached: BTreeMap<Place, OutputProgress>,
     mark: u64,
     clock: Arc<AtomicI64>,
     /// Number of attempts that have not ended.
@@ -160,7 +160,7 @@ impl Harness {
         flow.plan().skips_checkpoints.store(skips_checkpoints, Ordering::SeqCst);
         let (executor, deployment, events, threads) = executor(&flow, &settings, &clock);
         let places = (0u32..).zip(&bench.outputs).flat_map(|(output, &parallelism)| {
-            (0..parallelism).map(move |subtask| (Place { output, subtask }, Reached::Mark(0)))
+            (0..parallelism).map(move |subtask| (Place { output, subtask }, OutputProgress::Mark(0)))
         });
         let mut harness = Self {
             flow,
@@ -199,7 +199,7 @@ impl Harness {
         // The order matters: dropping the threads waits for the old tasks.
         (self.executor, self.deployment, self.events, self.threads) = executor(&self.flow, &self.settings, &self.clock);
         self.progress.try_iter().for_each(drop);
-        self.reached.values_mut().for_each(|reached| *reached = Reached::Mark(0));
+        self.reached.values_mut().for_each(|reached| *reached = OutputProgress::Mark(0));
         self.inputs.iter_mut().for_each(|input| input.open = true);
         self.failure = None;
         self.deploy()
@@ -217,7 +217,7 @@ impl Harness {
     /// A task failed, the input has ended, or the flow does not become idle.
     pub fn push<T: 'static>(&mut self, feeder: &Feeder<T>, record: T, time: Option<Timestamp>) -> Result<(), Error> {
         self.open_input(feeder)?;
-        feeder.feed(Fed::Record(record, time.unwrap_or(NO_TIME)))?;
+        feeder.feed(FedElement::Record(record, time.unwrap_or(NO_TIME)))?;
         self.settle()
     }
 
@@ -280,7 +280,7 @@ impl Harness {
     }
 
     fn is_settled(&self, all_ended: bool) -> bool {
-        let mark = Reached::Mark(self.mark);
+        let mark = OutputProgress::Mark(self.mark);
         self.reached.values().all(|reached| *reached >= mark) && !(all_ended && self.running > 0)
     }
 

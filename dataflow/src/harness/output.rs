@@ -34,12 +34,12 @@ pub(super) struct Place {
 
 /// The progress of an output's subtask.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Reached {
+pub(super) enum OutputProgress {
     Mark(u64),
     End,
 }
 
-pub(super) type Report = (Place, Reached);
+pub(super) type Report = (Place, OutputProgress);
 
 /// A stream's recorded events, shared between clones.
 #[derive(Debug)]
@@ -108,7 +108,7 @@ impl<T: Data> Sink<T> for ToTest<T> {
 }
 
 impl<T> TestWriter<T> {
-    fn reach(&self, reached: Reached) {
+    fn reach(&self, reached: OutputProgress) {
         // The send fails only after the test has ended.
         let _ = self.progress.send((self.place, reached));
     }
@@ -127,7 +127,7 @@ impl<T: Data> Push<T> for TestWriter<T> {
             Control::Active => TestEvent::Active,
             Control::EndOfInput => TestEvent::EndOfInput,
             Control::Barrier(mark) => {
-                self.reach(Reached::Mark(mark));
+                self.reach(OutputProgress::Mark(mark));
                 return Ok(());
             }
             Control::ProcessingTime(_)
@@ -140,7 +140,7 @@ impl<T: Data> Push<T> for TestWriter<T> {
         };
         self.observations.events().push(event);
         if control == Control::EndOfInput {
-            self.reach(Reached::End);
+            self.reach(OutputProgress::End);
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use tidemill_storage::{CheckpointStorage, JobStorage};
 use uuid::Uuid;
 
 use super::{Error, Harness};
-use crate::runtime::checkpoint::Restored;
+use crate::runtime::checkpoint::RestoredSnapshots;
 use crate::user_error::UserError;
 
 /// A temporary folder, which is created by its first file.
@@ -96,7 +96,7 @@ impl Harness {
     /// A task failed or has ended.
     pub fn count(&mut self, name: &str) -> Result<Option<u64>, Error> {
         let (storage, saved) = (self.snapshot()?, &self.saved);
-        let count = |state: &SubtaskState| Ok(Restored::of_one(state.clone(), &storage)?.count(name));
+        let count = |state: &SubtaskState| Ok(RestoredSnapshots::of_one(state.clone(), &storage)?.count(name));
         let counts: Vec<Option<u64>> = apart(|| saved.values().map(count).collect())?;
         Ok(counts.into_iter().flatten().reduce(|all, one| all + one))
     }

@@ -9,7 +9,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tokio::task::AbortHandle;
 
 use super::process::user_failure;
-use crate::engine::pending::{Output, Pending, Ticket};
+use crate::engine::pending::{CallTicket, Output, PendingCalls};
 use crate::function::{AsyncCall, AsyncOutcome};
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
@@ -49,7 +49,7 @@ where
         let options = self.call.options();
         let (sender, results) = bounded(options.capacity());
         let operator = AsyncOperator {
-            pending: Pending::new(options.order(), options.capacity()),
+            pending: PendingCalls::new(options.order(), options.capacity()),
             call: Arc::clone(&self.call),
             results,
             sender,
@@ -71,11 +71,11 @@ where
 }
 
 struct AsyncOperator<T, F, I, N> {
-    pending: Pending<AsyncOutcome<I>>,
+    pending: PendingCalls<AsyncOutcome<I>>,
     call: Arc<AsyncCall<T, F, I>>,
     /// Has capacity for all pending calls, so sending a result never blocks.
-    results: Receiver<(Ticket, AsyncOutcome<I>)>,
-    sender: Sender<(Ticket, AsyncOutcome<I>)>,
+    results: Receiver<(CallTicket, AsyncOutcome<I>)>,
+    sender: Sender<(CallTicket, AsyncOutcome<I>)>,
     /// Calls to abort when the task stops. May include finished calls.
     running: Vec<AbortHandle>,
     operator: OperatorName,

@@ -9,7 +9,7 @@ use tidemill_model::job::RuntimeMode;
 use tidemill_model::key::{Key, KeyHash};
 
 use super::process::user_failure;
-use crate::engine::interval_join::{Bounds, Buffers, Reach};
+use crate::engine::interval_join::{Bounds, Buffers, PartnerTimes};
 use crate::engine::snapshot::StateType;
 use crate::engine::state_shape::{StateKind, StateShape};
 use crate::engine::timer_wheel::TimerWheel;
@@ -19,7 +19,7 @@ use crate::key_selector::KeySelector;
 use crate::operator_name::OperatorName;
 use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame_on};
-use crate::record::{Batch, Control, Data, END_OF_TIME, NO_TIME, Taken, Timestamp};
+use crate::record::{Batch, BatchRecords, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
 use crate::runtime::task::{Task, TaskSetup};
 use crate::state::{JoinSlices, KeyedTable, Neighbourhood, PREFETCH_DISTANCE, SliceLimits, Table};
 use crate::user_error::UserError;
@@ -183,7 +183,7 @@ impl<K: Key, L: Data, R: Data> JoinState<K, L, R> {
 /// Emits the pairs of a record with its partners in `buffers`.
 #[inline(always)]
 fn emit_pairs<L: Data, R: Data, O>(
-    (record, time, reach): (&Either<L, R>, Timestamp, Reach),
+    (record, time, reach): (&Either<L, R>, Timestamp, PartnerTimes),
     buffers: &Buffers<L, R>,
     function: &mut impl FnMut(&L, &R) -> O,
     operator: &OperatorName,
@@ -221,7 +221,7 @@ where
     #[inline(always)]
     fn join_run(
         &mut self,
-        records: &mut Taken<'_, Either<L, R>>,
+        records: &mut BatchRecords<'_, Either<L, R>>,
         (hashes, times): (&[KeyHash], &[Timestamp]),
         start: usize,
     ) -> Result<(), Stopped> {

@@ -29,7 +29,7 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>> Pipe for So
     type Placed = Self;
 
     fn fuse<N: Push<F::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
-        self.sort.fuse(InOrder(self.process.open(next, setup)?), setup)
+        self.sort.fuse(TimeOrderAdapter(self.process.open(next, setup)?), setup)
     }
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
@@ -43,9 +43,11 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>> Pipe for So
 }
 
 /// Fires the timers before each record's time.
-struct InOrder<T, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>, N>(KeyedProcessOperator<T, S, F, N>);
+struct TimeOrderAdapter<T, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>, N>(KeyedProcessOperator<T, S, F, N>);
 
-impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>, N: Push<F::Out>> Push<T> for InOrder<T, S, F, N> {
+impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>, N: Push<F::Out>> Push<T>
+    for TimeOrderAdapter<T, S, F, N>
+{
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
         self.0.host.fire_timers(Control::Watermark(time.saturating_sub(1)), F::on_timer)?;
         self.0.push(record, time)

@@ -16,7 +16,7 @@ impl<P: Pipe> Pipe for WithoutEventTime<P> {
 
     fn fuse<N: Push<P::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
         setup.context().wake_at(Timestamp::MIN);
-        self.0.fuse(Untimed { has_told: false, next }, setup)
+        self.0.fuse(UntimedOperator { has_told: false, next }, setup)
     }
 
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
@@ -28,12 +28,12 @@ impl<P: Pipe> Pipe for WithoutEventTime<P> {
     }
 }
 
-struct Untimed<N> {
+struct UntimedOperator<N> {
     has_told: bool,
     next: N,
 }
 
-impl<T, N: Push<T>> Push<T> for Untimed<N> {
+impl<T, N: Push<T>> Push<T> for UntimedOperator<N> {
     #[inline(always)]
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
         self.next.push(record, time)

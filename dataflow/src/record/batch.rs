@@ -24,12 +24,12 @@ pub struct Batch<T> {
 }
 
 /// The records of a batch, as its consumer takes them.
-pub(crate) enum Taken<'a, T> {
+pub(crate) enum BatchRecords<'a, T> {
     Moved(std::vec::Drain<'a, T>),
     Cloned(std::slice::Iter<'a, T>),
 }
 
-impl<T> Taken<'_, T> {
+impl<T> BatchRecords<'_, T> {
     /// Returns the remaining records.
     #[inline(always)]
     pub(crate) fn as_slice(&self) -> &[T] {
@@ -40,7 +40,7 @@ impl<T> Taken<'_, T> {
     }
 }
 
-impl<T: Clone> Iterator for Taken<'_, T> {
+impl<T: Clone> Iterator for BatchRecords<'_, T> {
     type Item = T;
 
     #[inline(always)]
@@ -58,7 +58,7 @@ impl<T: Clone> Iterator for Taken<'_, T> {
     }
 }
 
-impl<T: Clone> ExactSizeIterator for Taken<'_, T> {}
+impl<T: Clone> ExactSizeIterator for BatchRecords<'_, T> {}
 
 impl<T> Batch<T> {
     /// Creates a batch. `times` is empty, or has each record's time.
@@ -74,9 +74,13 @@ impl<T> Batch<T> {
 
     /// Returns the records one by one, and their times.
     #[inline(always)]
-    pub(crate) fn take(&mut self) -> (Taken<'_, T>, &[Timestamp]) {
+    pub(crate) fn take(&mut self) -> (BatchRecords<'_, T>, &[Timestamp]) {
         let is_lent = needs_drop::<T>() && self.is_lent;
-        let records = if is_lent { Taken::Cloned(self.records.iter()) } else { Taken::Moved(self.records.drain(..)) };
+        let records = if is_lent {
+            BatchRecords::Cloned(self.records.iter())
+        } else {
+            BatchRecords::Moved(self.records.drain(..))
+        };
         (records, &self.times)
     }
 

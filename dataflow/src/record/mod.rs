@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use crate::engine::frame::MAX_PAYLOAD_BYTES;
 
 pub use self::batch::{Batch, batch_capacity};
-pub(crate) use self::batch::{Taken, learned_capacity};
+pub(crate) use self::batch::{BatchRecords, learned_capacity};
 pub use self::wire::{decode, decode_batch, encode, encode_batch};
 pub(crate) use self::wire::{encode_batch_for, encoded_length, not_decoded, not_encoded};
 pub(crate) use crate::codec::check;

@@ -28,7 +28,7 @@ where
     // An operator name may contain NUL, which thread names must not.
     let name = name.replace('\0', " ");
     std::thread::Builder::new().name(name).spawn(move || {
-        let _owner = (kind == TaskKind::Control).then(|| AtPanic(|| std::process::exit(PANICKED)));
+        let _owner = (kind == TaskKind::Control).then(|| PanicHook(|| std::process::exit(PANICKED)));
         body();
     })
 }
@@ -37,9 +37,9 @@ where
 const PANICKED: i32 = 101;
 
 /// Calls its function if it is dropped by a panic.
-pub(crate) struct AtPanic<F: FnMut()>(pub(crate) F);
+pub(crate) struct PanicHook<F: FnMut()>(pub(crate) F);
 
-impl<F: FnMut()> Drop for AtPanic<F> {
+impl<F: FnMut()> Drop for PanicHook<F> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             (self.0)();
@@ -68,12 +68,12 @@ mod tests {
     use super::*;
 
     /// A resource that reports who holds a wait group when it is closed. Only `Debug` shows the count.
-    struct Witness {
+    struct CloseObserver {
         threads: WaitGroup,
         seen: Sender<String>,
     }
 
-    impl Drop for Witness {
+    impl Drop for CloseObserver {
         fn drop(&mut self) {
             let _ = self.seen.send(format!("{:?}", self.threads));
         }
@@ -83,7 +83,7 @@ mod tests {
     fn thread_holds_its_wait_group_until_its_resources_close() {
         for panics in [false, true] {
             let (seen, closed) = bounded(1);
-            let witness = Witness { threads: WaitGroup::new(), seen };
+            let witness = CloseObserver { threads: WaitGroup::new(), seen };
             let alone = format!("{:?}", witness.threads);
             let threads = witness.threads.clone();
             let both = format!("{threads:?}");

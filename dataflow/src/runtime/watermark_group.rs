@@ -16,12 +16,12 @@ pub(crate) struct SharedGroup(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     group: WatermarkGroup,
-    members: BTreeMap<MemberId, Contact>,
+    members: BTreeMap<MemberId, ResumeHandles>,
 }
 
 /// The handles for resuming a paused member.
 #[derive(Debug, Clone)]
-struct Contact {
+struct ResumeHandles {
     paused: Arc<AtomicBool>,
     waker: TaskWaker,
 }
@@ -31,7 +31,7 @@ impl SharedGroup {
         let paused = Arc::default();
         let mut state = self.lock();
         let id = state.group.join();
-        state.members.insert(id, Contact { paused: Arc::clone(&paused), waker });
+        state.members.insert(id, ResumeHandles { paused: Arc::clone(&paused), waker });
         GroupMember { group: self.clone(), id, drift_max, paused }
     }
 

@@ -12,9 +12,9 @@ use self::memory::Share;
 use self::residency::Residency;
 use super::FrozenState;
 use super::groups::Groups;
-use super::handed_over::{HandedOver, Sizes};
+use super::handed_over::{DirtyEntries, Sizes};
 use super::table::Table;
-use super::table_cache::{Each, Revise, TableCache};
+use super::table_cache::{EntryConsumer, EntryReviser, TableCache};
 use crate::record::Data;
 use crate::user_error::UserError;
 
@@ -260,7 +260,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         }
     }
 
-    fn revise(&mut self, groups: &mut Groups<K, V>, each: Revise<'_, K, V>) {
+    fn revise(&mut self, groups: &mut Groups<K, V>, each: EntryReviser<'_, K, V>) {
         self.write_back(groups);
         let mut from = Some(KeyHash(0));
         while let Some(start) = from {
@@ -279,7 +279,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         }
     }
 
-    fn drain(&mut self, groups: &mut Groups<K, V>, each: Each<'_, K, V>) {
+    fn drain(&mut self, groups: &mut Groups<K, V>, each: EntryConsumer<'_, K, V>) {
         self.write_back(groups);
         let mut from = Some(KeyHash(0));
         let mut goes_on = true;
@@ -316,7 +316,7 @@ impl<K: Key, V: Data> TableCache<K, V> for Cache<K, V> {
         self.epoch += 1;
         self.sizes = Sizes::default();
         let sizes = Self::ON_HEAP.then(|| self.sizes.clone());
-        self.disk.freeze(HandedOver::new(groups.share(), changed, evicted, sizes))
+        self.disk.freeze(DirtyEntries::new(groups.share(), changed, evicted, sizes))
     }
 
     #[cfg(test)]

@@ -33,24 +33,24 @@ const BROUGHT_BACK_TOGETHER: usize = 16;
 struct Group<K, V> {
     /// Incremented by the first change after a snapshot.
     version: u64,
-    table: Holding<K, V>,
+    table: TableOwnership<K, V>,
 }
 
 /// An explicit tag is cheaper to test than a niche.
 #[derive(Debug)]
 #[repr(u8)]
-enum Holding<K, V> {
+enum TableOwnership<K, V> {
     /// Owned exclusively by the task.
     Own(Table<K, V>),
     /// Shared with a snapshot, and immutable.
     Shared(Arc<Table<K, V>>),
     /// Shared with a snapshot, with later changes in an overlay.
-    Changed(Box<Changed<K, V>>),
+    Changed(Box<OverlaidTable<K, V>>),
 }
 
 /// A snapshot's table with an overlay of later changes.
 #[derive(Debug)]
-struct Changed<K, V> {
+struct OverlaidTable<K, V> {
     before: Arc<Table<K, V>>,
     /// The hashes for which `now` supersedes `before`.
     hashes: Table<KeyHash, ()>,
@@ -59,7 +59,7 @@ struct Changed<K, V> {
     now: Table<K, V>,
 }
 
-impl<K, V> Changed<K, V> {
+impl<K, V> OverlaidTable<K, V> {
     fn new(before: Arc<Table<K, V>>) -> Self {
         let hashes = Table::new();
         let now = Table::new();
@@ -91,7 +91,7 @@ fn bring_back<K, V>(
     }
 }
 
-impl<K: Clone, V: Clone> Changed<K, V> {
+impl<K: Clone, V: Clone> OverlaidTable<K, V> {
     /// Returns the table in which to modify a hash's entries.
     fn open(&mut self, hash: KeyHash) -> &mut Table<K, V> {
         if let Some(before) = Arc::get_mut(&mut self.before) {
@@ -132,14 +132,14 @@ impl<K, V> Group<K, V> {
     #[inline(always)]
     fn table(&self, hash: KeyHash) -> &Table<K, V> {
         match &self.table {
-            Holding::Own(table) => table,
-            Holding::Shared(table) => table,
-            Holding::Changed(changed) => changed.table(hash),
+            TableOwnership::Own(table) => table,
+            TableOwnership::Shared(table) => table,
+            TableOwnership::Changed(changed) => changed.table(hash),
         }
     }
 
-    fn take(&mut self) -> Holding<K, V> {
-        std::mem::replace(&mut self.table, Holding::Own(Table::new()))
+    fn take(&mut self) -> TableOwnership<K, V> {
+        std::mem::replace(&mut self.table, TableOwnership::Own(Table::new()))
     }
 }
 
@@ -147,9 +147,9 @@ impl<K: Clone, V: Clone> Group<K, V> {
     /// Returns the table's slot count, or `None` if no snapshot shares the table.
     fn shared_slots(&self) -> Option<usize> {
         let shared = match &self.table {
-            Holding::Own(_) => return None,
-            Holding::Shared(shared) => shared,
-            Holding::Changed(changed) => &changed.before,
+            TableOwnership::Own(_) => return None,
+            TableOwnership::Shared(shared) => shared,
+            TableOwnership::Changed(changed) => &changed.before,
         };
         (Arc::strong_count(shared) > 1).then(|| shared.slot_count())
     }
@@ -157,39 +157,39 @@ impl<K: Clone, V: Clone> Group<K, V> {
     /// Returns the table in which to modify a hash's entries. This is the slow path for shared tables.
     fn open(&mut self, hash: KeyHash) -> &mut Table<K, V> {
         self.table = match self.take() {
-            Holding::Own(table) => Holding::Own(table),
-            Holding::Shared(shared) => {
+            TableOwnership::Own(table) => TableOwnership::Own(table),
+            TableOwnership::Shared(shared) => {
                 self.version += 1;
                 match Arc::try_unwrap(shared) {
                     // The snapshot has completed and released the table.
-                    Ok(table) => Holding::Own(table),
-                    Err(shared) if shared.slot_count() <= COPIED_SLOTS => Holding::Own((*shared).clone()),
-                    Err(shared) => Holding::Changed(Box::new(Changed::new(shared))),
+                    Ok(table) => TableOwnership::Own(table),
+                    Err(shared) if shared.slot_count() <= COPIED_SLOTS => TableOwnership::Own((*shared).clone()),
+                    Err(shared) => TableOwnership::Changed(Box::new(OverlaidTable::new(shared))),
                 }
             }
-            Holding::Changed(changed) if changed.is_over() => Holding::Own(changed.whole()),
-            Holding::Changed(changed) => Holding::Changed(changed),
+            TableOwnership::Changed(changed) if changed.is_over() => TableOwnership::Own(changed.whole()),
+            TableOwnership::Changed(changed) => TableOwnership::Changed(changed),
         };
         match &mut self.table {
-            Holding::Own(table) => table,
-            Holding::Changed(changed) => changed.open(hash),
-            Holding::Shared(_) => unreachable!("it was made the group's own, or has changes beside it"),
+            TableOwnership::Own(table) => table,
+            TableOwnership::Changed(changed) => changed.open(hash),
+            TableOwnership::Shared(_) => unreachable!("it was made the group's own, or has changes beside it"),
         }
     }
 
     /// Returns an exclusively owned table that includes all changes.
     fn whole(&mut self) -> &mut Table<K, V> {
-        self.table = Holding::Own(match self.take() {
-            Holding::Own(table) => table,
-            Holding::Shared(shared) => {
+        self.table = TableOwnership::Own(match self.take() {
+            TableOwnership::Own(table) => table,
+            TableOwnership::Shared(shared) => {
                 self.version += 1;
                 Arc::try_unwrap(shared).unwrap_or_else(|shared| (*shared).clone())
             }
-            Holding::Changed(changed) => changed.whole(),
+            TableOwnership::Changed(changed) => changed.whole(),
         });
         match &mut self.table {
-            Holding::Own(table) => table,
-            Holding::Shared(_) | Holding::Changed(_) => unreachable!("it was made the group's own"),
+            TableOwnership::Own(table) => table,
+            TableOwnership::Shared(_) | TableOwnership::Changed(_) => unreachable!("it was made the group's own"),
         }
     }
 
@@ -201,11 +201,11 @@ impl<K: Clone, V: Clone> Group<K, V> {
     /// Shares the current table with a snapshot, and returns the version and table.
     fn share(&mut self) -> (u64, Arc<Table<K, V>>) {
         let shared = match self.take() {
-            Holding::Own(table) => Arc::new(table),
-            Holding::Shared(shared) => shared,
-            Holding::Changed(changed) => Arc::new(changed.whole()),
+            TableOwnership::Own(table) => Arc::new(table),
+            TableOwnership::Shared(shared) => shared,
+            TableOwnership::Changed(changed) => Arc::new(changed.whole()),
         };
-        self.table = Holding::Shared(Arc::clone(&shared));
+        self.table = TableOwnership::Shared(Arc::clone(&shared));
         (self.version, shared)
     }
 }
@@ -244,7 +244,7 @@ impl<K, V> Groups<K, V> {
     ) -> Self {
         let table = |index| Table::with_room(keys(index));
         let version = first_version();
-        let group = |(index, _)| Group { version, table: Holding::Own(table(index)) };
+        let group = |(index, _)| Group { version, table: TableOwnership::Own(table(index)) };
         let groups = range.clone().enumerate().map(group).collect();
         Self { groups, first: range.start, max_parallelism, copyable: 0 }
     }
@@ -279,9 +279,9 @@ impl<K, V> Groups<K, V> {
     #[cfg(all(test, feature = "rocksdb"))]
     pub(super) fn tables(&self) -> impl Iterator<Item = &Table<K, V>> {
         self.groups.iter().flat_map(|group| match &group.table {
-            Holding::Own(table) => vec![table],
-            Holding::Shared(table) => vec![&**table],
-            Holding::Changed(changed) => vec![&*changed.before, &changed.now],
+            TableOwnership::Own(table) => vec![table],
+            TableOwnership::Shared(table) => vec![&**table],
+            TableOwnership::Changed(changed) => vec![&*changed.before, &changed.now],
         })
     }
 }
@@ -291,12 +291,12 @@ impl<K: Clone, V: Clone> Groups<K, V> {
     #[inline(always)]
     pub(super) fn table_mut(&mut self, hash: KeyHash) -> &mut Table<K, V> {
         let index = self.index(hash);
-        if !matches!(self.groups[index].table, Holding::Own(_)) {
+        if !matches!(self.groups[index].table, TableOwnership::Own(_)) {
             return self.open(index, hash);
         }
         match &mut self.groups[index].table {
-            Holding::Own(table) => table,
-            Holding::Shared(_) | Holding::Changed(_) => unreachable!("it was looked at"),
+            TableOwnership::Own(table) => table,
+            TableOwnership::Shared(_) | TableOwnership::Changed(_) => unreachable!("it was looked at"),
         }
     }
 

@@ -22,7 +22,7 @@ impl Sizes {
 }
 
 /// A state's dirty entries as of a barrier.
-pub(crate) struct HandedOver<K, V> {
+pub(crate) struct DirtyEntries<K, V> {
     entries: FrozenTable<K, V>,
     changed: Vec<KeyHash>,
     evicted: Vec<KeyHash>,
@@ -30,7 +30,7 @@ pub(crate) struct HandedOver<K, V> {
     sizes: Option<Sizes>,
 }
 
-impl<K, V> HandedOver<K, V> {
+impl<K, V> DirtyEntries<K, V> {
     /// A hash is dirty if it occurs more often in `changed` than in `evicted`.
     pub(super) fn new(
         entries: FrozenTable<K, V>,
@@ -42,7 +42,7 @@ impl<K, V> HandedOver<K, V> {
     }
 }
 
-impl<K: Key, V: Data> HandedOver<K, V> {
+impl<K: Key, V: Data> DirtyEntries<K, V> {
     /// Passes each dirty hash and all its entries to `write`, in hash order. `write` returns their encoded size in
     /// bytes.
     pub(crate) fn try_for_each<E>(

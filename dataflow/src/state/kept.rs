@@ -24,7 +24,7 @@ use tidemill_model::key_group::KeyGroup;
 
 use crate::codec::{self, Carrier, Purpose, carrier};
 use crate::engine::snapshot::Form;
-use crate::erased::{self, Awaited, BySeed, Names, Seed};
+use crate::erased::{self, Names, PendingValue, Seed, SeedAdapter};
 use crate::record::{Data, Error, not_decoded, not_encoded};
 
 impl Form {
@@ -111,7 +111,7 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, erased::Error> {
         _ => {}
     }
     let read = |names| {
-        let mut value = Awaited::new(PhantomData::<T>);
+        let mut value = PendingValue::new(PhantomData::<T>);
         read_described(bytes, &mut value, names)?;
         value.take()
     };
@@ -121,7 +121,7 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, erased::Error> {
 
 /// Type-erased, because the generated code is large and restores are rare.
 fn read_described<'de>(bytes: &'de [u8], value: &mut dyn Seed<'de>, names: Names) -> Result<(), erased::Error> {
-    let read = SelfDescribed(BySeed(value, names)).deserialize(&mut rmp_serde::Deserializer::from_read_ref(bytes));
+    let read = SelfDescribed(SeedAdapter(value, names)).deserialize(&mut rmp_serde::Deserializer::from_read_ref(bytes));
     read.map(|_| ()).map_err(erased::Error::custom)
 }
 

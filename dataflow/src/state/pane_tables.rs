@@ -37,7 +37,7 @@ pub(crate) trait PaneHost<K, A> {
 }
 
 /// A key group's tables in a snapshot: each table's id, version and next firing time.
-type Had = Vec<(u64, u64, Option<i64>)>;
+type GroupTableVersions = Vec<(u64, u64, Option<i64>)>;
 
 /// One pane and its contents by key.
 pub(crate) struct Pane<K, A> {
@@ -63,7 +63,7 @@ pub(crate) struct PaneTables<K, A> {
     ahead: LookAhead,
     next_id: u64,
     /// Each key group's version, and its tables when that version was assigned.
-    versions: Vec<(u64, Had)>,
+    versions: Vec<(u64, GroupTableVersions)>,
 }
 
 impl<K: Key, A: Data> PaneTables<K, A> {
@@ -261,7 +261,7 @@ impl<K: Key, A: Data> PaneTables<K, A> {
                 let next = layout.first_window_after(layout.start(*start), passed);
                 (table.len() > 0).then(|| (pane.id, version, next.map(|window| layout.window_fires(window))))
             });
-            let has: Had = has.collect();
+            let has: GroupTableVersions = has.collect();
             if *had != has {
                 *version += 1;
                 *had = has;

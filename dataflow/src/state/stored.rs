@@ -56,7 +56,7 @@ impl Drop for StoreFiles {
 pub(crate) type WriteBack = Box<dyn FnOnce() -> Result<(), String> + Send>;
 
 /// Retains a store's files as of the call.
-pub(crate) type SetAside = Box<dyn Fn() -> Result<StoreFiles, String> + Send + Sync>;
+pub(crate) type FileRetention = Box<dyn Fn() -> Result<StoreFiles, String> + Send + Sync>;
 
 /// A barrier's deferred work on a store: writing the dirty entries, then retaining the files. The snapshot writer does
 /// the work, unless the task needs to modify the store first. The other thread waits.
@@ -69,7 +69,7 @@ pub(crate) type SetAside = Box<dyn Fn() -> Result<StoreFiles, String> + Send + S
 pub struct PassedBarrier {
     waiting: Mutex<Waiting>,
     /// Unset until the barrier has passed the whole chain.
-    set_aside: OnceLock<SetAside>,
+    set_aside: OnceLock<FileRetention>,
     files: OnceLock<Result<StoreFiles, String>>,
 }
 
@@ -89,7 +89,7 @@ impl PassedBarrier {
 
     /// Marks all states as frozen. The files can be retained once all write-backs are done.
     #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only backends on disk do this"))]
-    pub(crate) fn complete(&self, set_aside: SetAside) {
+    pub(crate) fn complete(&self, set_aside: FileRetention) {
         // This is the only place that sets the cell.
         let _ = self.set_aside.set(set_aside);
     }

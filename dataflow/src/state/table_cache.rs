@@ -7,10 +7,10 @@ use super::groups::Groups;
 use crate::user_error::UserError;
 
 /// Consumes an entry and returns whether to continue.
-pub(super) type Each<'a, K, V> = &'a mut dyn FnMut(KeyHash, K, V) -> bool;
+pub(super) type EntryConsumer<'a, K, V> = &'a mut dyn FnMut(KeyHash, K, V) -> bool;
 
 /// Visits a mutable entry and returns whether it changed the value.
-pub(super) type Revise<'a, K, V> = &'a mut dyn FnMut(KeyHash, &K, &mut V) -> bool;
+pub(super) type EntryReviser<'a, K, V> = &'a mut dyn FnMut(KeyHash, &K, &mut V) -> bool;
 
 /// Tracks which entries of a disk-backed state are resident in its group tables.
 ///
@@ -37,10 +37,10 @@ pub(crate) trait TableCache<K, V> {
 
     /// Visits each key and its mutable value. `each` returns whether it changed the value. No entry may be resident
     /// yet.
-    fn revise(&mut self, groups: &mut Groups<K, V>, each: Revise<'_, K, V>);
+    fn revise(&mut self, groups: &mut Groups<K, V>, each: EntryReviser<'_, K, V>);
 
     /// Passes all entries to `each`, then removes them. Removes nothing if `each` stops early.
-    fn drain(&mut self, groups: &mut Groups<K, V>, each: Each<'_, K, V>);
+    fn drain(&mut self, groups: &mut Groups<K, V>, each: EntryConsumer<'_, K, V>);
 
     /// Bulk-loads snapshot entries whose hashes are not yet present.
     fn take_in(&mut self, entries: Vec<(KeyHash, K, V)>);

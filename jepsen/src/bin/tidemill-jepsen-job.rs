@@ -14,7 +14,7 @@ use tidemill::{
 };
 use tidemill_jepsen::clock;
 use tidemill_jepsen::record::BUCKET;
-use tidemill_jepsen::sequence::source::{Hold, Sequence};
+use tidemill_jepsen::sequence::source::{EndCondition, Sequence};
 use tidemill_jepsen::sequence::{COUNTS, Counted, NUMBERS, Numbered, key_of};
 use tidemill_model::mutant::Mutant;
 
@@ -87,7 +87,7 @@ fn main() -> anyhow::Result<()> {
         Job::Stream { rate, folder } => stream(&env, rate, folder),
         Job::Sequence { folder, output, records, splits, per_second } => sequence(
             &env,
-            Sequence { records, splits, per_second, folder, hold: Hold::LastTenth, forgetful: false },
+            Sequence { records, splits, per_second, folder, hold: EndCondition::LastTenth, forgetful: false },
             &output,
         ),
         Job::Planted { mistake, output, records } => planted(&env, mistake, records, output),
@@ -132,7 +132,14 @@ fn sequence(env: &Environment, source: Sequence, output: &Path) -> anyhow::Resul
 fn planted(env: &Environment, mistake: Mistake, records: Option<u64>, output: PathBuf) -> anyhow::Result<()> {
     let (folder, forgetful) = (output.join(".source"), mistake == Mistake::Source);
     let numbers = env
-        .from_source(Sequence { records, splits: 3, per_second: 200, folder, hold: Hold::PerCheckpoint(40), forgetful })
+        .from_source(Sequence {
+            records,
+            splits: 3,
+            per_second: 200,
+            folder,
+            hold: EndCondition::PerCheckpoint(40),
+            forgetful,
+        })
         .uid("numbers");
     let mut count = 0;
     let value = move |number: Numbered| {

@@ -7,7 +7,7 @@ use tidemill_model::event::EventRecord;
 
 use super::timeline::Timeline;
 use super::verdict::Verdict;
-use crate::sequence::record::{CheckpointLook, SequenceRecord};
+use crate::sequence::record::{CheckpointSample, SequenceRecord};
 
 /// C1: completed ids increase in log order, and each id identifies one checkpoint.
 #[must_use]
@@ -63,7 +63,8 @@ fn twice(timeline: &Timeline<'_>) -> Option<(String, (u64, u64))> {
 pub fn newest(record: &SequenceRecord) -> Verdict {
     let mut looks = 0;
     for job in &record.jobs {
-        let of_job: Vec<&CheckpointLook> = record.checkpoint_looks.iter().filter(|look| look.job == job.job).collect();
+        let of_job: Vec<&CheckpointSample> =
+            record.checkpoint_looks.iter().filter(|look| look.job == job.job).collect();
         looks += of_job.len();
         for pair in of_job.windows(2) {
             if pair[1].from >= pair[0].to && pair[1].latest < pair[0].latest {
@@ -87,8 +88,8 @@ pub fn restores(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
         let timeline = Timeline::of(events, job.job);
         let wrong = wrong_base(&timeline).or_else(|| wrong_part(&timeline)).or_else(|| empty(&timeline));
         match wrong {
-            Some(Wrong::Unknown(why)) => return Verdict::unknown(format!("job {}: {why}", job.job)),
-            Some(Wrong::Invalid(why, at)) => {
+            Some(Violations::Unknown(why)) => return Verdict::unknown(format!("job {}: {why}", job.job)),
+            Some(Violations::Invalid(why, at)) => {
                 return Verdict::invalid(format!("job {}: {why}", job.job), Vec::new(), (at, at));
             }
             None => restored += timeline.restored.len(),
@@ -100,16 +101,16 @@ pub fn restores(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     }
 }
 
-enum Wrong {
+enum Violations {
     Unknown(String),
     Invalid(String, u64),
 }
 
-fn wrong_base(timeline: &Timeline<'_>) -> Option<Wrong> {
+fn wrong_base(timeline: &Timeline<'_>) -> Option<Violations> {
     for restored in &timeline.restored {
         let number = restored.attempt.attempt.0;
         let Some(base) = timeline.base(number) else {
-            return Some(Wrong::Unknown(format!("no coordinator logged when attempt {number} was scheduled")));
+            return Some(Violations::Unknown(format!("no coordinator logged when attempt {number} was scheduled")));
         };
         if base.map(|base| base.id) != Some(restored.checkpoint) {
             let newest = base.map_or_else(|| "none".to_owned(), |base| base.id.to_string());
@@ -117,7 +118,7 @@ fn wrong_base(timeline: &Timeline<'_>) -> Option<Wrong> {
                 "{:?} started from checkpoint {}, the newest completed one was {newest}",
                 restored.attempt, restored.checkpoint
             );
-            return Some(Wrong::Invalid(why, restored.at));
+            return Some(Violations::Invalid(why, restored.at));
         }
     }
     None
@@ -125,7 +126,7 @@ fn wrong_base(timeline: &Timeline<'_>) -> Option<Wrong> {
 
 /// Finds restored state that differs from the subtask's acknowledged state. Tolerates a missing acknowledgement, which
 /// a killed process may not have logged.
-fn wrong_part(timeline: &Timeline<'_>) -> Option<Wrong> {
+fn wrong_part(timeline: &Timeline<'_>) -> Option<Violations> {
     for restored in &timeline.restored {
         let place = (restored.attempt.vertex, restored.attempt.subtask);
         let mut parts = timeline
@@ -138,18 +139,18 @@ fn wrong_part(timeline: &Timeline<'_>) -> Option<Wrong> {
             && !parts.any(|part| part == sha)
         {
             let why = format!("{:?} started from {sha}, which no attempt acknowledged", restored.attempt);
-            return Some(Wrong::Invalid(why, restored.at));
+            return Some(Violations::Invalid(why, restored.at));
         }
     }
     None
 }
 
-fn empty(timeline: &Timeline<'_>) -> Option<Wrong> {
+fn empty(timeline: &Timeline<'_>) -> Option<Violations> {
     for started in &timeline.started {
         let Some(Some(base)) = timeline.base(started.attempt.0) else { continue };
         if !timeline.restored.iter().any(|restored| restored.attempt == *started) {
             let why = format!("{started:?} started from nothing, although checkpoint {} was completed", base.id);
-            return Some(Wrong::Invalid(why, base.at));
+            return Some(Violations::Invalid(why, base.at));
         }
     }
     None

@@ -4,7 +4,7 @@ use tidemill_model::event::EventRecord;
 
 use super::timeline::{Completion, Timeline};
 use super::verdict::Verdict;
-use crate::sequence::note::{Did, Note};
+use crate::sequence::note::{Note, ReaderEvent};
 use crate::sequence::record::SequenceRecord;
 
 /// Position of a split at a checkpoint.
@@ -28,7 +28,7 @@ pub fn check(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     let jobs: Vec<Job<'_>> = jobs(record, events);
     let mut compared = 0;
     for (number, job) in jobs.iter().enumerate() {
-        for open in job.notes.iter().filter(|note| note.did == Did::Open) {
+        for open in job.notes.iter().filter(|note| note.did == ReaderEvent::Open) {
             let Some(attempt) = job.timeline.attempt_at(open.at) else { continue };
             let Some(place) = begin(&jobs, number, attempt, open.split) else { continue };
             if place != Place::At(open.offset) {
@@ -85,10 +85,10 @@ fn place(jobs: &[Job<'_>], number: usize, checkpoint: Completion<'_>, split: u64
     let deployed = *timeline.deployed.get(&attempt)?;
     let triggered = timeline.triggered.get(&checkpoint.id)?.iter().map(|(at, _)| *at).min()?;
     let mut of_split = notes.iter().filter(|note| note.split == split && (deployed..=checkpoint.at).contains(&note.at));
-    let snapshot = of_split.clone().rfind(|note| note.did == Did::Snapshot && note.at >= triggered);
+    let snapshot = of_split.clone().rfind(|note| note.did == ReaderEvent::Snapshot && note.at >= triggered);
     match snapshot {
         Some(snapshot) => Some(Place::At(snapshot.offset)),
-        None if of_split.any(|note| note.did == Did::End) => Some(Place::Ended),
+        None if of_split.any(|note| note.did == ReaderEvent::End) => Some(Place::Ended),
         // No reader had opened the split before the barrier, so it kept the attempt's start position.
         None => begin(jobs, number, attempt, split),
     }

@@ -27,9 +27,9 @@ pub fn check(record: &SequenceRecord) -> Verdict {
     }
 }
 
-type Found = (String, Vec<String>);
+type Findings = (String, Vec<String>);
 
-fn ends(record: &SequenceRecord) -> Option<Found> {
+fn ends(record: &SequenceRecord) -> Option<Findings> {
     let well = |job: &crate::sequence::record::JobRecord| {
         let finished = job.wanted != "FINISHED" || job.words.contains("program: exit code 0");
         job.ended.as_deref() == Some(job.wanted.as_str()) && finished
@@ -46,7 +46,7 @@ fn ends(record: &SequenceRecord) -> Option<Found> {
 
 /// Finds a committed file that changed or vanished. Power loss makes files unreadable, and can undo a rename before the
 /// folder is synced. Such files must reappear unchanged.
-fn stays(record: &SequenceRecord) -> Option<Found> {
+fn stays(record: &SequenceRecord) -> Option<Findings> {
     let mut known = BTreeMap::new();
     let mut gone = BTreeMap::new();
     for look in &record.output_looks {
@@ -72,7 +72,7 @@ fn stays(record: &SequenceRecord) -> Option<Found> {
     Some((format!("committed file {name} vanished at {at}, with the power, and did not come back"), Vec::new()))
 }
 
-fn content(record: &SequenceRecord) -> Option<Found> {
+fn content(record: &SequenceRecord) -> Option<Findings> {
     let mut numbers: BTreeMap<u64, u32> = BTreeMap::new();
     for (name, line) in lines(&record.numbers) {
         match Numbered::parse(line) {
@@ -116,7 +116,7 @@ fn lines(files: &BTreeMap<String, String>) -> impl Iterator<Item = (&String, &st
 }
 
 /// Checks that each number appears once. An unfinished job must have committed a prefix of each split.
-fn exact_numbers(record: &SequenceRecord, numbers: &BTreeMap<u64, u32>) -> Option<Found> {
+fn exact_numbers(record: &SequenceRecord, numbers: &BTreeMap<u64, u32>) -> Option<Findings> {
     let twice = numbers.iter().filter(|(_, times)| **times > 1).map(|(id, times)| format!("{id} {times} times"));
     let phantoms = numbers.keys().filter(|id| **id >= record.records).map(u64::to_string);
     let mut ends: BTreeMap<u64, u64> = BTreeMap::new();
@@ -155,7 +155,7 @@ fn exact_counts(
     counts: &mut BTreeMap<u64, Vec<Counted>>,
     numbers: &BTreeMap<u64, u32>,
     exempt: &BTreeSet<u64>,
-) -> Option<Found> {
+) -> Option<Findings> {
     let mut counted: BTreeSet<u64> = BTreeSet::new();
     for (key, of_key) in counts {
         of_key.sort_unstable();

@@ -7,7 +7,7 @@ use super::fence;
 use super::verdict::Verdict;
 use crate::clock::{nanos, seconds};
 use crate::process::procfs::ProcessKey;
-use crate::record::{BUCKET, ExecutorsLook, JobLook, PhaseTimes, Run};
+use crate::record::{BUCKET, ExecutorsSample, JobSample, PhaseTimes, Run};
 
 /// Lowest bound on output gaps; any machine may pause this long.
 const GAP_BOUND_MIN_S: f64 = 1.0;
@@ -50,15 +50,15 @@ fn processes(run: &Run, phase: &PhaseTimes) -> Verdict {
     }
     let mut count = 0;
     for host in hosts {
-        let of_host: Vec<ExecutorsLook> = run.executors.iter().filter(|look| look.host == host).cloned().collect();
+        let of_host: Vec<ExecutorsSample> = run.executors.iter().filter(|look| look.host == host).cloned().collect();
         let looks = during(&of_host, phase, |look| look.at);
         let Some(first) = looks.first() else { return Verdict::unknown(format!("no process of {host} was looked at")) };
-        let known = |look: &ExecutorsLook| -> (Option<ProcessKey>, BTreeSet<ProcessKey>) {
+        let known = |look: &ExecutorsSample| -> (Option<ProcessKey>, BTreeSet<ProcessKey>) {
             (look.task_manager, look.executors.iter().copied().collect())
         };
         count += first.executors.len();
         if let Some(other) = looks.iter().find(|look| known(look) != known(first)) {
-            let ids = |look: &ExecutorsLook| -> Vec<u32> { look.executors.iter().map(|key| key.id).collect() };
+            let ids = |look: &ExecutorsSample| -> Vec<u32> { look.executors.iter().map(|key| key.id).collect() };
             let why = format!("executors on {host} changed from processes {:?} to {:?}", ids(first), ids(other));
             return Verdict::invalid(why, Vec::new(), (other.at, other.at));
         }
@@ -69,7 +69,7 @@ fn processes(run: &Run, phase: &PhaseTimes) -> Verdict {
 fn attempts(run: &Run, phase: &PhaseTimes) -> Verdict {
     // A new leader's view is incomplete, so only attempts reported as running are compared.
     let looks = during(&run.jobs, phase, |look| look.at);
-    let running = |look: &JobLook| -> BTreeSet<(String, Option<u32>)> {
+    let running = |look: &JobSample| -> BTreeSet<(String, Option<u32>)> {
         let running = look.attempts.iter().filter(|(_, state, process)| state == "RUNNING" && process.is_some());
         running.map(|(name, _, process)| (name.clone(), *process)).collect()
     };

@@ -8,7 +8,7 @@ use super::linearizable::describe;
 use super::verdict::Verdict;
 use crate::history::{CallKind, Op};
 use crate::host::Host;
-use crate::record::{Run, StatusLook};
+use crate::record::{Run, StatusSample};
 
 /// Checks the whole run.
 #[must_use]
@@ -23,9 +23,9 @@ pub fn check(run: &Run) -> Verdict {
 }
 
 /// Command name and response by log index.
-type Applied = BTreeMap<u64, (String, String)>;
+type AppliedEntries = BTreeMap<u64, (String, String)>;
 
-fn applied(events: &[EventRecord]) -> Result<Applied, Verdict> {
+fn applied(events: &[EventRecord]) -> Result<AppliedEntries, Verdict> {
     let mut applied: BTreeMap<u64, (String, String, &EventRecord)> = BTreeMap::new();
     for record in events {
         let Event::ProposalApplied { index, kind, response, .. } = &record.event else { continue };
@@ -43,7 +43,7 @@ fn applied(events: &[EventRecord]) -> Result<Applied, Verdict> {
 }
 
 /// `durable-before-visible`: each acknowledged write is at its log index, with the expected command.
-fn acknowledged_are_there(history: &[Op], applied: &Applied) -> Option<Verdict> {
+fn acknowledged_are_there(history: &[Op], applied: &AppliedEntries) -> Option<Verdict> {
     if applied.is_empty() {
         return Some(Verdict::unknown("no applied command was written down"));
     }
@@ -75,7 +75,7 @@ fn command(kind: &CallKind) -> Option<&'static str> {
 }
 
 /// Checks that replicas at the same applied index have the same state checksum.
-fn states_agree(statuses: &[StatusLook]) -> Verdict {
+fn states_agree(statuses: &[StatusSample]) -> Verdict {
     let mut states: BTreeMap<u64, (u64, Host, u64)> = BTreeMap::new();
     let mut compared = 0;
     for look in statuses.iter().filter(|look| look.applied > 0) {

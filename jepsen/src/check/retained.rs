@@ -11,7 +11,7 @@ use super::timeline::Timeline;
 use super::verdict::Verdict;
 use crate::clock::nanos;
 use crate::schedule::Form;
-use crate::sequence::record::{CheckpointLook, SequenceRecord};
+use crate::sequence::record::{CheckpointSample, SequenceRecord};
 
 /// Maximum lifetime of an unreferenced checkpoint file while the job runs under one leader.
 const GARBAGE_LIMIT: Duration = Duration::from_secs(20);
@@ -123,7 +123,7 @@ fn garbage(record: &SequenceRecord, events: &[EventRecord], job: JobId) -> Optio
 }
 
 fn unneeded<'a>(
-    look: &CheckpointLook,
+    look: &CheckpointSample,
     files: &'a [EventFile],
     needed: &BTreeMap<u64, &[EventFile]>,
 ) -> impl Iterator<Item = &'a str> {

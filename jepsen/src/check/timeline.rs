@@ -23,7 +23,7 @@ pub struct Timeline<'a> {
     pub manifests: BTreeMap<u64, Vec<&'a str>>,
     /// Acknowledgements: attempt, checkpoint id and state hash.
     pub acknowledged: Vec<(EventAttempt, u64, &'a str)>,
-    pub restored: Vec<Restored<'a>>,
+    pub restored: Vec<RestoredAttempt<'a>>,
     pub started: Vec<EventAttempt>,
 }
 
@@ -39,7 +39,7 @@ pub struct Completion<'a> {
 
 /// An attempt that starts from a checkpoint.
 #[derive(Debug, Clone, Copy)]
-pub struct Restored<'a> {
+pub struct RestoredAttempt<'a> {
     pub attempt: EventAttempt,
     pub checkpoint: u64,
     /// Hash of the restored state; `None`: not logged.
@@ -92,7 +92,7 @@ impl<'a> Timeline<'a> {
             Event::Restore { attempt, ckpt, state_sha } if attempt.job == of => {
                 let attempt = *attempt;
                 let sha = state_sha.as_deref();
-                self.restored.push(Restored { attempt, checkpoint: *ckpt, sha, at });
+                self.restored.push(RestoredAttempt { attempt, checkpoint: *ckpt, sha, at });
             }
             Event::TaskStart { attempt, .. } if attempt.job == of => self.started.push(*attempt),
             Event::ProposalApplied { .. }

@@ -52,7 +52,7 @@ impl Cluster {
     }
 
     /// Queries each coordinator for its leader and applied index.
-    fn applied(&self) -> anyhow::Result<Vec<Look>> {
+    fn applied(&self) -> anyhow::Result<Vec<HealthSample>> {
         let mut addresses = self.addresses();
         // Unexpected exits have already been reported.
         addresses.retain(|host, _| self.process(*host).is_some());
@@ -72,9 +72,9 @@ impl Cluster {
 }
 
 /// A coordinator, its known leader, and its applied index (`None`: no answer).
-type Look = (Host, Option<String>, Option<u64>);
+type HealthSample = (Host, Option<String>, Option<u64>);
 
-fn in_words((host, leader, applied): Look, reached: u64) -> String {
+fn in_words((host, leader, applied): HealthSample, reached: u64) -> String {
     match (leader, applied) {
         (_, None) => format!("{host} does not answer although nothing is broken any more"),
         (None, Some(_)) => format!("{host} knows no leader although nothing is broken any more"),

@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, WaitOptions};
 
 use crate::clock;
 use crate::host::Host;
-use crate::topo::Entrance;
+use crate::topo::NetworkAccess;
 use cgroup::Cgroup;
 
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Process {
         host: Host,
         incarnation: u32,
         program: &Program,
-        entrance: &Entrance,
+        entrance: &NetworkAccess,
         cgroup: Option<&Cgroup>,
         logs: &Path,
     ) -> anyhow::Result<Self> {

@@ -17,7 +17,7 @@ pub(super) enum End {
 
 /// A fault that has fired, with times in seconds since the run began.
 #[derive(Debug, Clone)]
-pub(super) struct Fired {
+pub(super) struct FiredFault {
     pub(super) fault: Disturbance,
     pub(super) from: f64,
     pub(super) to: f64,
@@ -37,7 +37,7 @@ pub(super) struct Outcome {
     pub(super) lines: Lines,
     /// Seconds since the run began and number of lines, at each reading.
     pub(super) growth: Vec<(f64, usize)>,
-    pub(super) fired: Vec<Fired>,
+    pub(super) fired: Vec<FiredFault>,
     /// Number of completed checkpoints; `None` for a batch job.
     pub(super) checkpoints: Option<u64>,
     /// Number of the first run's lines that `--check` printed before this run. One may be a header.

@@ -7,7 +7,7 @@ use anyhow::Context;
 
 use super::Judgement;
 use super::compare::{Cause, Difference, Differences};
-use super::outcome::{Fired, Outcome};
+use super::outcome::{FiredFault, Outcome};
 use crate::report::STYLE;
 use crate::report::svg::{Svg, escaped};
 
@@ -161,7 +161,7 @@ fn chart(run: &Outcome, seconds: f64, lines: usize) -> String {
 }
 
 fn faults(run: &Outcome) -> String {
-    let row = |(number, fired): (u32, &Fired)| {
+    let row = |(number, fired): (u32, &FiredFault)| {
         let (target, evidence) = (escaped(&fired.target), escaped(&fired.evidence));
         format!(
             "<tr><td>{number}</td><td>{:.1}</td><td>{} {target}</td><td>{evidence}</td></tr>\n",

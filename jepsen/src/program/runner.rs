@@ -61,7 +61,7 @@ struct Run {
 }
 
 /// `Err` if the run has ended.
-type Going = Result<(), End>;
+type RunContinuation = Result<(), End>;
 
 impl<'a> Runner<'a> {
     pub(super) fn new(
@@ -164,7 +164,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Waits for a finite job's end. An endless job runs until it has written `wanted`, or comes no closer.
-    fn catch_up(&mut self, run: &mut Run, first: &Outcome, wanted: &Lines) -> anyhow::Result<Going> {
+    fn catch_up(&mut self, run: &mut Run, first: &Outcome, wanted: &Lines) -> anyhow::Result<RunContinuation> {
         let patience = nanos(PATIENCE.0.max(3 * first.longest_silence()));
         let (mut looks, mut shared, mut gained) = (0, None, (0, 0));
         self.follow(run, |outcome, details| {
@@ -185,7 +185,7 @@ impl<'a> Runner<'a> {
         &mut self,
         run: &mut Run,
         mut enough: impl FnMut(&Outcome, &JobDetails) -> bool,
-    ) -> anyhow::Result<Going> {
+    ) -> anyhow::Result<RunContinuation> {
         let (mut progress, mut since, mut restarts) = (0, clock::now(), None);
         loop {
             clock::pause(POLL);
@@ -252,7 +252,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Cancels the job unless it has ended, and reads the final output.
-    fn end(&mut self, mut run: Run, going: Going) -> anyhow::Result<Outcome> {
+    fn end(&mut self, mut run: Run, going: RunContinuation) -> anyhow::Result<Outcome> {
         let (client, job) = (self.cluster.client(STUCK), run.job);
         let status = self.cluster.clients.run(async move {
             // A job that has ended refuses the cancellation.

@@ -162,10 +162,10 @@ fn leaders(run: &Run, axis: &Axis) -> String {
 }
 
 /// An attempt's start time, end time and host.
-type Life = (u64, u64, String);
+type AttemptSpan = (u64, u64, String);
 
-fn lives(run: &Run, axis: &Axis) -> BTreeMap<(u32, u32, u32), Life> {
-    let mut lives: BTreeMap<(u32, u32, u32), Life> = BTreeMap::new();
+fn lives(run: &Run, axis: &Axis) -> BTreeMap<(u32, u32, u32), AttemptSpan> {
+    let mut lives: BTreeMap<(u32, u32, u32), AttemptSpan> = BTreeMap::new();
     for record in &run.events {
         if let Event::TaskStart { attempt, .. } = &record.event {
             let key = (attempt.vertex.0, attempt.subtask.0, attempt.attempt.0);

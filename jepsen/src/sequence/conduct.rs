@@ -10,7 +10,7 @@ use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 
 use super::record::{JobRecord, SequenceRecord, names, read_files};
-use super::watch::{Looks, Watch};
+use super::watch::{SequenceSamples, Watch};
 use super::{COUNTS, NUMBERS, RELEASE};
 use crate::clock;
 use crate::cluster::{Cluster, runs};
@@ -39,7 +39,7 @@ const LEFT_LIMIT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
 
 /// Driver of a phase's sequence jobs.
-pub struct Conduct {
+pub struct SequenceDriver {
     record: SequenceRecord,
     watch: Watch,
     /// The phase's subfolder of the run's folder, which holds the readers' notes.
@@ -49,7 +49,7 @@ pub struct Conduct {
     checkpoints: PathBuf,
 }
 
-impl Conduct {
+impl SequenceDriver {
     /// Starts watching the output, without submitting a job.
     ///
     /// # Errors
@@ -130,7 +130,7 @@ impl Conduct {
 
     /// Copies the output into the run's folder for the checkers. Returns the record and the result of the copy.
     pub fn into_record(self) -> (SequenceRecord, anyhow::Result<()>) {
-        let Looks { output, checkpoints, .. } = self.watch.end();
+        let SequenceSamples { output, checkpoints, .. } = self.watch.end();
         let kept = [NUMBERS, COUNTS].into_iter().try_for_each(|sink| {
             let target = self.folder.join(sink);
             fs::create_dir_all(&target).with_context(|| format!("make {}", target.display()))?;

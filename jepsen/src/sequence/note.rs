@@ -13,7 +13,7 @@ use crate::export::jsonl;
 /// The reader event that a note records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Did {
+pub enum ReaderEvent {
     /// The reader opened the split.
     Open,
     /// A checkpoint captured the reader's offset.
@@ -32,13 +32,13 @@ pub struct Note {
     pub split: u64,
     /// Number of records read from the split.
     pub offset: u64,
-    pub did: Did,
+    pub did: ReaderEvent,
 }
 
 impl Note {
     /// Creates a note with the current time and process id.
     #[must_use]
-    pub fn now(split: u64, offset: u64, did: Did) -> Self {
+    pub fn now(split: u64, offset: u64, did: ReaderEvent) -> Self {
         Self { at: clock::now(), process: std::process::id(), split, offset, did }
     }
 

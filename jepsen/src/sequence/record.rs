@@ -31,9 +31,9 @@ pub struct SequenceRecord {
     /// Jobs in submission order.
     pub jobs: Vec<JobRecord>,
     /// Output samples in time order, including changes up to the end of the phase.
-    pub output_looks: Vec<OutputLook>,
+    pub output_looks: Vec<OutputSample>,
     /// Checkpoint samples in time order.
-    pub checkpoint_looks: Vec<CheckpointLook>,
+    pub checkpoint_looks: Vec<CheckpointSample>,
     /// Resources that remained after the cleanup timeout.
     pub left: Vec<String>,
     /// The readers' notes, loaded from their own files.
@@ -60,22 +60,22 @@ pub struct JobRecord {
 
 /// A sample of the committed files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OutputLook {
+pub struct OutputSample {
     pub at: u64,
     /// Files that appeared, changed or vanished since the previous sample, by name; `None`: vanished.
-    pub changed: BTreeMap<String, Option<FileLook>>,
+    pub changed: BTreeMap<String, Option<FileSample>>,
 }
 
 /// Length and hash of a file's content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FileLook {
+pub struct FileSample {
     pub bytes: u64,
     pub hash: u64,
 }
 
 /// A sample of a job's checkpoints. The files are listed between two matching responses from the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CheckpointLook {
+pub struct CheckpointSample {
     pub job: JobId,
     /// Time before the first request.
     pub from: u64,

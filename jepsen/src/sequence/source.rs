@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tidemill::{Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, UserError};
 use tidemill_model::mutant::{self, Mutant};
 
-use super::note::{Did, Note};
+use super::note::{Note, ReaderEvent};
 use super::{NOTES, Numbered, RELEASE, id_of};
 use crate::clock;
 
@@ -26,14 +26,14 @@ pub struct Sequence {
     pub per_second: u64,
     /// Folder for the notes and the release file.
     pub folder: PathBuf,
-    pub hold: Hold,
+    pub hold: EndCondition,
     /// Whether readers make a user's mistake: they store no offset.
     pub forgetful: bool,
 }
 
 /// What keeps a job from ending before its faults, however slow the machine is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Hold {
+pub enum EndCondition {
     /// Each split's last tenth waits for the release file.
     LastTenth,
     /// Each split has at most this many records between two checkpoints.
@@ -67,7 +67,7 @@ impl Source for Sequence {
     }
 
     fn reader(&self, split: SequenceSplit) -> Result<SequenceReader, UserError> {
-        Note::now(split.split, split.offset, Did::Open).write(&self.folder.join(NOTES))?;
+        Note::now(split.split, split.offset, ReaderEvent::Open).write(&self.folder.join(NOTES))?;
         let end = self.records.map(|records| (records + self.splits - 1 - split.split) / self.splits);
         Ok(SequenceReader {
             source: self.clone(),
@@ -128,13 +128,13 @@ impl SequenceReader {
         let (time, offset) = self.began;
         let passed = u128::from(clock::now().saturating_sub(time)) * u128::from(self.source.per_second);
         let end = match self.source.hold {
-            Hold::LastTenth => self.end - self.end / 10,
-            Hold::PerCheckpoint(records) => self.end.min(self.stored.get() + records),
+            EndCondition::LastTenth => self.end - self.end / 10,
+            EndCondition::PerCheckpoint(records) => self.end.min(self.stored.get() + records),
         };
         end.min(offset.saturating_add(u64::try_from(passed / 1_000_000_000).unwrap_or(u64::MAX)))
     }
 
-    fn note(&self, did: Did) -> std::io::Result<()> {
+    fn note(&self, did: ReaderEvent) -> std::io::Result<()> {
         Note::now(self.split, self.offset, did).write(&self.source.folder.join(NOTES))
     }
 }
@@ -145,7 +145,7 @@ impl SplitReader for SequenceReader {
 
     fn read<O: SourceOutput<Numbered>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
         if self.offset >= self.end {
-            self.note(Did::End)?;
+            self.note(ReaderEvent::End)?;
             return Ok(Reading::Ended);
         }
         let until = self.due().min(self.offset + NUMBERS_PER_READ);
@@ -160,7 +160,7 @@ impl SplitReader for SequenceReader {
     }
 
     fn split(&self) -> SequenceSplit {
-        if let Err(error) = self.note(Did::Snapshot) {
+        if let Err(error) = self.note(ReaderEvent::Snapshot) {
             // This method cannot return an error; the checker notices the missing note.
             eprintln!("write a note in {}: {error}", self.source.folder.display());
         }

@@ -13,7 +13,7 @@ use tidemill_model::event::EventFile;
 use tidemill_model::id::{CheckpointId, JobId};
 use tokio::task::JoinHandle;
 
-use super::record::{CheckpointLook, FileLook, OutputLook, names};
+use super::record::{CheckpointSample, FileSample, OutputSample, names};
 use super::{COUNTS, NUMBERS};
 use crate::clock;
 use crate::cluster::Cluster;
@@ -25,26 +25,26 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The collected samples.
 #[derive(Debug, Default)]
-pub(super) struct Looks {
-    pub(super) output: Vec<OutputLook>,
-    pub(super) checkpoints: Vec<CheckpointLook>,
+pub(super) struct SequenceSamples {
+    pub(super) output: Vec<OutputSample>,
+    pub(super) checkpoints: Vec<CheckpointSample>,
     /// Metadata and content hash of each file in the last output sample.
-    known: BTreeMap<String, (Outside, FileLook)>,
+    known: BTreeMap<String, (FileMetadata, FileSample)>,
 }
 
 /// Metadata that reveals a change without a read: length, modification time and inode.
-type Outside = (u64, i64, u64);
+type FileMetadata = (u64, i64, u64);
 
 /// Sampling mode. `Thorough` also rereads files whose metadata is unchanged.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Look {
+enum SamplingMode {
     Quick,
     Thorough,
 }
 
 /// Background tasks that take samples until `end` is called.
 pub(super) struct Watch {
-    looks: Arc<Mutex<Looks>>,
+    looks: Arc<Mutex<SequenceSamples>>,
     folder: PathBuf,
     tasks: Vec<JoinHandle<()>>,
 }
@@ -52,12 +52,12 @@ pub(super) struct Watch {
 impl Watch {
     /// Watches the output below a folder.
     pub(super) fn start(cluster: &Cluster, folder: &Path) -> Self {
-        let looks: Arc<Mutex<Looks>> = Arc::default();
+        let looks: Arc<Mutex<SequenceSamples>> = Arc::default();
         let seen = looks.clone();
         let watched = folder.to_owned();
         let task = cluster.clients.spawn(async move {
             loop {
-                look_at_output(&watched, &seen, Look::Quick);
+                look_at_output(&watched, &seen, SamplingMode::Quick);
                 tokio::time::sleep(PACE).await;
             }
         });
@@ -80,16 +80,16 @@ impl Watch {
     }
 
     /// Stops the tasks, samples the output once more, and returns all samples.
-    pub(super) fn end(self) -> Looks {
+    pub(super) fn end(self) -> SequenceSamples {
         self.tasks.iter().for_each(JoinHandle::abort);
-        look_at_output(&self.folder, &self.looks, Look::Thorough);
+        look_at_output(&self.folder, &self.looks, SamplingMode::Thorough);
         let mut looks = self.looks.lock().unwrap_or_else(PoisonError::into_inner);
         looks.checkpoints.sort_by_key(|look| look.to);
         std::mem::take(&mut *looks)
     }
 }
 
-fn look_at_output(folder: &Path, looks: &Mutex<Looks>, look: Look) {
+fn look_at_output(folder: &Path, looks: &Mutex<SequenceSamples>, look: SamplingMode) {
     let mut looks = looks.lock().unwrap_or_else(PoisonError::into_inner);
     let mut found = BTreeMap::new();
     for sink in [NUMBERS, COUNTS] {
@@ -99,7 +99,7 @@ fn look_at_output(folder: &Path, looks: &Mutex<Looks>, look: Look) {
             let Ok(metadata) = fs::metadata(&path) else { continue };
             let outside = (metadata.len(), metadata.mtime_nsec().wrapping_add(metadata.mtime()), metadata.ino());
             let name = format!("{sink}/{name}");
-            let known = looks.known.get(&name).filter(|known| look == Look::Quick && known.0 == outside);
+            let known = looks.known.get(&name).filter(|known| look == SamplingMode::Quick && known.0 == outside);
             match known.map_or_else(|| read(&path), |known| Some(known.1)) {
                 Some(file) => drop(found.insert(name, (outside, file))),
                 None => continue,
@@ -110,19 +110,19 @@ fn look_at_output(folder: &Path, looks: &Mutex<Looks>, look: Look) {
     let new = found.iter().filter(|(name, (_, file))| looks.known.get(*name).is_none_or(|known| known.1 != *file));
     let changed: BTreeMap<_, _> = gone.chain(new.map(|(name, (_, file))| (name.clone(), Some(*file)))).collect();
     if !changed.is_empty() {
-        looks.output.push(OutputLook { at: clock::now(), changed });
+        looks.output.push(OutputSample { at: clock::now(), changed });
     }
     looks.known = found;
 }
 
-fn read(path: &Path) -> Option<FileLook> {
+fn read(path: &Path) -> Option<FileSample> {
     let content = fs::read(path).ok()?;
     let mut hasher = DefaultHasher::new();
     content.hash(&mut hasher);
-    Some(FileLook { bytes: u64::try_from(content.len()).unwrap_or(u64::MAX), hash: hasher.finish() })
+    Some(FileSample { bytes: u64::try_from(content.len()).unwrap_or(u64::MAX), hash: hasher.finish() })
 }
 
-async fn look_at_checkpoints(client: &JobClient, job: JobId, folder: &Path) -> Option<CheckpointLook> {
+async fn look_at_checkpoints(client: &JobClient, job: JobId, folder: &Path) -> Option<CheckpointSample> {
     let from = clock::now();
     let before = client.get_job(job).await.ok()?;
     let files = list(folder);
@@ -132,7 +132,7 @@ async fn look_at_checkpoints(client: &JobClient, job: JobId, folder: &Path) -> O
         return None;
     }
     let files = files.filter(|_| retained(&before) == retained(&after));
-    Some(CheckpointLook {
+    Some(CheckpointSample {
         job,
         from,
         to: clock::now(),

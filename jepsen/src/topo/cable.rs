@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::Context;
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 
-use super::Entrance;
+use super::NetworkAccess;
 use super::shape::{Shape, Shaper};
 use crate::clock;
 
@@ -36,7 +36,7 @@ pub(super) struct Cable {
 impl Cable {
     /// Creates the two devices in a network namespace.
     pub(super) fn new(
-        namespace: &Entrance,
+        namespace: &NetworkAccess,
         names: &[String; 2],
         shape: Shape,
         affected: &Arc<AtomicU64>,

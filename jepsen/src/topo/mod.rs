@@ -20,14 +20,14 @@ use shape::Shape;
 
 /// Access to a host's network.
 #[derive(Debug, Clone)]
-pub enum Entrance {
+pub enum NetworkAccess {
     /// The harness's own network namespace.
     Here,
     /// A network namespace.
     Namespace(PathBuf),
 }
 
-impl Entrance {
+impl NetworkAccess {
     /// Runs `work` on a new thread in the host's network. Its threads, sockets and processes stay in that network.
     ///
     /// # Errors
@@ -61,7 +61,7 @@ pub trait Net: Send {
     /// Returns the address that other hosts connect to.
     fn address(&self, host: Host) -> Ipv4Addr;
 
-    fn entrance(&self, host: Host) -> Entrance;
+    fn entrance(&self, host: Host) -> NetworkAccess;
 
     /// Blocks traffic from one host to another until [`heal`](Self::heal).
     ///

@@ -22,7 +22,7 @@ use tokio::sync::{OnceCell, watch};
 
 use super::shape::{Shape, Shaper};
 use super::sockets;
-use super::{Entrance, Net};
+use super::{Net, NetworkAccess};
 use crate::clock;
 use crate::host::{CLIENT_PORT, DATA_PORTS, Host, RAFT_PORT, Role};
 
@@ -38,13 +38,13 @@ pub struct ProxyNet {
     subnet: u8,
     hosts: Vec<Host>,
     degraded: Arc<AtomicU64>,
-    shared: Arc<Shared>,
+    shared: Arc<ProxyState>,
     /// Runtime of the proxy tasks; `None` after shutdown.
     runtime: Option<Runtime>,
 }
 
 #[derive(Default)]
-struct Shared {
+struct ProxyState {
     links: Mutex<BTreeMap<(Host, Host), Arc<Link>>>,
     /// Whether any link is cut or degraded.
     has_fault: AtomicBool,
@@ -95,7 +95,7 @@ impl Link {
     }
 }
 
-impl Shared {
+impl ProxyState {
     fn link(&self, from: Host, to: Host) -> Arc<Link> {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
         let fresh = || {
@@ -114,7 +114,7 @@ impl Shared {
 
 /// A connection to a proxy.
 struct Connection {
-    shared: Arc<Shared>,
+    shared: Arc<ProxyState>,
     /// The caller's address and the proxy's.
     ends: [SocketAddr; 2],
     to: Host,
@@ -190,7 +190,7 @@ impl ProxyNet {
 }
 
 /// Forwards one connection in both directions.
-async fn carry(stream: TcpStream, peer: SocketAddr, to: Host, target: SocketAddr, shared: Arc<Shared>) {
+async fn carry(stream: TcpStream, peer: SocketAddr, to: Host, target: SocketAddr, shared: Arc<ProxyState>) {
     let Ok(proxy) = stream.local_addr() else { return };
     // Callers speak first, except for those that only probe the port.
     if local_user::of(peer, proxy) != Some(local_user::own()) || stream.peek(&mut [0]).await.unwrap_or(0) == 0 {
@@ -247,8 +247,8 @@ impl Net for ProxyNet {
         Ipv4Addr::new(127, 78, self.subnet, host.octet())
     }
 
-    fn entrance(&self, _host: Host) -> Entrance {
-        Entrance::Here
+    fn entrance(&self, _host: Host) -> NetworkAccess {
+        NetworkAccess::Here
     }
 
     fn cut(&mut self, from: Host, to: Host) -> anyhow::Result<()> {

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::cable::Cable;
 use super::command::run;
 use super::shape::Shape;
-use super::{Entrance, Net};
+use super::{Net, NetworkAccess};
 use crate::host::Host;
 
 /// Folder of named network namespaces.
@@ -130,8 +130,8 @@ impl Net for VethNet {
         Ipv4Addr::new(10, 77, self.subnet, host.octet())
     }
 
-    fn entrance(&self, host: Host) -> Entrance {
-        Entrance::Namespace(PathBuf::from(NAMESPACES).join(self.of(host)))
+    fn entrance(&self, host: Host) -> NetworkAccess {
+        NetworkAccess::Namespace(PathBuf::from(NAMESPACES).join(self.of(host)))
     }
 
     fn cut(&mut self, from: Host, to: Host) -> anyhow::Result<()> {
@@ -148,7 +148,7 @@ impl Net for VethNet {
     }
 
     fn degrade(&mut self, host: Host, shape: Shape) -> anyhow::Result<()> {
-        let switch = Entrance::Namespace(PathBuf::from(NAMESPACES).join(self.namespace("sw")));
+        let switch = NetworkAccess::Namespace(PathBuf::from(NAMESPACES).join(self.namespace("sw")));
         let names = ["near", "far"].map(|end| format!("{host}-{end}"));
         self.cables.push((host, Cable::new(&switch, &names, shape, &self.degraded)?));
         self.rewire(&format!(

@@ -6,7 +6,7 @@ use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
 use tidemill_jepsen::host::Host;
 use tidemill_jepsen::process::procfs::ProcessKey;
 use tidemill_jepsen::record::{
-    BUCKET, ExecutorsLook, FaultRecord, JobLook, LoadLook, Output, PhaseTimes, Proof, Run, StatusLook,
+    BUCKET, ExecutorsSample, FaultRecord, JobSample, LoadSample, Output, PhaseTimes, Proof, Run, StatusSample,
 };
 use tidemill_jepsen::schedule::{Fault, Minimum, Work};
 use tidemill_model::event::EventRecord;
@@ -51,7 +51,7 @@ fn good() -> Run {
     }
     let executors = vec![ProcessKey { id: 50, started: 9 }];
     let task_manager = Some(ProcessKey { id: 40, started: 5 });
-    let status = |at: u64, node: u8, applied: u64| StatusLook {
+    let status = |at: u64, node: u8, applied: u64| StatusSample {
         at,
         node: Host::coordinator(node),
         leader: Some(Host::coordinator(1)),
@@ -60,7 +60,7 @@ fn good() -> Run {
         checksum: applied * 7,
         takeovers: vec![(3, 1, 0)],
     };
-    let job = |at: u64| JobLook {
+    let job = |at: u64| JobSample {
         at,
         status: "RUNNING".to_owned(),
         attempts: vec![("source#0/0".to_owned(), "RUNNING".to_owned(), Some(50))],
@@ -94,8 +94,8 @@ fn good() -> Run {
         history: history(),
         statuses: vec![status(2 * SECOND, 1, 10), status(3 * SECOND, 2, 10), status(11 * SECOND, 2, 12)],
         jobs: [2, 8, 10, 16].map(|at| job(at * SECOND)).to_vec(),
-        executors: vec![ExecutorsLook { at: SECOND / 2, host: Host::task_manager(1), task_manager, executors }],
-        loads: (0..200).map(|step| LoadLook { at: step * BUCKET, runnable: 2, processors: 2 }).collect(),
+        executors: vec![ExecutorsSample { at: SECOND / 2, host: Host::task_manager(1), task_manager, executors }],
+        loads: (0..200).map(|step| LoadSample { at: step * BUCKET, runnable: 2, processors: 2 }).collect(),
         events: vec![
             coordinator(SECOND / 4, "c1", r#""ev":"leader_start","term":3,"raft_term":1,"node":1"#),
             agent(SECOND / 3, &accept(3)),

@@ -7,8 +7,8 @@ use crate::sequence_run::{JOB, PHASE, RECORDS, SECOND, applied, event, good, loo
 use tidemill_jepsen::check;
 use tidemill_jepsen::record::{Proof, Run};
 use tidemill_jepsen::schedule::{Fault, Form};
-use tidemill_jepsen::sequence::note::Did;
-use tidemill_jepsen::sequence::record::{FileLook, OutputLook};
+use tidemill_jepsen::sequence::note::ReaderEvent;
+use tidemill_jepsen::sequence::record::{FileSample, OutputSample};
 use tidemill_jepsen::sequence::{Counted, Numbered, key_of};
 use tidemill_model::event::{EventFile, EventRecord};
 use tidemill_model::id::CheckpointId;
@@ -44,7 +44,7 @@ fn rewrite(run: &mut Run, mark: &str, from: &str, to: &str) {
 /// Records that a committed file vanished at `second`.
 fn take(run: &mut Run, second: u64) {
     let changed = [("numbers/part-0-0".to_owned(), None)].into();
-    run.sequences[0].output_looks.push(OutputLook { at: second * SECOND, changed });
+    run.sequences[0].output_looks.push(OutputSample { at: second * SECOND, changed });
 }
 
 /// Name, checker, expected verdict and corruption.
@@ -80,8 +80,8 @@ const EXACTLY_ONCE: [Case; 16] = [
     }),
     ("a committed file changes", "X1", "invalid", |run| {
         let looks = &mut run.sequences[0].output_looks;
-        let changed = [("numbers/part-0-0".to_owned(), Some(FileLook { bytes: 100, hash: 1 }))].into();
-        looks.push(OutputLook { at: 10 * SECOND, changed });
+        let changed = [("numbers/part-0-0".to_owned(), Some(FileSample { bytes: 100, hash: 1 }))].into();
+        looks.push(OutputSample { at: 10 * SECOND, changed });
     }),
     ("a committed file vanishes", "X1", "invalid", |run| take(run, 10)),
     ("the power takes a committed file for good", "X1", "invalid", |run| {
@@ -91,8 +91,8 @@ const EXACTLY_ONCE: [Case; 16] = [
     ("the power takes a committed file, and it comes back as another one", "X1", "invalid", |run| {
         run.sequences[0].store_loses_power = true;
         take(run, 10);
-        let changed = [("numbers/part-0-0".to_owned(), Some(FileLook { bytes: 100, hash: 1 }))].into();
-        run.sequences[0].output_looks.push(OutputLook { at: 11 * SECOND, changed });
+        let changed = [("numbers/part-0-0".to_owned(), Some(FileSample { bytes: 100, hash: 1 }))].into();
+        run.sequences[0].output_looks.push(OutputSample { at: 11 * SECOND, changed });
     }),
     ("the job fails", "X1", "invalid", |run| run.sequences[0].jobs[0].ended = Some("FAILED".to_owned())),
     ("the job does not end", "X1", "invalid", |run| run.sequences[0].jobs[0].ended = None),
@@ -155,15 +155,15 @@ const CHECKPOINTS: [Case; 16] = [
         run.events.retain(|record| !record.to_line().contains("RecordSchedule"));
     }),
     ("a reader begins one record later", "C4", "invalid", |run| {
-        let moved = run.sequences[0].notes.iter_mut().find(|note| note.did == Did::Open && note.offset == 20);
+        let moved = run.sequences[0].notes.iter_mut().find(|note| note.did == ReaderEvent::Open && note.offset == 20);
         moved.expect("there is one").offset += 1;
     }),
     ("a reader begins at an aborted checkpoint", "C4", "invalid", |run| {
         let notes = run.sequences[0].notes.iter_mut();
-        notes.filter(|note| note.did == Did::Open && note.offset == 20).for_each(|note| note.offset = 30);
+        notes.filter(|note| note.did == ReaderEvent::Open && note.offset == 20).for_each(|note| note.offset = 30);
     }),
     ("a split that had ended is read again", "C4", "invalid", |run| {
-        run.sequences[0].notes.push(note(9 * SECOND + 6_000_000, 3, 40, Did::Open));
+        run.sequences[0].notes.push(note(9 * SECOND + 6_000_000, 3, 40, ReaderEvent::Open));
     }),
 ];
 
@@ -237,7 +237,7 @@ fn data_lost_in_a_power_cut_may_reappear_unchanged() {
     run.sequences[0].store_loses_power = true;
     let before = run.sequences[0].output_looks[0].clone();
     take(&mut run, 10);
-    run.sequences[0].output_looks.push(OutputLook { at: 11 * SECOND, ..before });
+    run.sequences[0].output_looks.push(OutputSample { at: 11 * SECOND, ..before });
     assert_eq!(verdict(&run, "X1"), "valid");
 }
 

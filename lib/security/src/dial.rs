@@ -10,7 +10,7 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::ServiceExt;
 
-use crate::{Expected, Guard, Stream, Tls};
+use crate::{ExpectedMember, Guard, Stream, Tls};
 
 /// Short, because a reachable host answers immediately.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -25,7 +25,7 @@ impl Guard {
     /// # Errors
     ///
     /// Fails if the peer is unreachable or is not the expected member.
-    pub async fn connect(&self, address: &str, expected: &Expected) -> io::Result<Stream> {
+    pub async fn connect(&self, address: &str, expected: &ExpectedMember) -> io::Result<Stream> {
         let failure = match self.tls() {
             Some(tls) => match handshake(tcp(address).await?, address, &tls, expected).await {
                 Ok(stream) => return Ok(stream),
@@ -43,7 +43,7 @@ impl Guard {
         endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| {
             let guard = guard.clone();
             let address = uri.authority().map(ToString::to_string).unwrap_or_default();
-            async move { guard.connect(&address, &Expected::Coordinator).await.map(TokioIo::new) }
+            async move { guard.connect(&address, &ExpectedMember::Coordinator).await.map(TokioIo::new) }
         }))
     }
 }
@@ -57,7 +57,7 @@ async fn tcp(address: &str) -> io::Result<TcpStream> {
     connector.oneshot(uri).await.map(TokioIo::into_inner).map_err(io::Error::other)
 }
 
-async fn handshake(socket: TcpStream, address: &str, tls: &Tls, expected: &Expected) -> io::Result<Stream> {
+async fn handshake(socket: TcpStream, address: &str, tls: &Tls, expected: &ExpectedMember) -> io::Result<Stream> {
     let connector = TlsConnector::from(std::sync::Arc::new(tls.client_config(expected)));
     // An ingress routes by this name. The verifier ignores it.
     let name = address.rsplit_once(':').and_then(|(host, _)| host.to_owned().try_into().ok());

@@ -46,7 +46,7 @@ pub struct Member {
 
 /// The member that a dialler wants to reach. Host names are not checked, so machines may move.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Expected {
+pub enum ExpectedMember {
     Coordinator,
     TaskManager(String),
 }
@@ -89,10 +89,10 @@ impl Member {
         }
     }
 
-    pub(crate) fn is(&self, expected: &Expected) -> bool {
+    pub(crate) fn is(&self, expected: &ExpectedMember) -> bool {
         match expected {
-            Expected::Coordinator => self.role == MemberRole::Coordinator,
-            Expected::TaskManager(name) => self.role == MemberRole::TaskManager && self.name == *name,
+            ExpectedMember::Coordinator => self.role == MemberRole::Coordinator,
+            ExpectedMember::TaskManager(name) => self.role == MemberRole::TaskManager && self.name == *name,
         }
     }
 }

@@ -92,14 +92,14 @@ impl Peer {
 
 /// A connection that has not sent anything yet.
 #[derive(Debug)]
-pub struct Accepted {
+pub struct AcceptedConnection {
     socket: TcpStream,
     guard: Guard,
     purpose: &'static str,
     lease: Arc<Lease>,
 }
 
-impl Accepted {
+impl AcceptedConnection {
     /// Opens a connection for records. Returns `None` if the peer left without sending anything.
     ///
     /// # Errors
@@ -202,7 +202,7 @@ impl Port {
     }
 
     /// Runs `handle` for each connection until `stop`, then waits for the running handlers. Dropping the future ends them.
-    pub async fn serve<H>(mut self, stop: impl Future<Output = ()>, handle: impl Fn(Accepted) -> H)
+    pub async fn serve<H>(mut self, stop: impl Future<Output = ()>, handle: impl Fn(AcceptedConnection) -> H)
     where
         H: Future<Output = ()> + Send + 'static,
     {
@@ -223,7 +223,8 @@ impl Port {
                     let lease = Lease::new(address.ip(), &stopping);
                     self.unproven.push(Arc::downgrade(&lease));
                     let limit = limit(Arc::clone(&lease), self.guard.clone());
-                    let handler = handle(Accepted { socket, guard: self.guard.clone(), purpose: self.purpose, lease });
+                    let handler =
+                        handle(AcceptedConnection { socket, guard: self.guard.clone(), purpose: self.purpose, lease });
                     connections.spawn(async move {
                         tokio::select! {
                             biased;
@@ -305,7 +306,7 @@ mod tests {
     use super::*;
 
     /// Echoes bytes. The first byte proves the connection.
-    async fn echo(accepted: Accepted) {
+    async fn echo(accepted: AcceptedConnection) {
         let Ok(Some((mut stream, peer))) = accepted.open_for_records().await else { return };
         peer.prove();
         while let Ok(byte) = stream.read_u8().await {

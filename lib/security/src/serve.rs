@@ -15,7 +15,7 @@ use tonic::body::Body;
 
 use crate::channels::KEEP_ALIVE_TIMEOUT;
 use crate::port::Protocol;
-use crate::{Accepted, Peer, Stream};
+use crate::{AcceptedConnection, Peer, Stream};
 
 const HEADER_BYTES_MAX: u16 = 32 << 10;
 
@@ -32,13 +32,13 @@ const UNPROVEN_CALLS_MAX: u32 = 256;
 /// CPU stall. Exceeding it closes the connection, which delays the entries in flight.
 const CALLS_GIVEN_UP_MAX: usize = 1000;
 
-async fn open(accepted: Accepted, protocol: Protocol) -> Option<(TokioIo<Stream>, Arc<Peer>)> {
+async fn open(accepted: AcceptedConnection, protocol: Protocol) -> Option<(TokioIo<Stream>, Arc<Peer>)> {
     let opened = accepted.open(protocol).await.inspect_err(|error| tracing::debug!("cannot open connection: {error}"));
     opened.ok()?.map(|(stream, peer)| (TokioIo::new(stream), Arc::new(peer)))
 }
 
 /// Answers gRPC calls until the connection ends.
-pub async fn serve_grpc<A>(accepted: Accepted, answer: impl Fn(Arc<Peer>, Request<Body>) -> A)
+pub async fn serve_grpc<A>(accepted: AcceptedConnection, answer: impl Fn(Arc<Peer>, Request<Body>) -> A)
 where
     A: Future<Output = Response<Body>> + Send + 'static,
 {
@@ -76,7 +76,7 @@ where
 }
 
 /// Answers HTTP/1 requests until the connection ends.
-pub async fn serve_http<A>(accepted: Accepted, answer: impl Fn(Arc<Peer>, Request<Body>) -> A)
+pub async fn serve_http<A>(accepted: AcceptedConnection, answer: impl Fn(Arc<Peer>, Request<Body>) -> A)
 where
     A: Future<Output = Response<Body>> + Send + 'static,
 {

@@ -13,7 +13,7 @@ use rustls::{ClientConfig, DigitallySignedStruct, DistinguishedName, PeerIncompa
 use tidemill_model::security::Trust;
 use webpki::KeyUsage;
 
-use crate::{Error, Expected, Member, PrivateKey};
+use crate::{Error, ExpectedMember, Member, PrivateKey};
 
 #[allow(deprecated, reason = "ring exchanges no post-quantum keys, but its rival needs cmake")]
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
@@ -56,7 +56,7 @@ impl Tls {
         &self.trust
     }
 
-    pub(crate) fn client_config(&self, expected: &Expected) -> ClientConfig {
+    pub(crate) fn client_config(&self, expected: &ExpectedMember) -> ClientConfig {
         let verifier = VerifyMember { trust: Arc::clone(&self.trust), expected: expected.clone() };
         let builder = ClientConfig::builder_with_provider(Arc::clone(&PROVIDER))
             .with_protocol_versions(&[&TLS13])
@@ -67,7 +67,7 @@ impl Tls {
             Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(own)))),
             None => builder.with_no_client_auth(),
         };
-        if *expected == Expected::Coordinator {
+        if *expected == ExpectedMember::Coordinator {
             config.alpn_protocols = vec![HTTP_2.to_vec()];
         }
         config.resumption = Resumption::disabled();
@@ -97,7 +97,7 @@ pub(crate) fn server_config(own: Arc<CertifiedKey>, asks_for_certificate: bool) 
 #[derive(Debug)]
 struct VerifyMember {
     trust: Arc<Trust>,
-    expected: Expected,
+    expected: ExpectedMember,
 }
 
 impl ServerCertVerifier for VerifyMember {

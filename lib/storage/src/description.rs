@@ -7,7 +7,7 @@ use tidemill_model::checkpoint::StateHandle;
 use tidemill_model::id::CheckpointId;
 use tidemill_model::savepoint::{METADATA, Savepoint, description};
 
-use super::metadata::{self, Base};
+use super::metadata::{self, PathBase};
 use super::{Error, JobStorage};
 
 /// Result of scanning a job's folder.
@@ -25,10 +25,15 @@ impl JobStorage {
     /// # Errors
     /// The file cannot be written.
     pub async fn describe_checkpoint(&self, checkpoint: &Savepoint) -> Result<(), Error> {
-        self.write_description(&description(checkpoint.checkpoint), checkpoint, Base::FolderAbove).await
+        self.write_description(&description(checkpoint.checkpoint), checkpoint, PathBase::FolderAbove).await
     }
 
-    pub(super) async fn write_description(&self, path: &str, savepoint: &Savepoint, base: Base) -> Result<(), Error> {
+    pub(super) async fn write_description(
+        &self,
+        path: &str,
+        savepoint: &Savepoint,
+        base: PathBase,
+    ) -> Result<(), Error> {
         let content = metadata::encode(&self.name(path), savepoint, base)?;
         let mut writer = self.create(path).await?;
         writer.write(Bytes::from(content)).await?;
@@ -51,7 +56,7 @@ impl JobStorage {
         while let Some(id) = described.pop().filter(|_| complete.len() < most) {
             let path = description(id);
             match metadata::decode(&self.name(&path), &self.read_whole(&path).await?) {
-                Ok((found, Base::FolderAbove)) if is_complete(&found, &files) => complete.push(found),
+                Ok((found, PathBase::FolderAbove)) if is_complete(&found, &files) => complete.push(found),
                 Ok(_) => {
                     tracing::warn!(file = self.name(&path), "skipped a checkpoint with missing files")
                 }

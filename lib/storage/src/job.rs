@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt};
 use tidemill_model::checkpoint::StateHandle;
 use tidemill_model::savepoint::METADATA;
 
-use super::local_copy::Found;
+use super::local_copy::CopyReadOutcome;
 use super::pieces::{PIECES_AT_ONCE, pieces};
 use super::store::{Refusal, Store};
 use super::{Error, LocalCopy, StateWriter};
@@ -128,12 +128,12 @@ impl JobStorage {
             return Ok(Bytes::new());
         }
         match self.copy.as_ref().map(|copy| copy.read(path, begin, length, expected)) {
-            Some(Found::Whole(bytes)) => return Ok(Bytes::from(bytes)),
-            Some(Found::Damaged(reason)) => {
+            Some(CopyReadOutcome::Whole(bytes)) => return Ok(Bytes::from(bytes)),
+            Some(CopyReadOutcome::Damaged(reason)) => {
                 let file = self.name(path);
                 tracing::warn!(file, reason, "the local copy is damaged; it is read from the checkpoint storage");
             }
-            Some(Found::None) | None => {}
+            Some(CopyReadOutcome::None) | None => {}
         }
         let range = begin..begin.saturating_add(length);
         let bytes = self.read_range(path, range.clone()).await?;

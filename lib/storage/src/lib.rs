@@ -30,7 +30,7 @@ pub use folder::create_folder;
 pub use job::JobStorage;
 pub use local_copy::LocalCopy;
 pub use location::CheckpointStorage;
-pub use patience::Patience;
+pub use patience::RetryBudget;
 #[cfg(feature = "s3")]
 pub use s3::install_tls_provider;
 #[cfg(feature = "s3")]

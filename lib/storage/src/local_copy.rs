@@ -17,7 +17,7 @@ pub struct LocalCopy {
 }
 
 /// Result of reading a local copy.
-pub(super) enum Found {
+pub(super) enum CopyReadOutcome {
     /// Length and checksum match.
     Whole(Vec<u8>),
     /// No copy exists.
@@ -50,7 +50,7 @@ impl LocalCopy {
     }
 
     /// Reads and verifies a range.
-    pub(super) fn read(&self, path: &str, begin: u64, length: u64, checksum: u32) -> Found {
+    pub(super) fn read(&self, path: &str, begin: u64, length: u64, checksum: u32) -> CopyReadOutcome {
         let read = || -> io::Result<Vec<u8>> {
             let mut file = File::open(files::within(&self.folder, path))?;
             file.seek(SeekFrom::Start(begin))?;
@@ -59,11 +59,15 @@ impl LocalCopy {
             Ok(bytes)
         };
         match read() {
-            Ok(bytes) if u64::try_from(bytes.len()) != Ok(length) => Found::Damaged("the copy is truncated".to_owned()),
-            Ok(bytes) if crc32fast::hash(&bytes) != checksum => Found::Damaged("its checksum is wrong".to_owned()),
-            Ok(bytes) => Found::Whole(bytes),
-            Err(error) if error.kind() == ErrorKind::NotFound => Found::None,
-            Err(error) => Found::Damaged(error.to_string()),
+            Ok(bytes) if u64::try_from(bytes.len()) != Ok(length) => {
+                CopyReadOutcome::Damaged("the copy is truncated".to_owned())
+            }
+            Ok(bytes) if crc32fast::hash(&bytes) != checksum => {
+                CopyReadOutcome::Damaged("its checksum is wrong".to_owned())
+            }
+            Ok(bytes) => CopyReadOutcome::Whole(bytes),
+            Err(error) if error.kind() == ErrorKind::NotFound => CopyReadOutcome::None,
+            Err(error) => CopyReadOutcome::Damaged(error.to_string()),
         }
     }
 

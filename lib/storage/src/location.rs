@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::bucket::Bucket;
 use super::files::Folder;
 use super::store::Store;
-use super::{Error, JobStorage, Patience, create_folder};
+use super::{Error, JobStorage, RetryBudget, create_folder};
 
 /// Handle to a folder with the checkpoints of any number of jobs. Cheap to clone.
 #[derive(Clone)]
@@ -33,14 +33,14 @@ impl CheckpointStorage {
     /// # Errors
     /// The URL is unsupported, the path is relative, or the folder cannot be created.
     pub fn open(url: &str) -> Result<Self, Error> {
-        Self::open_with(url, Patience::Long)
+        Self::open_with(url, RetryBudget::Long)
     }
 
     /// Opens the folder with the given retry budget.
     ///
     /// # Errors
     /// As for [`open`](Self::open).
-    pub fn open_with(url: &str, patience: Patience) -> Result<Self, Error> {
+    pub fn open_with(url: &str, patience: RetryBudget) -> Result<Self, Error> {
         match Place::parse(url)? {
             Place::Folder(path) => {
                 // Creates the root up front. Unlike its subfolders, the root is not removed with its last file.
@@ -109,7 +109,7 @@ impl CheckpointStorage {
     }
 
     #[cfg(feature = "s3")]
-    fn open_bucket(url: &str, bucket: &str, folder: &str, patience: Patience) -> Result<Self, String> {
+    fn open_bucket(url: &str, bucket: &str, folder: &str, patience: RetryBudget) -> Result<Self, String> {
         let root = object_store::path::Path::parse(folder.trim_matches('/')).map_err(|error| error.to_string())?;
         Ok(Self::of_store(Store::Bucket(Bucket::new(super::s3::open(bucket, patience)?, root)), url))
     }
@@ -119,7 +119,7 @@ impl CheckpointStorage {
     }
 
     #[cfg(not(feature = "s3"))]
-    fn open_bucket(_: &str, _: &str, _: &str, _: Patience) -> Result<Self, String> {
+    fn open_bucket(_: &str, _: &str, _: &str, _: RetryBudget) -> Result<Self, String> {
         Err(WITHOUT_S3.to_owned())
     }
 

@@ -12,7 +12,7 @@ use object_store::client::SpawnedReqwestConnector;
 use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
 use tokio::runtime::{Builder, Runtime};
 
-use super::Patience;
+use super::RetryBudget;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
@@ -59,7 +59,7 @@ fn transfers() -> io::Result<&'static Runtime> {
 ///
 /// # Errors
 /// The environment's settings are incomplete or contradictory.
-pub(super) fn open(bucket: &str, patience: Patience) -> Result<Arc<dyn ObjectStore>, String> {
+pub(super) fn open(bucket: &str, patience: RetryBudget) -> Result<Arc<dyn ObjectStore>, String> {
     open_as(std::env::vars(), bucket, patience)
 }
 
@@ -73,14 +73,14 @@ pub fn open_bucket(bucket: &str, options: &[(String, String)]) -> Result<Arc<dyn
         return Err(format!("{name} is not an S3 setting"));
     }
     let variables = std::env::vars().filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty());
-    build(variables.chain(options.iter().cloned()), bucket, Patience::Long)
+    build(variables.chain(options.iter().cloned()), bucket, RetryBudget::Long)
 }
 
 /// Creates the client from the given environment variables.
 fn open_as(
     environment: impl Iterator<Item = (String, String)>,
     bucket: &str,
-    patience: Patience,
+    patience: RetryBudget,
 ) -> Result<Arc<dyn ObjectStore>, String> {
     build(environment.filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty()), bucket, patience)
 }
@@ -88,12 +88,12 @@ fn open_as(
 fn build(
     settings: impl Iterator<Item = (String, String)>,
     bucket: &str,
-    patience: Patience,
+    patience: RetryBudget,
 ) -> Result<Arc<dyn ObjectStore>, String> {
     let runtime = transfers().map_err(|error| error.to_string())?;
     let (tries, retry_timeout) = match patience {
-        Patience::Long => (6, Duration::from_secs(20)),
-        Patience::Short => (2, Duration::from_secs(3)),
+        RetryBudget::Long => (6, Duration::from_secs(20)),
+        RetryBudget::Short => (2, Duration::from_secs(3)),
     };
     let options =
         ClientOptions::new().with_connect_timeout(CONNECT_LIMIT).with_timeout(REQUEST_LIMIT).with_allow_http(true);

@@ -7,7 +7,7 @@ use tidemill_model::savepoint::{METADATA, Savepoint};
 use uuid::Uuid;
 
 use super::job::ABOVE;
-use super::metadata::{self, Base};
+use super::metadata::{self, PathBase};
 use super::{Error, JobStorage};
 
 impl JobStorage {
@@ -65,7 +65,7 @@ impl JobStorage {
     /// # Errors
     /// The metadata file cannot be written.
     async fn describe_savepoint(&self, savepoint: &Savepoint) -> Result<(), Error> {
-        self.write_description(METADATA, savepoint, Base::OwnFolder).await
+        self.write_description(METADATA, savepoint, PathBase::OwnFolder).await
     }
 
     /// Makes a stopped job's own folder its savepoint.
@@ -143,7 +143,7 @@ impl JobStorage {
             bytes => bytes?,
         };
         let (mut savepoint, base) = metadata::decode(&self.name(METADATA), &bytes)?;
-        if base == Base::FolderAbove {
+        if base == PathBase::FolderAbove {
             let states = savepoint.vertices.iter_mut().flat_map(|vertex| &mut vertex.subtasks);
             for handle in states.flat_map(|state| &mut state.0) {
                 if let StateHandle::File { path, .. } = handle {

@@ -28,12 +28,12 @@ pub(super) fn is_staged(path: &str) -> bool {
 pub(super) struct StagedUpload {
     held: Vec<Bytes>,
     held_bytes: usize,
-    writing: Writing,
+    writing: WriteState,
 }
 
-enum Writing {
-    Idle(Staged),
-    Busy(JoinHandle<io::Result<Staged>>),
+enum WriteState {
+    Idle(StagingFile),
+    Busy(JoinHandle<io::Result<StagingFile>>),
     /// A write failed, or the file is finished.
     Over,
 }
@@ -41,8 +41,8 @@ enum Writing {
 impl StagedUpload {
     /// Creates the staging file for `place`, which is below `root`.
     pub(super) async fn begin(root: PathBuf, place: PathBuf) -> Result<Self, Refusal> {
-        let staged = blocking(move || Staged::create(root, place)).await?;
-        Ok(Self { held: Vec::new(), held_bytes: 0, writing: Writing::Idle(staged) })
+        let staged = blocking(move || StagingFile::create(root, place)).await?;
+        Ok(Self { held: Vec::new(), held_bytes: 0, writing: WriteState::Idle(staged) })
     }
 
     pub(super) async fn write(&mut self, bytes: Bytes) -> Result<(), Refusal> {
@@ -56,8 +56,8 @@ impl StagedUpload {
         self.held_bytes = 0;
         let write = move || staged.write(&pieces).map(|()| staged);
         self.writing = match tokio::runtime::Handle::try_current() {
-            Ok(runtime) => Writing::Busy(runtime.spawn_blocking(write)),
-            Err(_) => Writing::Idle(write()?),
+            Ok(runtime) => WriteState::Busy(runtime.spawn_blocking(write)),
+            Err(_) => WriteState::Idle(write()?),
         };
         Ok(())
     }
@@ -73,17 +73,17 @@ impl StagedUpload {
     }
 
     /// Waits for the background write and takes the file.
-    async fn idle(&mut self) -> Result<Staged, Refusal> {
-        match mem::replace(&mut self.writing, Writing::Over) {
-            Writing::Idle(staged) => Ok(staged),
-            Writing::Busy(writing) => Ok(writing.await.map_err(io::Error::other).flatten()?),
-            Writing::Over => Err(Refusal::passing("an earlier part of the file could not be written")),
+    async fn idle(&mut self) -> Result<StagingFile, Refusal> {
+        match mem::replace(&mut self.writing, WriteState::Over) {
+            WriteState::Idle(staged) => Ok(staged),
+            WriteState::Busy(writing) => Ok(writing.await.map_err(io::Error::other).flatten()?),
+            WriteState::Over => Err(Refusal::passing("an earlier part of the file could not be written")),
         }
     }
 }
 
 /// A staging file, deleted on drop unless published.
-struct Staged {
+struct StagingFile {
     file: File,
     path: PathBuf,
     place: PathBuf,
@@ -91,7 +91,7 @@ struct Staged {
     published: bool,
 }
 
-impl Staged {
+impl StagingFile {
     fn create(root: PathBuf, place: PathBuf) -> io::Result<Self> {
         let mut number = 1;
         let mut lost = 0;
@@ -122,7 +122,7 @@ impl Staged {
     }
 }
 
-impl Drop for Staged {
+impl Drop for StagingFile {
     fn drop(&mut self) {
         if !self.published {
             // On failure, the deletion of the checkpoint's files finds the leftover by its name.

@@ -125,7 +125,7 @@ impl<T> ConfigOption<T> {
     pub(super) const fn new(
         key: &'static str,
         scopes: &'static [Scope],
-        allowed: Allowed<T>,
+        allowed: TypedKind<T>,
         doc: &'static str,
     ) -> Self {
         let declaration = Declaration { key, scopes, kind: allowed.kind, fallback: allowed.fallback, doc };
@@ -153,105 +153,105 @@ pub type AddressesOption = ConfigOption<Vec<String>>;
 pub type RuntimeModeOption = ConfigOption<RuntimeMode>;
 
 /// Ties a kind and default to the value type `T`, so that they cannot disagree.
-pub(super) struct Allowed<T> {
+pub(super) struct TypedKind<T> {
     kind: Kind,
     fallback: Fallback,
     value: PhantomData<fn() -> T>,
 }
 
-impl<T> Allowed<T> {
+impl<T> TypedKind<T> {
     const fn new(kind: Kind, fallback: Fallback) -> Self {
         Self { kind, fallback, value: PhantomData }
     }
 }
 
 /// Declares a duration of at least 1 ms.
-pub(super) const fn duration(default: &'static str) -> Allowed<Duration> {
-    Allowed::new(Kind::Duration { min: Duration::from_millis(1) }, Fallback::Value(default))
+pub(super) const fn duration(default: &'static str) -> TypedKind<Duration> {
+    TypedKind::new(Kind::Duration { min: Duration::from_millis(1) }, Fallback::Value(default))
 }
 
 /// Declares an optional duration of at least 1 ms.
-pub(super) const fn optional_duration(meaning: &'static str) -> Allowed<Option<Duration>> {
-    Allowed::new(Kind::Duration { min: Duration::from_millis(1) }, Fallback::Unset { meaning })
+pub(super) const fn optional_duration(meaning: &'static str) -> TypedKind<Option<Duration>> {
+    TypedKind::new(Kind::Duration { min: Duration::from_millis(1) }, Fallback::Unset { meaning })
 }
 
 /// Declares a duration that may be zero.
-pub(super) const fn pause(default: &'static str) -> Allowed<Duration> {
-    Allowed::new(Kind::Duration { min: Duration::ZERO }, Fallback::Value(default))
+pub(super) const fn pause(default: &'static str) -> TypedKind<Duration> {
+    TypedKind::new(Kind::Duration { min: Duration::ZERO }, Fallback::Value(default))
 }
 
-pub(super) const fn duration_from(min: Duration, default: &'static str) -> Allowed<Duration> {
-    Allowed::new(Kind::Duration { min }, Fallback::Value(default))
+pub(super) const fn duration_from(min: Duration, default: &'static str) -> TypedKind<Duration> {
+    TypedKind::new(Kind::Duration { min }, Fallback::Value(default))
 }
 
-pub(super) const fn memory_size(min_bytes: u64, default: &'static str) -> Allowed<u64> {
-    Allowed::new(Kind::MemorySize { min_bytes }, Fallback::Value(default))
+pub(super) const fn memory_size(min_bytes: u64, default: &'static str) -> TypedKind<u64> {
+    TypedKind::new(Kind::MemorySize { min_bytes }, Fallback::Value(default))
 }
 
-pub(super) const fn optional_memory_size(min_bytes: u64, meaning: &'static str) -> Allowed<Option<u64>> {
-    Allowed::new(Kind::MemorySize { min_bytes }, Fallback::Unset { meaning })
+pub(super) const fn optional_memory_size(min_bytes: u64, meaning: &'static str) -> TypedKind<Option<u64>> {
+    TypedKind::new(Kind::MemorySize { min_bytes }, Fallback::Unset { meaning })
 }
 
-pub(super) const fn count(min: u32, max: u32, default: &'static str) -> Allowed<u32> {
-    Allowed::new(Kind::Count { min, max }, Fallback::Value(default))
+pub(super) const fn count(min: u32, max: u32, default: &'static str) -> TypedKind<u32> {
+    TypedKind::new(Kind::Count { min, max }, Fallback::Value(default))
 }
 
-pub(super) const fn optional_count(min: u32, max: u32, meaning: &'static str) -> Allowed<Option<u32>> {
-    Allowed::new(Kind::Count { min, max }, Fallback::Unset { meaning })
+pub(super) const fn optional_count(min: u32, max: u32, meaning: &'static str) -> TypedKind<Option<u32>> {
+    TypedKind::new(Kind::Count { min, max }, Fallback::Unset { meaning })
 }
 
-pub(super) const fn decimal(min: Permille, max: Permille, default: &'static str) -> Allowed<Permille> {
-    Allowed::new(Kind::Decimal { min: min.0, max: max.0 }, Fallback::Value(default))
+pub(super) const fn decimal(min: Permille, max: Permille, default: &'static str) -> TypedKind<Permille> {
+    TypedKind::new(Kind::Decimal { min: min.0, max: max.0 }, Fallback::Value(default))
 }
 
-pub(super) const fn port(default: &'static str) -> Allowed<u16> {
-    Allowed::new(Kind::Port, Fallback::Value(default))
+pub(super) const fn port(default: &'static str) -> TypedKind<u16> {
+    TypedKind::new(Kind::Port, Fallback::Value(default))
 }
 
-pub(super) const fn text(default: &'static str) -> Allowed<String> {
-    Allowed::new(Kind::Text, Fallback::Value(default))
+pub(super) const fn text(default: &'static str) -> TypedKind<String> {
+    TypedKind::new(Kind::Text, Fallback::Value(default))
 }
 
-pub(super) const fn required_text() -> Allowed<String> {
-    Allowed::new(Kind::Text, Fallback::Required)
+pub(super) const fn required_text() -> TypedKind<String> {
+    TypedKind::new(Kind::Text, Fallback::Required)
 }
 
-pub(super) const fn optional_text(meaning: &'static str) -> Allowed<Option<String>> {
-    Allowed::new(Kind::Text, Fallback::Unset { meaning })
+pub(super) const fn optional_text(meaning: &'static str) -> TypedKind<Option<String>> {
+    TypedKind::new(Kind::Text, Fallback::Unset { meaning })
 }
 
-pub(super) const fn addresses(default: &'static str) -> Allowed<Vec<String>> {
-    Allowed::new(Kind::Addresses, Fallback::Value(default))
+pub(super) const fn addresses(default: &'static str) -> TypedKind<Vec<String>> {
+    TypedKind::new(Kind::Addresses, Fallback::Value(default))
 }
 
-pub(super) const fn flag(default: &'static str) -> Allowed<bool> {
-    Allowed::new(Kind::Choice(&["false", "true"]), Fallback::Value(default))
+pub(super) const fn flag(default: &'static str) -> TypedKind<bool> {
+    TypedKind::new(Kind::Choice(&["false", "true"]), Fallback::Value(default))
 }
 
-pub(super) const fn optional_flag(meaning: &'static str) -> Allowed<Option<bool>> {
-    Allowed::new(Kind::Choice(&["false", "true"]), Fallback::Unset { meaning })
+pub(super) const fn optional_flag(meaning: &'static str) -> TypedKind<Option<bool>> {
+    TypedKind::new(Kind::Choice(&["false", "true"]), Fallback::Unset { meaning })
 }
 
-pub(super) const fn runtime_mode(default: &'static str) -> Allowed<RuntimeMode> {
-    Allowed::new(Kind::Choice(&["automatic", "batch", "streaming"]), Fallback::Value(default))
+pub(super) const fn runtime_mode(default: &'static str) -> TypedKind<RuntimeMode> {
+    TypedKind::new(Kind::Choice(&["automatic", "batch", "streaming"]), Fallback::Value(default))
 }
 
-pub(super) const fn restart_strategy(default: &'static str) -> Allowed<RestartStrategyKind> {
+pub(super) const fn restart_strategy(default: &'static str) -> TypedKind<RestartStrategyKind> {
     let words = &["exponential-delay", "fixed-delay", "failure-rate", "none"];
-    Allowed::new(Kind::Choice(words), Fallback::Value(default))
+    TypedKind::new(Kind::Choice(words), Fallback::Value(default))
 }
 
-pub(super) const fn state_backend(default: &'static str) -> Allowed<StateBackendKind> {
-    Allowed::new(Kind::Choice(&["heap", "rocksdb"]), Fallback::Value(default))
+pub(super) const fn state_backend(default: &'static str) -> TypedKind<StateBackendKind> {
+    TypedKind::new(Kind::Choice(&["heap", "rocksdb"]), Fallback::Value(default))
 }
 
-pub(super) const fn checkpointing_mode(default: &'static str) -> Allowed<CheckpointingMode> {
-    Allowed::new(Kind::Choice(&["exactly-once", "at-least-once"]), Fallback::Value(default))
+pub(super) const fn checkpointing_mode(default: &'static str) -> TypedKind<CheckpointingMode> {
+    TypedKind::new(Kind::Choice(&["exactly-once", "at-least-once"]), Fallback::Value(default))
 }
 
-pub(super) const fn externalized_retention(default: &'static str) -> Allowed<ExternalizedRetention> {
+pub(super) const fn externalized_retention(default: &'static str) -> TypedKind<ExternalizedRetention> {
     let choices = &["no-externalized-checkpoints", "delete-on-cancellation", "retain-on-cancellation"];
-    Allowed::new(Kind::Choice(choices), Fallback::Value(default))
+    TypedKind::new(Kind::Choice(choices), Fallback::Value(default))
 }
 
 mod sealed {

@@ -48,7 +48,7 @@ pub struct GenerationOverview {
 
 /// State of the connection to the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Contact {
+enum LeaderConnection {
     Connected,
     Lost { since: Instant },
 }
@@ -59,7 +59,7 @@ pub struct Agent {
     pub(super) settings: Settings,
     fence: Fence,
     pub(super) cluster: Option<ClusterId>,
-    contact: Contact,
+    contact: LeaderConnection,
     pub(super) jobs: BTreeMap<JobId, HostedJob>,
     /// Killed executors whose exit has not been observed yet.
     pub(super) dying: BTreeMap<ExecutorId, GenerationId>,
@@ -78,7 +78,7 @@ impl Agent {
             settings,
             fence: Fence::default(),
             cluster: None,
-            contact: Contact::Lost { since: now },
+            contact: LeaderConnection::Lost { since: now },
             jobs: BTreeMap::new(),
             dying: BTreeMap::new(),
             released: BTreeSet::new(),
@@ -102,7 +102,7 @@ impl Agent {
 
     #[must_use]
     pub fn connected(&self) -> bool {
-        self.contact == Contact::Connected
+        self.contact == LeaderConnection::Connected
     }
 
     /// Lists the hosted generations, ordered by job and attempt number.
@@ -172,7 +172,7 @@ impl Agent {
             }
             // Losing the session with a refused leader must not reset the orphan timer.
             Event::SessionLost if self.connected() => {
-                self.contact = Contact::Lost { since: now };
+                self.contact = LeaderConnection::Lost { since: now };
                 if mutant::active(Mutant::ResultDroppedAtFlap) {
                     let hosted = self.jobs.values_mut().flat_map(|job| job.generations.values_mut());
                     hosted.for_each(Generation::forget_ended);
@@ -261,14 +261,14 @@ impl Agent {
             self.fence = raised;
         }
         self.cluster = Some(cluster);
-        self.contact = Contact::Connected;
+        self.contact = LeaderConnection::Connected;
         outbox.connect();
         outbox.tell(TaskManagerMessage::Report(self.report()));
     }
 
     fn tick(&mut self, now: Instant, outbox: &mut Outbox) {
         self.end_overdue(now, outbox);
-        if let Contact::Lost { since } = self.contact
+        if let LeaderConnection::Lost { since } = self.contact
             && now.since(since) >= self.settings.orphan_timeout
         {
             let limit = self.settings.orphan_timeout;

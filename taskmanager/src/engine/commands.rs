@@ -10,7 +10,7 @@ use tidemill_model::time::Instant;
 
 use super::agent::Agent;
 use super::executor_lifecycle::{ExecutorPhase, GenerationId};
-use super::generation::FinalizationWish;
+use super::generation::FinalizationOutcome;
 use super::outbox::Outbox;
 
 impl Agent {
@@ -137,8 +137,8 @@ impl Agent {
         self.released.remove(&job);
         self.retired.remove(&name);
         match wish {
-            FinalizationWish::Settled => {}
-            FinalizationWish::NeedsExecutor => self.ensure_executor(name, outbox),
+            FinalizationOutcome::Settled => {}
+            FinalizationOutcome::NeedsExecutor => self.ensure_executor(name, outbox),
         }
     }
 

@@ -15,7 +15,7 @@ use tidemill_model::job::JobSpec;
 use tidemill_model::protocol::{CollectedRecords, ExecutorCommand, Progress};
 use tidemill_model::time::Instant;
 
-pub(crate) use self::finalization::FinalizationWish;
+pub(crate) use self::finalization::FinalizationOutcome;
 use self::finalization::HostedFinalization;
 use super::action::Action;
 use super::executor_lifecycle::{ExecutorId, ExecutorPhase, GenerationId};

@@ -22,7 +22,7 @@ use super::executor::{Connection, ExecutorHandle};
 use super::metrics::Metrics;
 use super::process::Spawner;
 use super::spawn::{TaskKind, spawn};
-use super::witness::Witness;
+use super::witness::EventObserver;
 use super::{clock, collected};
 use crate::engine::{Action, Admission, Agent, Event, ExecutorId, GenerationId, GenerationOverview, Handshake};
 
@@ -65,7 +65,7 @@ pub(crate) struct SessionHandle {
 }
 
 /// Decision on an incoming data connection.
-pub(crate) enum Ruling {
+pub(crate) enum ConnectionDecision {
     /// Pass the connection to its executor through this channel.
     Pass(mpsc::Sender<Connection>),
     NotYet,
@@ -82,7 +82,7 @@ pub(crate) enum Input {
     },
     Admit {
         handshake: Handshake,
-        reply: oneshot::Sender<Ruling>,
+        reply: oneshot::Sender<ConnectionDecision>,
     },
 }
 
@@ -99,7 +99,7 @@ pub(crate) struct AgentLoop {
     session: Option<SessionHandle>,
     executors: BTreeMap<ExecutorId, ExecutorHandle>,
     uploads: BTreeMap<ExecutionAttemptId, AbortHandle>,
-    witness: Witness,
+    witness: EventObserver,
 }
 
 /// Both ends of the inbox, and the outputs for status, metrics and events.
@@ -108,7 +108,7 @@ pub(crate) struct Channels {
     pub(crate) inbox: mpsc::Receiver<Input>,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) witness: Witness,
+    pub(crate) witness: EventObserver,
 }
 
 impl AgentLoop {
@@ -222,13 +222,13 @@ impl AgentLoop {
         }
     }
 
-    fn rule(&self, handshake: &Handshake) -> Ruling {
+    fn rule(&self, handshake: &Handshake) -> ConnectionDecision {
         match self.agent.admit(handshake) {
-            Admission::NotYet => Ruling::NotYet,
-            Admission::Refused(reason) => Ruling::Refused(reason),
+            Admission::NotYet => ConnectionDecision::NotYet,
+            Admission::Refused(reason) => ConnectionDecision::Refused(reason),
             Admission::Accepted(executor) => match self.executors.get(&executor) {
-                Some(handle) => Ruling::Pass(handle.connections()),
-                None => Ruling::NotYet,
+                Some(handle) => ConnectionDecision::Pass(handle.connections()),
+                None => ConnectionDecision::NotYet,
             },
         }
     }

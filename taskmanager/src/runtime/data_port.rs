@@ -10,14 +10,14 @@ use tidemill_proto::data_socket::PEER_TIMEOUT_DEFAULT;
 use tidemill_proto::pb::data_handshake_answer::Answer;
 use tidemill_proto::{convert, pb};
 use tidemill_security::access::RECORDS;
-use tidemill_security::{Accepted, Port, Refusal, Stream};
+use tidemill_security::{AcceptedConnection, Port, Refusal, Stream};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
-use super::agent_loop::{Input, Ruling};
+use super::agent_loop::{ConnectionDecision, Input};
 use super::executor::Connection;
 use super::gate::Gate;
 use super::metrics::{Metrics, RefusalReason};
@@ -30,7 +30,7 @@ const DATA_PROTOCOL_VERSION: u32 = 1;
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An encrypted connection, and the agent's end of the executor's socket.
-type Relayed = (Stream, TcpStream);
+type RelayedConnection = (Stream, TcpStream);
 
 /// Accepts connections until the task is aborted.
 pub(crate) async fn run(listener: TcpListener, gate: Gate, inbox: mpsc::Sender<Input>, metrics: Arc<Metrics>) {
@@ -38,7 +38,7 @@ pub(crate) async fn run(listener: TcpListener, gate: Gate, inbox: mpsc::Sender<I
     Port::new(listener, gate.guard.clone(), RECORDS).serve(std::future::pending(), connection).await;
 }
 
-async fn serve(accepted: Accepted, gate: Gate, inbox: mpsc::Sender<Input>, metrics: Arc<Metrics>) {
+async fn serve(accepted: AcceptedConnection, gate: Gate, inbox: mpsc::Sender<Input>, metrics: Arc<Metrics>) {
     let error = match timeout(HANDSHAKE_TIMEOUT, receive(accepted, &gate, &inbox, &metrics)).await {
         Ok(Ok(None)) => return,
         // The dialling side notices a cut sooner.
@@ -53,11 +53,11 @@ async fn serve(accepted: Accepted, gate: Gate, inbox: mpsc::Sender<Input>, metri
 /// Handles one handshake. Returns `None` unless the agent must relay the connection.
 /// Fails if no valid handshake arrives or the peer disconnects.
 async fn receive(
-    accepted: Accepted,
+    accepted: AcceptedConnection,
     gate: &Gate,
     inbox: &mpsc::Sender<Input>,
     metrics: &Metrics,
-) -> io::Result<Option<Relayed>> {
+) -> io::Result<Option<RelayedConnection>> {
     let Some((mut socket, peer)) = accepted.open_for_records().await? else { return Ok(None) };
     let Some(handshake) = frame::read::<pb::DataHandshake>(&mut socket, frame::HANDSHAKE_LIMIT).await? else {
         return Ok(None);
@@ -77,13 +77,13 @@ async fn receive(
         return last_words(socket, Answer::Refused, &reason).await;
     }
     match rule(&handshake, inbox).await {
-        Ruling::NotYet => last_words(socket, Answer::NotYet, "the executor is not there yet").await,
-        Ruling::Refused(reason) => {
+        ConnectionDecision::NotYet => last_words(socket, Answer::NotYet, "the executor is not there yet").await,
+        ConnectionDecision::Refused(reason) => {
             metrics.refuse_connection(RefusalReason::Misled);
             warn!("refused a data connection: {reason}");
             last_words(socket, Answer::Refused, &reason).await
         }
-        Ruling::Pass(connections) => {
+        ConnectionDecision::Pass(connections) => {
             let Ok(place) = connections.try_reserve() else {
                 return last_words(socket, Answer::NotYet, "the executor is busy").await;
             };
@@ -103,20 +103,20 @@ async fn receive(
     }
 }
 
-async fn rule(handshake: &pb::DataHandshake, inbox: &mpsc::Sender<Input>) -> Ruling {
+async fn rule(handshake: &pb::DataHandshake, inbox: &mpsc::Sender<Input>) -> ConnectionDecision {
     let handshake = match decode_handshake(handshake) {
         Ok(handshake) => handshake,
-        Err(error) => return Ruling::Refused(error.to_string()),
+        Err(error) => return ConnectionDecision::Refused(error.to_string()),
     };
     let (reply, ruling) = oneshot::channel();
     if inbox.send(Input::Admit { handshake, reply }).await.is_err() {
-        return Ruling::NotYet;
+        return ConnectionDecision::NotYet;
     }
-    ruling.await.unwrap_or(Ruling::NotYet)
+    ruling.await.unwrap_or(ConnectionDecision::NotYet)
 }
 
 /// Sends the answer and closes the connection. A disconnected peer is not an error.
-async fn last_words(mut socket: Stream, answer: Answer, reason: &str) -> io::Result<Option<Relayed>> {
+async fn last_words(mut socket: Stream, answer: Answer, reason: &str) -> io::Result<Option<RelayedConnection>> {
     let message = pb::DataHandshakeAnswer { answer: answer.into(), reason: reason.to_owned() };
     if let Err(error) = socket.write_all(&frame::encode(&message)?).await {
         debug!("cannot answer data connection: {error}");

@@ -25,7 +25,7 @@ use super::agent_loop::Input;
 use super::coordinators::Coordinators;
 use super::masking::{Mask, edit_texts};
 use super::plain_connections::PlainConnections;
-use super::process::{FromLeader, Process, Spawned, Spawner};
+use super::process::{LeaderInputs, Process, SpawnedExecutor, Spawner};
 use super::relay::Relay;
 use super::secrets::{self, Secrets};
 use super::spawn::{TaskKind, spawn};
@@ -142,11 +142,12 @@ async fn supervise(
         }
     };
     let mask = Mask::new(&secrets);
-    let fetched = FromLeader { secrets, peer_timeout: coordinators.peer_timeout() };
-    let Spawned { process_id, process, control, unsent, connections } = match spawner.spawn(start, fetched).await {
-        Ok(spawned) => spawned,
-        Err(failure) => return Event::ExecutorStartFailed { executor, failure },
-    };
+    let fetched = LeaderInputs { secrets, peer_timeout: coordinators.peer_timeout() };
+    let SpawnedExecutor { process_id, process, control, unsent, connections } =
+        match spawner.spawn(start, fetched).await {
+            Ok(spawned) => spawned,
+            Err(failure) => return Event::ExecutorStartFailed { executor, failure },
+        };
     let _agent_ended = inbox.send(Input::Event(Event::ExecutorStarted { executor, process_id })).await;
     let control = match UnixStream::from_std(control) {
         Ok(control) => control,

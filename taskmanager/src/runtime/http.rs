@@ -18,7 +18,7 @@ use super::gate::Gate;
 use super::metrics::Metrics;
 
 #[derive(Clone)]
-struct Shown {
+struct PageState {
     guard: Guard,
     metrics: Arc<Metrics>,
     status: watch::Receiver<Status>,
@@ -39,7 +39,7 @@ pub(crate) async fn run(
         .route("/ready", get(ready))
         .route("/metrics", get(show))
         .merge(tidemill_failpoint::http::routes())
-        .with_state(Shown { guard: gate.guard.clone(), metrics, status, avoided });
+        .with_state(PageState { guard: gate.guard.clone(), metrics, status, avoided });
     let port = Port::new(listener, gate.guard.clone(), "HTTP");
     let answer = move |peer, request| answer(gate.clone(), router.clone(), peer, request);
     port.serve(std::future::pending(), |accepted| serve_http(accepted, answer.clone())).await;
@@ -53,7 +53,7 @@ async fn answer(gate: Gate, router: Router, peer: Arc<Peer>, request: Request<Bo
     response.map(Body::new)
 }
 
-async fn ready(State(shown): State<Shown>) -> (StatusCode, String) {
+async fn ready(State(shown): State<PageState>) -> (StatusCode, String) {
     let reason = if shown.status.borrow().connected {
         shown
             .avoided
@@ -69,6 +69,6 @@ async fn ready(State(shown): State<Shown>) -> (StatusCode, String) {
     }
 }
 
-async fn show(State(shown): State<Shown>) -> ([(HeaderName, &'static str); 1], String) {
+async fn show(State(shown): State<PageState>) -> ([(HeaderName, &'static str); 1], String) {
     ([(CONTENT_TYPE, tidemill_metrics::CONTENT_TYPE)], shown.metrics.render(&shown.status.borrow(), &shown.guard))
 }

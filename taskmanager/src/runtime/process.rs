@@ -34,7 +34,7 @@ use super::log_files::LogFiles;
 use super::logs::{Logs, OpenLogs};
 use super::masking::Mask;
 use super::secrets::Secrets;
-use super::spawn::Vital;
+use super::spawn::PanicGuard;
 use super::usage_watch::{Limits, UsageWatch};
 use super::{confinement, frame, process_tree};
 use crate::engine::{ExecutorExit, ExecutorStart, ExitStatus, GenerationId};
@@ -71,7 +71,7 @@ const LAST_WORDS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The agent's handles to a running executor.
 #[derive(Debug)]
-pub(crate) struct Spawned {
+pub(crate) struct SpawnedExecutor {
     pub(crate) process_id: u32,
     pub(crate) process: Process,
     /// Socket for commands and events.
@@ -94,9 +94,9 @@ pub(crate) struct ExecutorSettings {
 }
 
 struct Request {
-    fetched: FromLeader,
+    fetched: LeaderInputs,
     start: ExecutorStart,
-    reply: oneshot::Sender<Result<Spawned, Failure>>,
+    reply: oneshot::Sender<Result<SpawnedExecutor, Failure>>,
 }
 
 /// Starts all executors from one thread that lives as long as the agent. Executors set a parent-death signal, which the
@@ -120,7 +120,7 @@ impl Spawner {
         let user = settings.user.as_ref().map_or_else(local_user::own, |user| user.id);
         let (requests, inbox) = sync_channel(PENDING_STARTS);
         std::thread::Builder::new().name("executor-spawner".into()).spawn(move || {
-            let _vital = Vital("executor-spawner".to_owned());
+            let _vital = PanicGuard("executor-spawner".to_owned());
             serve(&inbox, &directory, &logs, task_manager, &settings);
         })?;
         Ok(Self { requests, user })
@@ -131,7 +131,7 @@ impl Spawner {
         self.user
     }
 
-    pub(crate) async fn spawn(&self, start: ExecutorStart, fetched: FromLeader) -> Result<Spawned, Failure> {
+    pub(crate) async fn spawn(&self, start: ExecutorStart, fetched: LeaderInputs) -> Result<SpawnedExecutor, Failure> {
         let (reply, answer) = oneshot::channel();
         let overloaded = |_| io_failure("cannot start executor: too many starts are pending".into());
         self.requests.try_send(Request { start, fetched, reply }).map_err(overloaded)?;
@@ -166,8 +166,8 @@ fn spawn(
     logs: Arc<OpenLogs>,
     task_manager: TaskManagerId,
     settings: &ExecutorSettings,
-    fetched: FromLeader,
-) -> Result<Spawned, Failure> {
+    fetched: LeaderInputs,
+) -> Result<SpawnedExecutor, Failure> {
     let failed = |step: &'static str| {
         move |error: io::Error| io_failure(format!("cannot start executor: failed to {step}: {error}"))
     };
@@ -215,11 +215,11 @@ fn spawn(
     let child = start_process(&mut command, tag).map_err(|error| exec_failure(start, &error))?;
     let process_id = child.id();
     let process = Process::new(child, logs, limits, lifeline, group).map_err(failed("watch it"))?;
-    Ok(Spawned { process_id, process, control, unsent, connections })
+    Ok(SpawnedExecutor { process_id, process, control, unsent, connections })
 }
 
 /// What an executor needs from the leader, besides its job.
-pub(crate) struct FromLeader {
+pub(crate) struct LeaderInputs {
     pub(crate) secrets: Secrets,
     pub(crate) peer_timeout: Duration,
 }
@@ -229,7 +229,7 @@ fn write_first_frames(
     start: &ExecutorStart,
     task_manager: TaskManagerId,
     folders: (&Path, Option<&Path>),
-    fetched: FromLeader,
+    fetched: LeaderInputs,
 ) -> io::Result<Bytes> {
     let (folder, local_state) = folders;
     let launch = ExecutorLaunch {

@@ -22,11 +22,11 @@ const ROUND: Duration = Duration::from_millis(2);
 const ROUNDS_MAX: u32 = 1000;
 
 /// The agent's executors with their tags, and the children that it had at its start, with `None`.
-static KNOWN: Mutex<Known> = Mutex::new(BTreeMap::new());
+static KNOWN: Mutex<KnownProcess> = Mutex::new(BTreeMap::new());
 
-type Known = BTreeMap<u32, Option<u64>>;
+type KnownProcess = BTreeMap<u32, Option<u64>>;
 
-fn known() -> MutexGuard<'static, Known> {
+fn known() -> MutexGuard<'static, KnownProcess> {
     KNOWN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -96,7 +96,7 @@ fn kill_orphans() -> bool {
 }
 
 /// Reaps the orphans that have ended, and returns the others.
-fn living_orphans(known: &Known) -> Vec<u32> {
+fn living_orphans(known: &KnownProcess) -> Vec<u32> {
     let lives = |orphan: Pid| matches!(rustix::process::waitpid(Some(orphan), WaitOptions::NOHANG), Ok(None));
     let is_orphan = |child: &u32| !known.contains_key(child) && pid(*child).is_some_and(lives);
     children(std::process::id()).into_iter().filter(is_orphan).collect()

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tidemill_model::execution::{Schedule, TaskManagerLocation};
 use tidemill_model::id::{JobId, TaskManagerId};
 use tidemill_proto::{convert, data_socket, pb};
-use tidemill_security::{Accepted, Expected, Guard, Port, Stream};
+use tidemill_security::{AcceptedConnection, ExpectedMember, Guard, Port, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy_bidirectional_with_sizes};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -86,11 +86,11 @@ impl RealAddresses {
 
 impl Outbound {
     /// After a failure, the executor sees a closed connection and dials again.
-    async fn serve(self, accepted: Accepted) {
+    async fn serve(self, accepted: AcceptedConnection) {
         let Ok(Some((local, handshake, peer))) = timeout(HANDSHAKE_TIMEOUT, self.admit(accepted)).await else { return };
         let dial = async {
             let mut remote =
-                self.guard.connect(&peer.data_address, &Expected::TaskManager(peer.name.0.clone())).await?;
+                self.guard.connect(&peer.data_address, &ExpectedMember::TaskManager(peer.name.0.clone())).await?;
             remote.write_all(&frame::encode(&handshake)?).await?;
             remote.flush().await.map(|()| remote)
         };
@@ -103,7 +103,7 @@ impl Outbound {
     }
 
     /// Admits only the executor's user, for its job and the peers in its schedule.
-    async fn admit(&self, accepted: Accepted) -> Option<(Stream, pb::DataHandshake, TaskManagerLocation)> {
+    async fn admit(&self, accepted: AcceptedConnection) -> Option<(Stream, pb::DataHandshake, TaskManagerLocation)> {
         let opened = accepted.open_for_records().await.ok()?;
         let (mut local, caller) = opened.filter(|(_, caller)| caller.user == Some(self.user))?;
         let handshake: pb::DataHandshake = frame::read(&mut local, frame::HANDSHAKE_LIMIT).await.ok()??;

@@ -23,7 +23,7 @@ use tonic::Streaming;
 use tonic::transport::Channel;
 use tracing::{debug, info, warn};
 
-use super::absence::Absence;
+use super::absence::LeaderAbsence;
 use super::agent_loop::{Input, SessionHandle, Status};
 use super::backoff::Backoff;
 use super::coordinators::Coordinators;
@@ -90,7 +90,7 @@ impl Sessions {
         let mut misses = 0;
         let mut patience = WELCOME_TIMEOUTS.0;
         let mut told = BTreeSet::new();
-        let mut absence = Absence::new(clock::now());
+        let mut absence = LeaderAbsence::new(clock::now());
         while !self.inbox.is_closed() {
             let addresses = self.coordinators.addresses();
             let count = addresses.len();
@@ -126,7 +126,7 @@ impl Sessions {
                     warn!(%address, "session lost: {reason}");
                     self.metrics.session_losses.increase();
                     self.backoff.reset();
-                    absence = Absence::new(clock::now());
+                    absence = LeaderAbsence::new(clock::now());
                     told = BTreeSet::new();
                     patience = WELCOME_TIMEOUTS.0;
                     misses = 0;

@@ -25,9 +25,9 @@ pub(crate) enum TaskKind {
 }
 
 /// Ends the task manager if its holder panics. The agent would otherwise wait for that holder forever.
-pub(crate) struct Vital(pub(crate) String);
+pub(crate) struct PanicGuard(pub(crate) String);
 
-impl Drop for Vital {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
             fail(format!("the task manager's task {:?} panicked; see the log, and restart the task manager", self.0));
@@ -57,7 +57,7 @@ where
     let span = info_span!("task", ?kind, %name);
     let name = name.to_string();
     let watched = async move {
-        let _vital = (kind != TaskKind::Connection).then(|| Vital(name.clone()));
+        let _vital = (kind != TaskKind::Connection).then(|| PanicGuard(name.clone()));
         let output = future.await;
         if kind == TaskKind::Service {
             fail(format!("the task manager's service {name:?} stopped; see the log, and restart the task manager"));

@@ -35,7 +35,7 @@ use super::metrics::Metrics;
 use super::process::{ExecutorSettings, Spawner};
 use super::session::Sessions;
 use super::spawn::{TaskKind, failure, spawn};
-use super::witness::Witness;
+use super::witness::EventObserver;
 use super::{clock, data_port, http, machine};
 use crate::engine::{Agent, Settings};
 
@@ -240,7 +240,7 @@ impl TaskManager {
             self.executors,
         )?;
         let agent = Agent::new(self.settings, clock::now());
-        let witness = Witness::new(self.events, self.settings.task_manager);
+        let witness = EventObserver::new(self.events, self.settings.task_manager);
         let channels =
             Channels { sender: sender.clone(), inbox, status: status_sender, metrics: Arc::clone(&metrics), witness };
         let agent_loop =

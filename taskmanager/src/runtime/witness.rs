@@ -17,7 +17,7 @@ use tidemill_model::protocol::{
 use crate::engine::{Action, Agent, Event};
 
 /// Observes each event before and after the agent handles it.
-pub(crate) struct Witness {
+pub(crate) struct EventObserver {
     events: EventLog,
     task_manager: TaskManagerId,
     /// Invariant: exactly the attempts with a logged start and no logged stop.
@@ -29,7 +29,7 @@ pub(crate) struct Witness {
 }
 
 /// Data captured from an event before the agent consumes it.
-pub(crate) enum Seen {
+pub(crate) enum EventCapture {
     Welcome(EventCall),
     Command(EventCall, Vec<Written>),
     Checkpoint(CheckpointReport),
@@ -37,19 +37,19 @@ pub(crate) enum Seen {
     Other,
 }
 
-impl Witness {
+impl EventObserver {
     pub(crate) fn new(events: EventLog, task_manager: TaskManagerId) -> Self {
         Self { events, task_manager, running: BTreeSet::new(), published: BTreeSet::new(), sinks: BTreeSet::new() }
     }
 
     /// Captures an event for [`after`](Self::after). Returns `None` if there is nothing to log.
-    pub(crate) fn before(&mut self, event: &Event) -> Option<Seen> {
+    pub(crate) fn before(&mut self, event: &Event) -> Option<EventCapture> {
         if !self.events.is_on() {
             return None;
         }
         match event {
             Event::Welcomed { epoch, task_manager, .. } => {
-                Some(Seen::Welcome(self.call("welcome", *epoch, *task_manager, None, None)))
+                Some(EventCapture::Welcome(self.call("welcome", *epoch, *task_manager, None, None)))
             }
             Event::Commanded(AddressedCommand { epoch, task_manager, command }) => {
                 let (kind, job, attempt) = describe(command);
@@ -58,13 +58,15 @@ impl Witness {
                     call.ckpt = Some(command.checkpoint.0);
                 }
                 self.learn(command);
-                Some(Seen::Command(call, restores(command)))
+                Some(EventCapture::Command(call, restores(command)))
             }
             Event::ExecutorSent { message, .. } => match message {
-                ExecutorMessage::Task(ExecutorEvent::Checkpoint(report)) => Some(Seen::Checkpoint(report.clone())),
+                ExecutorMessage::Task(ExecutorEvent::Checkpoint(report)) => {
+                    Some(EventCapture::Checkpoint(report.clone()))
+                }
                 ExecutorMessage::Task(ExecutorEvent::Attempt { .. })
                 | ExecutorMessage::Refused(_)
-                | ExecutorMessage::Finalized { .. } => Some(Seen::Other),
+                | ExecutorMessage::Finalized { .. } => Some(EventCapture::Other),
                 ExecutorMessage::Ready(_) | ExecutorMessage::Progress(_) => None,
             },
             Event::CollectedStored { .. }
@@ -73,15 +75,15 @@ impl Witness {
             | Event::ExecutorExited { .. }
             | Event::ArtifactFailed { .. }
             | Event::Shutdown
-            | Event::Tick => Some(Seen::Other),
+            | Event::Tick => Some(EventCapture::Other),
             Event::SessionLost | Event::ArtifactReady { .. } | Event::ExecutorStarted { .. } => None,
         }
     }
 
     /// Logs the outcome of an event.
-    pub(crate) fn after(&mut self, seen: Seen, actions: &[Action], agent: &Agent) {
+    pub(crate) fn after(&mut self, seen: EventCapture, actions: &[Action], agent: &Agent) {
         match seen {
-            Seen::Welcome(call) => {
+            EventCapture::Welcome(call) => {
                 let term = call.term;
                 self.judge(call, actions, agent.fence());
                 if agent.connected() && agent.fence() == term {
@@ -89,13 +91,13 @@ impl Witness {
                     self.events.write(|| Written::TmRegister { leader_term: term, task_manager });
                 }
             }
-            Seen::Command(call, restores) => {
+            EventCapture::Command(call, restores) => {
                 if self.judge(call, actions, agent.fence()) {
                     restores.into_iter().for_each(|restore| self.events.write(|| restore));
                 }
             }
-            Seen::Checkpoint(report) => self.checkpoint(report),
-            Seen::Other => {}
+            EventCapture::Checkpoint(report) => self.checkpoint(report),
+            EventCapture::Other => {}
         }
         self.compare(agent);
     }

@@ -33,7 +33,7 @@ pub struct Demo {
 }
 
 /// An observation of the running job, before or after the kill.
-struct Seen {
+struct JobObservation {
     details: JobDetails,
     epoch: LeaderEpoch,
     leader: String,
@@ -150,17 +150,28 @@ impl Demo {
         Ok(cluster.layout().running().into_iter().map(|(_, pid)| pid).chain(executors).collect())
     }
 
-    async fn observe(&self, client: &JobClient, job: JobId, wanted: impl Fn(&JobDetails) -> bool) -> Result<Seen> {
+    async fn observe(
+        &self,
+        client: &JobClient,
+        job: JobId,
+        wanted: impl Fn(&JobDetails) -> bool,
+    ) -> Result<JobObservation> {
         until("records flow", || async {
             let details = client.get_job(job).await.ok().filter(&wanted)?;
             let status = client.leader_status().await.ok()?;
             let leader = status.leader()?.client_address.clone();
-            Some(Seen { details, epoch: status.epoch?, leader })
+            Some(JobObservation { details, epoch: status.epoch?, leader })
         })
         .await
     }
 
-    fn check_takeover(&self, before: &Seen, after: &Seen, takeover: &Takeover, running: usize) -> Result<()> {
+    fn check_takeover(
+        &self,
+        before: &JobObservation,
+        after: &JobObservation,
+        takeover: &Takeover,
+        running: usize,
+    ) -> Result<()> {
         let emitted = after.details.records_in - before.details.records_in;
         println!("after: {} leads (epoch {})", after.leader, after.epoch);
         println!(
@@ -175,7 +186,7 @@ impl Demo {
         );
         ensure!(takeover.tasks_restarted == 0, "attempts were restarted");
         ensure!(emitted > 0, "no record was emitted under the new epoch");
-        let places = |seen: &Seen| -> Vec<_> {
+        let places = |seen: &JobObservation| -> Vec<_> {
             seen.details.attempts.iter().map(|attempt| (attempt.report.attempt, attempt.process_id)).collect()
         };
         ensure!(places(before) == places(after), "an attempt or its process changed");
@@ -187,7 +198,7 @@ impl Demo {
     }
 }
 
-fn victim(cluster: &LocalCluster, seen: &Seen) -> Result<ProcessName> {
+fn victim(cluster: &LocalCluster, seen: &JobObservation) -> Result<ProcessName> {
     let index =
         cluster.addresses().iter().position(|address| *address == seen.leader).context("the leader's address")?;
     Ok(ProcessName::Coordinator(u32::try_from(index)? + 1))

@@ -8,7 +8,7 @@ use tidemill::{
     Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, UserError, WatermarkGenerator,
 };
 
-use crate::halt::Halt;
+use crate::halt::MidpointHalt;
 
 const COUNT: u64 = 210;
 
@@ -41,18 +41,18 @@ pub(crate) fn events() -> Vec<Event> {
 
 /// Emits a watermark after each event, allowing `disorder_ms` of out-of-orderness.
 #[derive(Clone)]
-pub(crate) struct Behind {
+pub(crate) struct LaggingWatermarks {
     disorder_ms: i64,
     latest: i64,
 }
 
-impl Behind {
+impl LaggingWatermarks {
     pub(crate) fn by(disorder_ms: i64) -> Self {
         Self { disorder_ms, latest: 0 }
     }
 }
 
-impl WatermarkGenerator<Event> for Behind {
+impl WatermarkGenerator<Event> for LaggingWatermarks {
     fn on_record(&mut self, _event: &Event, time: i64) -> Option<i64> {
         self.latest = self.latest.max(time);
         Some(self.latest - self.disorder_ms - 1)
@@ -66,7 +66,7 @@ impl WatermarkGenerator<Event> for Behind {
 /// A source with one split per subtask. Each key belongs to one split, so its results do not depend on scheduling.
 #[derive(Clone)]
 pub(crate) struct Events {
-    pub(crate) halt: Halt,
+    pub(crate) halt: MidpointHalt,
 }
 
 /// A split with its read position.
@@ -136,7 +136,7 @@ impl SplitEnumerator for Parts {
 pub(crate) struct PartReader {
     events: Vec<Event>,
     part: Part,
-    halt: Halt,
+    halt: MidpointHalt,
     /// Number of barriers seen at the midpoint.
     barriers: Cell<u32>,
 }

@@ -20,7 +20,7 @@ const BARRIERS: u32 = 2;
 
 /// The interruption at the midpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Middle {
+pub(crate) enum MidpointAction {
     Nothing,
     /// The job fails until it is restored at the midpoint.
     Failure,
@@ -28,7 +28,7 @@ pub(crate) enum Middle {
     Suspension,
 }
 
-impl Middle {
+impl MidpointAction {
     /// Returns the value for the job's command line.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -45,22 +45,22 @@ impl Middle {
 
 /// One source's behaviour at the midpoint. Marker files report its progress to the runner.
 #[derive(Debug, Clone)]
-pub(crate) struct Halt {
-    pub(crate) middle: Middle,
+pub(crate) struct MidpointHalt {
+    pub(crate) middle: MidpointAction,
     /// Folder of the marker files.
     pub(crate) folder: PathBuf,
     /// The source's name in the job.
     pub(crate) source: String,
 }
 
-impl Halt {
+impl MidpointHalt {
     /// Returns whether a source at the midpoint stays paused, or the injected failure.
     pub(crate) fn holds(&self, part: u32, barriers: u32) -> Result<bool, UserError> {
         match self.middle {
-            Middle::Nothing => Ok(false),
-            Middle::Failure if barriers >= BARRIERS => Err("this failure is on purpose".into()),
-            Middle::Failure => Ok(true),
-            Middle::Suspension => {
+            MidpointAction::Nothing => Ok(false),
+            MidpointAction::Failure if barriers >= BARRIERS => Err("this failure is on purpose".into()),
+            MidpointAction::Failure => Ok(true),
+            MidpointAction::Suspension => {
                 let says_so = self.folder.join(format!("{WAITS}{}-{part}", self.source));
                 if !says_so.exists() {
                     fs::write(says_so, "")?;

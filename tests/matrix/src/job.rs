@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use tidemill::{DataStream, Environment, JobExecutionResult, Pipe, WatermarkStrategy};
 
-use crate::events::{Behind, DISORDER_MS, Event, Events};
-use crate::halt::{Halt, Middle};
+use crate::events::{DISORDER_MS, Event, Events, LaggingWatermarks};
+use crate::halt::{MidpointAction, MidpointHalt};
 use crate::rows::row;
 use crate::valve::Valve;
 
@@ -35,7 +35,7 @@ pub(crate) struct Job {
     pub(crate) env: Environment,
     /// Folder for input, output and marker files.
     pub(crate) folder: PathBuf,
-    pub(crate) middle: Middle,
+    pub(crate) middle: MidpointAction,
     /// Name that distinguishes the jobs before and after a savepoint.
     stage: String,
     /// Number of splits that pause at the midpoint.
@@ -52,7 +52,7 @@ pub(crate) fn run() -> Result<()> {
     let [_, name, folder, stage, in_the_middle] = env.args() else {
         bail!("expected `{JOB} ROW FOLDER STAGE MIDDLE`, got {:?}", env.args())
     };
-    let middle = Middle::of_name(in_the_middle).with_context(|| format!("what is {in_the_middle:?}?"))?;
+    let middle = MidpointAction::of_name(in_the_middle).with_context(|| format!("what is {in_the_middle:?}?"))?;
     let run = row(name).with_context(|| format!("find row {name:?}"))?.run;
     let folder = folder.into();
     let stage = stage.clone();
@@ -62,15 +62,15 @@ pub(crate) fn run() -> Result<()> {
 impl Job {
     /// Adds a source of timestamped events with `name` as its uid.
     pub(crate) fn events(&self, name: &str) -> DataStream<impl Pipe<Out = Event> + use<>> {
-        let times = WatermarkStrategy::new(|event: &Event| event.time, Behind::by(DISORDER_MS));
+        let times = WatermarkStrategy::new(|event: &Event| event.time, LaggingWatermarks::by(DISORDER_MS));
         let source = Events { halt: self.halt(name, self.env.parallelism()) };
         self.env.from_source_with_watermarks(source, times).uid(name)
     }
 
     /// Registers a source with `parts` splits that pause at the midpoint.
-    pub(crate) fn halt(&self, source: &str, parts: u32) -> Halt {
+    pub(crate) fn halt(&self, source: &str, parts: u32) -> MidpointHalt {
         self.waiting.set(self.waiting.get() + parts);
-        Halt { middle: self.middle, folder: self.folder.clone(), source: source.to_owned() }
+        MidpointHalt { middle: self.middle, folder: self.folder.clone(), source: source.to_owned() }
     }
 
     /// Throttles a source that cannot pause, if the job is to be interrupted.

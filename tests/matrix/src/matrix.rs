@@ -10,13 +10,13 @@ use tempfile::TempDir;
 use tidemill::job_client::JobClient;
 use tidemill_tests::cluster::{TestCluster, until};
 
-use crate::halt::{Middle, RESTORED, WAITS};
+use crate::halt::{MidpointAction, RESTORED, WAITS};
 use crate::job::{LAST, OUTPUT, WAITING};
 use crate::program::{Program, Start};
 use crate::report::{Report, compare};
 use crate::row::Row;
 use crate::rows;
-use crate::setting::{Course, Place, Setting};
+use crate::setting::{ExecutionScenario, Place, Setting};
 
 /// Number of concurrent jobs. Jobs spend most of their time waiting.
 const AT_A_TIME: usize = 4;
@@ -61,8 +61,9 @@ pub(crate) async fn run(words: Vec<&str>, sample: bool) -> Result<ExitCode> {
 
 /// Picks up to two settings for a row: an embedded failure, and a setting that varies by row.
 fn few(number: usize, possible: &[Setting]) -> Vec<Setting> {
-    let failures =
-        possible.iter().filter(|setting| setting.course == Course::Failure && setting.place == Place::Embedded);
+    let failures = possible
+        .iter()
+        .filter(|setting| setting.course == ExecutionScenario::Failure && setting.place == Place::Embedded);
     let failures = failures.copied().collect::<Vec<_>>();
     let mut few: Vec<Setting> = failures.get(number % failures.len().max(1)).copied().into_iter().collect();
     // Seven is coprime to the number of settings, so consecutive rows cover all settings.
@@ -84,8 +85,8 @@ impl Combination<'_> {
         let folder = tempfile::tempdir_in(self.folders)?;
         (self.row.prepare)(folder.path(), self.setting)?;
         let savepoint = match self.setting.course {
-            Course::Savepoint => Some(self.first_half(&folder).await.context("first half")?),
-            Course::Batch | Course::Streaming | Course::Failure => None,
+            ExecutionScenario::Savepoint => Some(self.first_half(&folder).await.context("first half")?),
+            ExecutionScenario::Batch | ExecutionScenario::Streaming | ExecutionScenario::Failure => None,
         };
         let program = Program::start(&Start {
             row: self.row,
@@ -93,12 +94,16 @@ impl Combination<'_> {
             parallelism: self.setting.parallelism,
             folder: folder.path(),
             stage: LAST,
-            middle: if self.setting.course == Course::Failure { Middle::Failure } else { Middle::Nothing },
+            middle: if self.setting.course == ExecutionScenario::Failure {
+                MidpointAction::Failure
+            } else {
+                MidpointAction::Nothing
+            },
             savepoint: savepoint.as_deref(),
             coordinators: (self.setting.place == Place::Cluster).then_some(self.coordinators),
         })?;
         self.to_its_end(program, folder.path()).await?;
-        if matches!(self.setting.course, Course::Failure | Course::Savepoint) {
+        if matches!(self.setting.course, ExecutionScenario::Failure | ExecutionScenario::Savepoint) {
             ensure!(folder.path().join(RESTORED).exists(), "it did not go on from the middle of its input");
         }
         self.check(folder.path())
@@ -139,7 +144,7 @@ impl Combination<'_> {
             parallelism: self.setting.parallelism_before(),
             folder,
             stage: "first",
-            middle: Middle::Suspension,
+            middle: MidpointAction::Suspension,
             savepoint: None,
             coordinators: Some(self.coordinators),
         })?;

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use tidemill_model::id::JobId;
 use tidemill_tests::cluster::until;
 
-use crate::halt::Middle;
+use crate::halt::MidpointAction;
 use crate::job::JOB;
 use crate::row::Row;
 use crate::setting::{Backend, Setting};
@@ -35,7 +35,7 @@ pub(crate) struct Start<'a> {
     pub(crate) folder: &'a Path,
     /// Name that distinguishes the jobs before and after a savepoint.
     pub(crate) stage: &'a str,
-    pub(crate) middle: Middle,
+    pub(crate) middle: MidpointAction,
     /// Savepoint to restore; `None`: start without state.
     pub(crate) savepoint: Option<&'a str>,
     /// Coordinator addresses; `None`: run embedded.
@@ -56,7 +56,7 @@ impl Start<'_> {
             Backend::Heap => "state.backend.type=heap".to_owned(),
             Backend::RocksDb => "state.backend.type=rocksdb".to_owned(),
         });
-        if self.middle == Middle::Nothing && self.savepoint.is_none() {
+        if self.middle == MidpointAction::Nothing && self.savepoint.is_none() {
             settings.push("restart-strategy.type=none".to_owned());
         } else {
             settings.extend(CHECKPOINTS.map(str::to_owned));

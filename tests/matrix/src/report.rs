@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Error, Result, bail};
 
 use crate::row::{Guarantee, Row};
-use crate::setting::{Course, Setting};
+use crate::setting::{ExecutionScenario, Setting};
 
 const NAME_WIDTH: usize = 32;
 
@@ -70,7 +70,7 @@ impl Report {
 ///
 /// The difference violates the row's guarantee for this setting.
 pub(crate) fn compare(found: &[String], expected: &[String], row: &Row, setting: Setting) -> Result<()> {
-    let disturbed = matches!(setting.course, Course::Failure | Course::Savepoint);
+    let disturbed = matches!(setting.course, ExecutionScenario::Failure | ExecutionScenario::Savepoint);
     let guarantee = if disturbed { row.guarantee } else { Guarantee::Exact };
     // Actual minus expected occurrences of each line.
     let mut surplus = BTreeMap::<&str, i64>::new();

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 
 use crate::job::Job;
-use crate::setting::{Course, Setting};
+use crate::setting::{ExecutionScenario, Setting};
 
 pub(crate) struct Row {
     /// Name in reports and filters.
@@ -22,7 +22,7 @@ pub(crate) struct Row {
     /// Whether the runner must stop the job.
     pub(crate) endless: bool,
     /// Unsupported courses, each with the reason.
-    pub(crate) except: &'static [(Course, &'static str)],
+    pub(crate) except: &'static [(ExecutionScenario, &'static str)],
 }
 
 impl Row {

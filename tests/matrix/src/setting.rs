@@ -10,7 +10,7 @@ pub(crate) enum Place {
 
 /// The execution scenario of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Course {
+pub(crate) enum ExecutionScenario {
     /// Batch mode without interruption.
     Batch,
     /// Streaming mode without interruption.
@@ -31,7 +31,7 @@ pub(crate) enum Backend {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Setting {
     pub(crate) place: Place,
-    pub(crate) course: Course,
+    pub(crate) course: ExecutionScenario,
     pub(crate) backend: Backend,
     pub(crate) parallelism: u32,
 }
@@ -39,7 +39,12 @@ pub(crate) struct Setting {
 impl Setting {
     pub(crate) fn all() -> Vec<Self> {
         let mut all = Vec::new();
-        for course in [Course::Batch, Course::Streaming, Course::Failure, Course::Savepoint] {
+        for course in [
+            ExecutionScenario::Batch,
+            ExecutionScenario::Streaming,
+            ExecutionScenario::Failure,
+            ExecutionScenario::Savepoint,
+        ] {
             for place in [Place::Embedded, Place::Cluster] {
                 for backend in [Backend::Heap, Backend::RocksDb] {
                     all.extend([1, 3].map(|parallelism| Self { place, course, backend, parallelism }));
@@ -50,19 +55,19 @@ impl Setting {
     }
 
     pub(crate) fn is_streaming(self) -> bool {
-        self.course != Course::Batch
+        self.course != ExecutionScenario::Batch
     }
 
     /// Returns the parallelism for the first half of the input.
     pub(crate) fn parallelism_before(self) -> u32 {
         match self.course {
-            Course::Savepoint => 4 - self.parallelism,
-            Course::Batch | Course::Streaming | Course::Failure => self.parallelism,
+            ExecutionScenario::Savepoint => 4 - self.parallelism,
+            ExecutionScenario::Batch | ExecutionScenario::Streaming | ExecutionScenario::Failure => self.parallelism,
         }
     }
 }
 
-impl fmt::Display for Course {
+impl fmt::Display for ExecutionScenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Batch => "batch",

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tidemill::{Collector, Data, ProcessContext, ProcessFunction, Subtask, UserError};
 
-use crate::halt::{Halt, Middle};
+use crate::halt::{MidpointAction, MidpointHalt};
 
 /// The delay per record grows by one millisecond after this many records. Early barriers thus pass quickly, and the
 /// input lasts even on a slow machine.
@@ -15,15 +15,15 @@ const RECORDS_PER_MILLISECOND: u32 = 16;
 
 #[derive(Clone)]
 pub(crate) struct Valve {
-    halt: Halt,
+    halt: MidpointHalt,
     is_open: bool,
     passed: u32,
     barriers: Arc<AtomicU32>,
 }
 
 impl Valve {
-    pub(crate) fn new(halt: Halt) -> Self {
-        let is_open = halt.middle == Middle::Nothing;
+    pub(crate) fn new(halt: MidpointHalt) -> Self {
+        let is_open = halt.middle == MidpointAction::Nothing;
         Self { halt, is_open, passed: 0, barriers: Arc::default() }
     }
 }

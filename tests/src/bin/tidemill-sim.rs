@@ -2,7 +2,7 @@
 //! it also checks that known bugs are detected.
 
 use clap::Parser;
-use tidemill_tests::sim::{Outcome, Scenario, Telling, play, simulate, simulate_all};
+use tidemill_tests::sim::{Outcome, Scenario, TraceMode, play, simulate, simulate_all};
 
 /// Simulates the control plane from seeds.
 #[derive(Debug, Parser)]
@@ -41,8 +41,8 @@ fn main() -> anyhow::Result<()> {
         }
     }
     match (arguments.scenario, arguments.seed) {
-        (Some(scenario), _) => one(&play(scenario, Telling::Aloud)),
-        (None, Some(seed)) => one(&simulate(seed, Telling::Aloud)),
+        (Some(scenario), _) => one(&play(scenario, TraceMode::Aloud)),
+        (None, Some(seed)) => one(&simulate(seed, TraceMode::Aloud)),
         (None, None) => many(arguments.first, arguments.count),
     }
 }

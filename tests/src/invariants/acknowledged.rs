@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
 
-use super::Truth;
+use super::NewestState;
 use crate::sim::fact::Fact;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -18,13 +18,13 @@ pub enum Violation {
 
 /// Requests acknowledged to clients.
 #[derive(Debug, Default)]
-pub(crate) struct Acknowledged {
+pub(crate) struct AcknowledgedInvariant {
     submitted: BTreeSet<JobId>,
     canceled: BTreeSet<JobId>,
 }
 
-impl Acknowledged {
-    pub(super) fn observe(&mut self, truth: &Truth, fact: &Fact<'_>) -> Result<(), Violation> {
+impl AcknowledgedInvariant {
+    pub(super) fn observe(&mut self, truth: &NewestState, fact: &Fact<'_>) -> Result<(), Violation> {
         if let Fact::SubmissionAcknowledged { job } = fact {
             self.submitted.insert(*job);
         } else if let Fact::CancellationAcknowledged { job } = fact {

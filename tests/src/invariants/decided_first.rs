@@ -29,7 +29,7 @@ pub enum Violation {
 
 /// Checks a leader's commands against its replica's applied state.
 #[derive(Debug, Default)]
-pub(super) struct DecidedFirst {
+pub(super) struct DecidedFirstInvariant {
     deployed: BTreeSet<(TaskManagerId, ExecutionAttemptId)>,
     /// Placements from all applied schedules.
     scheduled: BTreeSet<(TaskManagerId, ExecutionAttemptId)>,
@@ -37,7 +37,7 @@ pub(super) struct DecidedFirst {
     ended: BTreeSet<ExecutionAttemptId>,
 }
 
-impl DecidedFirst {
+impl DecidedFirstInvariant {
     pub(super) fn observe(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
         if let Fact::Applied { command, response: Response::Done, .. } = fact {
             self.applied(&command.body);

@@ -17,11 +17,11 @@ pub enum Violation {
 
 /// Each replica's last applied index and current epoch.
 #[derive(Debug, Default)]
-pub(crate) struct InOffice {
+pub(crate) struct InOfficeInvariant {
     current: BTreeMap<NodeId, (u64, LeaderEpoch)>,
 }
 
-impl InOffice {
+impl InOfficeInvariant {
     pub(super) fn observe(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
         let Fact::Applied { node, index, term, command, response, before, after } = fact else { return Ok(()) };
         let (last, current) = self.current.entry(*node).or_default();

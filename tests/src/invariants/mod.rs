@@ -26,7 +26,7 @@ pub mod undisturbed;
 
 use crate::sim::fact::Fact;
 
-pub(crate) use truth::Truth;
+pub(crate) use truth::NewestState;
 
 /// A broken invariant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -107,12 +107,12 @@ impl Violation {
 /// All invariant checkers.
 #[derive(Debug, Default)]
 pub(crate) struct Invariants {
-    pub(crate) truth: Truth,
-    acknowledged: acknowledged::Acknowledged,
+    pub(crate) truth: NewestState,
+    acknowledged: acknowledged::AcknowledgedInvariant,
     checkpoint_ids: checkpoint_ids::CheckpointIds,
-    decided_first: decided_first::DecidedFirst,
+    decided_first: decided_first::DecidedFirstInvariant,
     fence: fence::Fence,
-    in_office: in_office::InOffice,
+    in_office: in_office::InOfficeInvariant,
     job_isolation: job_isolation::JobIsolation,
     no_zombie: no_zombie::NoZombie,
     one_execution: one_execution::OneExecution,
@@ -122,7 +122,7 @@ pub(crate) struct Invariants {
     restores: restores::Restores,
     terminal: terminal::Terminal,
     transactions: transactions::Transactions,
-    undisturbed: undisturbed::Undisturbed,
+    undisturbed: undisturbed::UndisturbedInvariant,
 }
 
 impl Invariants {

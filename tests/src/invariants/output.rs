@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use tidemill_model::id::{ExecutionAttemptId, JobId};
 use tidemill_model::job::JobStatus;
 
-use super::Truth;
-use crate::sim::fact::{Fact, Written};
+use super::NewestState;
+use crate::sim::fact::{Fact, WrittenRecord};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
@@ -18,7 +18,7 @@ pub enum Violation {
     #[error("output of attempt {attempt} was published, which is not the scheduled one")]
     Zombie { attempt: ExecutionAttemptId },
     #[error("the output of job {job} lacks {missing:?} and has {surplus:?} too many (the first ones of each)")]
-    Content { job: JobId, missing: Vec<Written>, surplus: Vec<Written> },
+    Content { job: JobId, missing: Vec<WrittenRecord>, surplus: Vec<WrittenRecord> },
 }
 
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    pub(super) fn observe(&mut self, truth: &Truth, fact: &Fact<'_>) -> Result<(), Violation> {
+    pub(super) fn observe(&mut self, truth: &NewestState, fact: &Fact<'_>) -> Result<(), Violation> {
         let Fact::Published { job, attempts, content, expected } = fact else { return Ok(()) };
         let job = *job;
         if !self.published.insert(job) {
@@ -50,11 +50,11 @@ impl Output {
 }
 
 /// Both lists are sorted.
-fn compare(job: JobId, content: &[Written], expected: &[Written]) -> Result<(), Violation> {
+fn compare(job: JobId, content: &[WrittenRecord], expected: &[WrittenRecord]) -> Result<(), Violation> {
     if content == expected {
         return Ok(());
     }
-    let first = |here: &[Written], there: &[Written]| {
+    let first = |here: &[WrittenRecord], there: &[WrittenRecord]| {
         here.iter().filter(|record| there.binary_search(record).is_err()).take(5).copied().collect::<Vec<_>>()
     };
     Err(Violation::Content { job, missing: first(expected, content), surplus: first(content, expected) })

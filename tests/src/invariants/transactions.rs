@@ -5,23 +5,23 @@ use std::collections::BTreeMap;
 
 use tidemill_model::id::{ExecutionAttemptId, ExecutionVertexId, JobId};
 
-use crate::sim::fact::{Fact, Written};
+use crate::sim::fact::{Fact, WrittenRecord};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
     #[error("{sink} made {record:?} visible after {before:?}")]
     OutOfOrder {
         sink: ExecutionAttemptId,
-        record: Written,
+        record: WrittenRecord,
         /// The previous record from the same source, if any.
-        before: Option<Written>,
+        before: Option<WrittenRecord>,
     },
 }
 
 /// The last committed record of each source at each sink.
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
-    last: BTreeMap<(JobId, ExecutionVertexId, u32), Written>,
+    last: BTreeMap<(JobId, ExecutionVertexId, u32), WrittenRecord>,
 }
 
 impl Transactions {

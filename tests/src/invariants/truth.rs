@@ -7,12 +7,12 @@ use crate::sim::fact::Fact;
 
 /// The newest state on any replica.
 #[derive(Debug, Default)]
-pub(crate) struct Truth {
+pub(crate) struct NewestState {
     pub(crate) index: u64,
     pub(crate) state: ClusterState,
 }
 
-impl Truth {
+impl NewestState {
     /// Updates the state. Returns true if the fact is the first application of an entry.
     pub(super) fn observe(&mut self, fact: &Fact<'_>) -> bool {
         if let Fact::Applied { index, after, .. } = fact

@@ -17,12 +17,12 @@ pub enum Violation {
 
 /// Faults that have affected workers or a job's tasks.
 #[derive(Debug, Default)]
-pub(crate) struct Undisturbed {
+pub(crate) struct UndisturbedInvariant {
     workers_disturbed: bool,
     jobs_disturbed: BTreeSet<JobId>,
 }
 
-impl Undisturbed {
+impl UndisturbedInvariant {
     /// Called once per entry, when the first replica applies it.
     pub(super) fn decided(&self, fact: &Fact<'_>) -> Result<(), Violation> {
         let Fact::Applied { command, response: Response::Done, .. } = fact else { return Ok(()) };

@@ -17,7 +17,7 @@ use super::executor::io_failure;
 use super::fact::Fact;
 use super::plan::Profile;
 use super::storage::{Snapshot, Transaction};
-use super::task::{At, Task, Work};
+use super::task::{Task, TaskLocation, Work};
 use super::world::World;
 use crate::invariants::{Violation, restores};
 
@@ -38,7 +38,7 @@ impl World {
         }
     }
 
-    fn task_command(&mut self, at: At, task: &mut Task, command: &CheckpointCommand) {
+    fn task_command(&mut self, at: TaskLocation, task: &mut Task, command: &CheckpointCommand) {
         let checkpoint = command.checkpoint;
         match command.action {
             CheckpointAction::Trigger(_) => self.trigger(at, task, checkpoint),
@@ -54,7 +54,7 @@ impl World {
 
     fn report(
         &mut self,
-        (place, executor): At,
+        (place, executor): TaskLocation,
         attempt: ExecutionAttemptId,
         checkpoint: CheckpointId,
         outcome: CheckpointOutcome,
@@ -68,7 +68,7 @@ impl World {
     }
 
     /// Snapshots a source immediately. Sinks wait for the barriers instead.
-    fn trigger(&mut self, at: At, task: &mut Task, checkpoint: CheckpointId) {
+    fn trigger(&mut self, at: TaskLocation, task: &mut Task, checkpoint: CheckpointId) {
         let Work::Source { next, .. } = task.work else { return };
         let faulty = self.nemesis.active && self.plan.profile == Profile::Everything && self.random.chance(25);
         if !task.running || faulty {
@@ -84,7 +84,7 @@ impl World {
     }
 
     /// Snapshots a sink once the barrier has arrived on all its channels.
-    pub(super) fn snapshot_if_aligned(&mut self, at: At, task: &mut Task) {
+    pub(super) fn snapshot_if_aligned(&mut self, at: TaskLocation, task: &mut Task) {
         let Work::Sink(sink) = &mut task.work else { return };
         let Some(checkpoint) = sink.aligned(&task.peers) else { return };
         sink.aligning = None;

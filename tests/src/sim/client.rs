@@ -14,7 +14,7 @@ use super::fact::Fact;
 use super::network::Process;
 use super::plan::Job;
 use super::raft::Node;
-use super::random::Random;
+use super::random::SplitMix64;
 use super::world::{World, node_id};
 use crate::invariants::Violation;
 
@@ -23,7 +23,7 @@ const PATIENCE: Time = 2 * SECOND;
 
 /// A client's next request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wish {
+pub(crate) enum NextRequest {
     StoreArtifact,
     Submit,
     Cancel,
@@ -42,7 +42,7 @@ pub(crate) struct Request {
     /// The target coordinator.
     node: Node,
     pub(crate) job: JobId,
-    wish: Wish,
+    wish: NextRequest,
 }
 
 #[derive(Debug, Clone)]
@@ -56,7 +56,7 @@ pub(crate) enum Reply {
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) job: Job,
-    pub(crate) wish: Wish,
+    pub(crate) wish: NextRequest,
     /// Whether to cancel the job once its submission is accepted.
     wants_cancel: bool,
     pub(crate) submission_acknowledged: bool,
@@ -65,14 +65,14 @@ pub(crate) struct Client {
     pub(crate) result: Option<JobStatus>,
     number: u64,
     node: Node,
-    random: Random,
+    random: SplitMix64,
 }
 
 impl Client {
-    pub(crate) fn new(job: Job, random: Random) -> Self {
+    pub(crate) fn new(job: Job, random: SplitMix64) -> Self {
         Self {
             job,
-            wish: Wish::StoreArtifact,
+            wish: NextRequest::StoreArtifact,
             wants_cancel: false,
             submission_acknowledged: false,
             cancellation_acknowledged: false,
@@ -84,10 +84,10 @@ impl Client {
     }
 
     /// Chooses suspension for half of the checkpointing jobs, and cancellation otherwise.
-    fn way_to_stop(&self) -> Wish {
+    fn way_to_stop(&self) -> NextRequest {
         let spec = &self.job.spec;
         let suspends = spec.settings.checkpointing.is_some() && spec.id.0.as_u128().is_multiple_of(2);
-        if suspends { Wish::Suspend } else { Wish::Cancel }
+        if suspends { NextRequest::Suspend } else { NextRequest::Cancel }
     }
 }
 
@@ -104,7 +104,7 @@ impl World {
 
     pub(crate) fn client_cancels(&mut self, client: usize) {
         let client = &mut self.clients[client];
-        client.wants_cancel = client.wish != Wish::Nothing;
+        client.wants_cancel = client.wish != NextRequest::Nothing;
     }
 
     /// Sends the next request after a timeout or a delay.
@@ -121,10 +121,10 @@ impl World {
     fn ask(&mut self, index: usize) {
         let client = &mut self.clients[index];
         client.number += 1;
-        if client.wish == Wish::Nothing {
+        if client.wish == NextRequest::Nothing {
             return;
         }
-        if client.wish == Wish::Watch && client.wants_cancel {
+        if client.wish == NextRequest::Watch && client.wants_cancel {
             client.wish = client.way_to_stop();
         }
         let number = client.number;
@@ -147,21 +147,21 @@ impl World {
         };
         let spec = &self.clients[request.client].job.spec;
         let body = match request.wish {
-            Wish::StoreArtifact => {
+            NextRequest::StoreArtifact => {
                 let blob = spec.artifact().expect("simulated jobs have artifacts");
                 CommandBody::RegisterBlob { blob, size_bytes: 1000, holders: [node_id(to)].into() }
             }
-            Wish::Submit => CommandBody::SubmitJob { spec: Box::new(spec.clone()) },
-            Wish::Cancel if self.commits(to, request.job) => {
+            NextRequest::Submit => CommandBody::SubmitJob { spec: Box::new(spec.clone()) },
+            NextRequest::Cancel if self.commits(to, request.job) => {
                 self.note(&Fact::CommitUnwanted { job: request.job });
                 let event = Mail::Master(JobMasterEvent::CommitUnwanted);
                 self.post_later(to, epoch, Actor::Master(request.job), event);
                 return self.reply_to(&request, Reply::Again(None));
             }
-            Wish::Cancel => CommandBody::CancelJob { job: request.job },
-            Wish::Suspend => CommandBody::StopJob { job: request.job, how: StopMode::Suspend },
-            Wish::Watch => return self.read(to, Box::new(request)),
-            Wish::Nothing => return,
+            NextRequest::Cancel => CommandBody::CancelJob { job: request.job },
+            NextRequest::Suspend => CommandBody::StopJob { job: request.job, how: StopMode::Suspend },
+            NextRequest::Watch => return self.read(to, Box::new(request)),
+            NextRequest::Nothing => return,
         };
         self.propose(to, epoch, body, Proposer::Client { epoch, request: Box::new(request) });
     }
@@ -212,26 +212,26 @@ impl World {
         let client = &mut self.clients[index];
         let job = client.job.spec.id;
         match (client.wish, response) {
-            (Wish::StoreArtifact, Response::Done) => client.wish = Wish::Submit,
-            (Wish::Submit, Response::Submitted { .. }) => {
-                client.wish = Wish::Watch;
+            (NextRequest::StoreArtifact, Response::Done) => client.wish = NextRequest::Submit,
+            (NextRequest::Submit, Response::Submitted { .. }) => {
+                client.wish = NextRequest::Watch;
                 client.submission_acknowledged = true;
                 self.note(&Fact::SubmissionAcknowledged { job });
             }
-            (Wish::Submit, Response::BlobMissing(_)) => client.wish = Wish::StoreArtifact,
-            (Wish::Cancel, Response::Done) => {
-                client.wish = Wish::Watch;
+            (NextRequest::Submit, Response::BlobMissing(_)) => client.wish = NextRequest::StoreArtifact,
+            (NextRequest::Cancel, Response::Done) => {
+                client.wish = NextRequest::Watch;
                 client.wants_cancel = false;
                 client.cancellation_acknowledged = true;
                 self.note(&Fact::CancellationAcknowledged { job });
             }
-            (Wish::Suspend, Response::Done) => {
-                client.wish = Wish::Watch;
+            (NextRequest::Suspend, Response::Done) => {
+                client.wish = NextRequest::Watch;
                 client.wants_cancel = false;
             }
             // The job is already ending in another way.
-            (Wish::Cancel | Wish::Suspend, Response::Refused { .. }) => {
-                client.wish = Wish::Watch;
+            (NextRequest::Cancel | NextRequest::Suspend, Response::Refused { .. }) => {
+                client.wish = NextRequest::Watch;
                 client.wants_cancel = false;
             }
             (wish, response) => {
@@ -249,7 +249,7 @@ impl World {
             Some(status) => {
                 let client = &mut self.clients[index];
                 client.result = Some(status);
-                client.wish = Wish::Nothing;
+                client.wish = NextRequest::Nothing;
                 client.number += 1;
             }
             None => self.ask_later(index, 200, 1200),

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand};
 
 use super::clock::{MILLISECOND, SECOND, Time};
-use super::event::{Actor, ConnectionId, Downward, Event, Mail, Upward};
+use super::event::{Actor, ConnectionId, Event, Mail, ToCoordinator, ToTaskManager};
 use super::network::{Direction, Pipe, Process};
 use super::raft::Node;
 use super::session::Session;
@@ -26,8 +26,8 @@ pub(crate) struct Connection {
     place_boot: u64,
     pub(crate) node: Node,
     node_boot: u64,
-    up: Pipe<Upward>,
-    pub(super) down: Pipe<Downward>,
+    up: Pipe<ToCoordinator>,
+    pub(super) down: Pipe<ToTaskManager>,
     /// Whether the coordinator has an open session on this connection.
     accepted: bool,
     broken: bool,
@@ -67,7 +67,7 @@ impl Connection {
 }
 
 impl World {
-    pub(crate) fn send_up(&mut self, id: ConnectionId, message: Upward) {
+    pub(crate) fn send_up(&mut self, id: ConnectionId, message: ToCoordinator) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.up.queue.push_back(message);
         let idle = !std::mem::replace(&mut connection.up.pumping, true);
@@ -76,9 +76,9 @@ impl World {
         }
     }
 
-    pub(crate) fn send_down(&mut self, id: ConnectionId, message: Downward) {
+    pub(crate) fn send_down(&mut self, id: ConnectionId, message: ToTaskManager) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        if let Downward::Command(command) = &message
+        if let ToTaskManager::Command(command) = &message
             && !matches!(command.command, TaskManagerCommand::HeartbeatAnswer { .. })
         {
             connection.recent.push_back(command.clone());
@@ -148,26 +148,26 @@ impl World {
         }
     }
 
-    fn arrived_up(&mut self, id: ConnectionId, message: Upward) {
+    fn arrived_up(&mut self, id: ConnectionId, message: ToCoordinator) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let node = connection.node;
         let leads = self.coordinators[node].leads();
         match message {
-            Upward::Hello(hello) => match leads {
+            ToCoordinator::Hello(hello) => match leads {
                 Some(epoch) => {
                     connection.accepted = true;
                     self.post(node, epoch, Actor::ResourceManager, Mail::Open { connection: id, hello });
                 }
                 None => {
                     let leader = self.coordinators[node].replica.leader().filter(|leader| *leader != node);
-                    self.send_down(id, Downward::Refused(leader));
+                    self.send_down(id, ToTaskManager::Refused(leader));
                 }
             },
-            Upward::Message(message) => {
+            ToCoordinator::Message(message) => {
                 let Some(epoch) = leads.filter(|_| connection.accepted) else { return };
                 self.post(node, epoch, Actor::ResourceManager, Mail::Inbound { connection: id, message });
             }
-            Upward::End => self.upstream_ended(id),
+            ToCoordinator::End => self.upstream_ended(id),
         }
     }
 
@@ -262,7 +262,7 @@ impl World {
                 connection.accepted = false;
             }
             self.commands_linger(id);
-            self.send_down(id, Downward::End);
+            self.send_down(id, ToTaskManager::End);
         }
     }
 

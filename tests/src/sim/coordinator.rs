@@ -17,8 +17,8 @@ use super::fact::Fact;
 use super::leader::Leadership;
 use super::network::Process;
 use super::raft::{Message, Node, ProposalId, Replica};
-use super::random::Random;
-use super::world::{Life, World, node_id};
+use super::random::SplitMix64;
+use super::world::{ProcessState, World, node_id};
 use tidemill_coordinator::engine::leader::JobMasterEvent;
 
 const RAFT_TICK: Time = 20 * MILLISECOND;
@@ -52,7 +52,7 @@ pub(crate) enum Shell {
 
 /// A read that waits for its index.
 #[derive(Debug)]
-struct Read {
+struct PendingRead {
     since: Time,
     index: u64,
     request: Box<Request>,
@@ -60,29 +60,29 @@ struct Read {
 
 /// The reason why a proposal failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Lost {
+enum ProposalLoss {
     NotLeader,
     Unknown,
 }
 
 #[derive(Debug)]
 pub(crate) struct Coordinator {
-    pub(crate) life: Life,
+    pub(crate) life: ProcessState,
     pub(crate) replica: Replica,
     pub(crate) state: ClusterState,
     pub(crate) applied: u64,
     pub(crate) shell: Shell,
     waiting: BTreeMap<ProposalId, Waiting>,
-    reads: Vec<Read>,
+    reads: Vec<PendingRead>,
     /// Time at which the FIFO proposal queue becomes idle.
     queue_free_at: Time,
     /// Whether a slow disk delays proposals.
     pub(crate) slow: bool,
-    random: Random,
+    random: SplitMix64,
 }
 
 impl Coordinator {
-    pub(crate) fn new(node: Node, count: usize, life: Life, mut random: Random) -> Self {
+    pub(crate) fn new(node: Node, count: usize, life: ProcessState, mut random: SplitMix64) -> Self {
         Self {
             life,
             replica: Replica::new(node, count, random.fork()),
@@ -200,7 +200,7 @@ impl World {
         let over: Vec<ProposalId> =
             coordinator.waiting.iter().filter(|(_, waiting)| Some(waiting.term) != leads).map(|(&id, _)| id).collect();
         for proposal in over {
-            self.resolve(node, proposal, Err(Lost::Unknown));
+            self.resolve(node, proposal, Err(ProposalLoss::Unknown));
         }
         match &self.coordinators[node].shell {
             Shell::Leading(leadership) if leads != Some(leadership.term) => self.end_leadership(node),
@@ -227,7 +227,7 @@ impl World {
         let command = Rc::new(Command { epoch, stamp: coordinator.stamp(now), body });
         let Some(term) = coordinator.replica.leads(now) else {
             let waiting = Waiting { term: 0, proposer };
-            return self.answer(node, waiting, Err(Lost::NotLeader));
+            return self.answer(node, waiting, Err(ProposalLoss::NotLeader));
         };
         coordinator.waiting.insert(proposal, Waiting { term, proposer });
         self.echo.remember(&command);
@@ -251,7 +251,7 @@ impl World {
             return;
         }
         if !self.coordinators[node].replica.append(command, proposal) {
-            return self.resolve(node, proposal, Err(Lost::NotLeader));
+            return self.resolve(node, proposal, Err(ProposalLoss::NotLeader));
         }
         self.after_raft(node);
     }
@@ -314,13 +314,13 @@ impl World {
         }
     }
 
-    fn resolve(&mut self, node: Node, proposal: ProposalId, outcome: Result<Response, Lost>) {
+    fn resolve(&mut self, node: Node, proposal: ProposalId, outcome: Result<Response, ProposalLoss>) {
         if let Some(waiting) = self.coordinators[node].waiting.remove(&proposal) {
             self.answer(node, waiting, outcome);
         }
     }
 
-    fn answer(&mut self, node: Node, waiting: Waiting, outcome: Result<Response, Lost>) {
+    fn answer(&mut self, node: Node, waiting: Waiting, outcome: Result<Response, ProposalLoss>) {
         let decided = outcome.ok().filter(|response| !matches!(response, Response::Stale { .. }));
         let Waiting { term, proposer } = waiting;
         match (proposer, decided) {
@@ -369,7 +369,7 @@ impl World {
     /// applied.
     pub(crate) fn read(&mut self, node: Node, request: Box<Request>) {
         let index = self.coordinators[node].replica.commit();
-        self.coordinators[node].reads.push(Read { since: self.now, index, request });
+        self.coordinators[node].reads.push(PendingRead { since: self.now, index, request });
         self.answer_reads(node);
     }
 
@@ -381,10 +381,10 @@ impl World {
         let acknowledged = coordinator.replica.quorum_acknowledged(self.now);
         let applied = coordinator.applied;
         let reads = std::mem::take(&mut coordinator.reads);
-        let ready = |read: &Read| acknowledged.is_some_and(|time| time >= read.since) && applied >= read.index;
+        let ready = |read: &PendingRead| acknowledged.is_some_and(|time| time >= read.since) && applied >= read.index;
         let (ready, waiting) = reads.into_iter().partition(ready);
         coordinator.reads = waiting;
-        let ready: Vec<Read> = ready;
+        let ready: Vec<PendingRead> = ready;
         for read in ready {
             let status = self.coordinators[node].state.jobs.get(&read.request.job).map(|job| job.status.clone());
             self.reply_to(&read.request, Reply::Status(status));

@@ -12,7 +12,7 @@ use tidemill_model::id::LeaderEpoch;
 use super::clock::MILLISECOND;
 use super::event::Event;
 use super::raft::{Node, ProposalId};
-use super::random::Random;
+use super::random::SplitMix64;
 use super::world::World;
 
 /// Probability per mille that a new leadership receives an old proposal.
@@ -21,13 +21,13 @@ const CHANCE: u64 = 800;
 /// Past proposals available for replay.
 #[derive(Debug)]
 pub(crate) struct Echo {
-    random: Random,
+    random: SplitMix64,
     /// The latest command of each kind.
     proposed: BTreeMap<&'static str, Rc<Command>>,
 }
 
 impl Echo {
-    pub(crate) fn new(random: Random) -> Self {
+    pub(crate) fn new(random: SplitMix64) -> Self {
         Self { random, proposed: BTreeMap::new() }
     }
 

@@ -21,7 +21,7 @@ pub(crate) struct ConnectionId(pub(crate) u64);
 
 /// A message from a task manager to a coordinator.
 #[derive(Debug, Clone)]
-pub(crate) enum Upward {
+pub(crate) enum ToCoordinator {
     Hello(Box<TaskManagerHello>),
     Message(TaskManagerMessage),
     End,
@@ -29,7 +29,7 @@ pub(crate) enum Upward {
 
 /// A message from a coordinator to a task manager.
 #[derive(Debug, Clone)]
-pub(crate) enum Downward {
+pub(crate) enum ToTaskManager {
     Command(AddressedCommand),
     /// The coordinator is not the leader; contains the leader, if known.
     Refused(Option<Node>),
@@ -235,27 +235,27 @@ pub(crate) enum Event {
 
 /// A queued event. Events with equal times run in scheduling order.
 #[derive(Debug)]
-pub(crate) struct Scheduled {
+pub(crate) struct ScheduledEvent {
     pub(crate) at: Time,
     pub(crate) sequence: u64,
     pub(crate) event: Event,
 }
 
-impl PartialEq for Scheduled {
+impl PartialEq for ScheduledEvent {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for Scheduled {}
+impl Eq for ScheduledEvent {}
 
-impl PartialOrd for Scheduled {
+impl PartialOrd for ScheduledEvent {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Scheduled {
+impl Ord for ScheduledEvent {
     /// Reverses the order, so that the max-heap yields the earliest event.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.sequence).cmp(&(self.at, self.sequence))

@@ -75,15 +75,15 @@ pub enum Fact<'a> {
         job: JobId,
         attempts: &'a [ExecutionAttemptId],
         /// The published records, sorted.
-        content: &'a [Written],
+        content: &'a [WrittenRecord],
         /// The output of a failure-free run, sorted.
-        expected: &'a [Written],
+        expected: &'a [WrittenRecord],
     },
     /// A sink's transaction has become visible.
     Committed {
         sink: ExecutionAttemptId,
         /// The records, in write order.
-        records: &'a [Written],
+        records: &'a [WrittenRecord],
     },
     /// Files of a job's checkpoints have been deleted.
     Deleted {
@@ -126,7 +126,7 @@ pub enum Fact<'a> {
 
 /// One record as a sink writes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Written {
+pub struct WrittenRecord {
     pub source: u32,
     /// The record's position in its source.
     pub offset: u64,

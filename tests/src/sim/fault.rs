@@ -7,7 +7,7 @@ use super::fact::Fact;
 use super::network::Process;
 use super::plan::{Plan, Profile};
 use super::raft::Node;
-use super::random::Random;
+use super::random::SplitMix64;
 use super::session::Session;
 use super::world::World;
 
@@ -83,7 +83,7 @@ const WORKER_FAULTS: [(WorkerKind, u64); 6] = [
 /// Chooses the faults.
 #[derive(Debug)]
 pub(crate) struct Nemesis {
-    random: Random,
+    random: SplitMix64,
     until: Time,
     /// Whether faults are still being injected.
     pub(crate) active: bool,
@@ -92,7 +92,7 @@ pub(crate) struct Nemesis {
 }
 
 impl Nemesis {
-    pub(crate) fn new(plan: &Plan, random: Random) -> Self {
+    pub(crate) fn new(plan: &Plan, random: SplitMix64) -> Self {
         Self { random, until: plan.duration, active: true, open: Vec::new() }
     }
 

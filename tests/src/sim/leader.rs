@@ -15,7 +15,7 @@ use tidemill_model::id::{JobId, LeaderEpoch};
 
 use super::clock::{MILLISECOND, Time};
 use super::coordinator::{Proposer, Shell};
-use super::event::{Actor, ConnectionId, Downward, Event, Mail, StorageRequest};
+use super::event::{Actor, ConnectionId, Event, Mail, StorageRequest, ToTaskManager};
 use super::fact::Fact;
 use super::raft::Node;
 use super::world::{World, node_id};
@@ -208,7 +208,7 @@ impl World {
             Mail::Open { connection, hello } => {
                 let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
                 if leadership.resource_manager.refusal(&hello).is_some() {
-                    return self.send_down(connection, Downward::End);
+                    return self.send_down(connection, ToTaskManager::End);
                 }
                 let session = SessionId(leadership.session_of.len() as u64 + 1);
                 leadership.sessions.insert(session, connection);

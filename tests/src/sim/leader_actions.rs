@@ -9,7 +9,7 @@ use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand};
 
 use super::clock::{MILLISECOND, Time};
 use super::coordinator::Proposer;
-use super::event::{Actor, Downward, Event, Mail, StorageRequest};
+use super::event::{Actor, Event, Mail, StorageRequest, ToTaskManager};
 use super::fact::Fact;
 use super::network::Process;
 use super::raft::Node;
@@ -26,7 +26,7 @@ impl World {
             ResourceManagerAction::Close { session } => {
                 let Some(leadership) = self.coordinators[node].leadership(epoch) else { return };
                 if let Some(connection) = leadership.sessions.remove(&session) {
-                    self.send_down(connection, Downward::End);
+                    self.send_down(connection, ToTaskManager::End);
                 }
             }
             ResourceManagerAction::Tell(job, event) => self.tell(node, epoch, job, event),
@@ -124,6 +124,6 @@ impl World {
         let Some(&connection) = leadership.sessions.get(&session) else { return };
         let state = &self.coordinators[node].state;
         self.watch.observe(&Fact::Sent { epoch, task_manager, command: &command, state });
-        self.send_down(connection, Downward::Command(AddressedCommand { epoch, task_manager, command }));
+        self.send_down(connection, ToTaskManager::Command(AddressedCommand { epoch, task_manager, command }));
     }
 }

@@ -7,7 +7,7 @@ use std::fmt;
 
 use tidemill_model::mutant::{Mutant, with};
 
-use super::{Outcome, Scenario, Telling, play, simulate};
+use super::{Outcome, Scenario, TraceMode, play, simulate};
 
 /// The result of testing one mutant.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,9 +70,9 @@ impl Row {
 pub fn hunt(mutant: Mutant, seeds: u64) -> Row {
     let scenarios = Scenario::ALL
         .into_iter()
-        .find_map(|scenario| judge(mutant, &scenario.to_string(), || play(scenario, Telling::Silent)));
+        .find_map(|scenario| judge(mutant, &scenario.to_string(), || play(scenario, TraceMode::Silent)));
     let found = scenarios.or_else(|| {
-        (0..seeds).find_map(|seed| judge(mutant, &format!("seed {seed}"), || simulate(seed, Telling::Silent)))
+        (0..seeds).find_map(|seed| judge(mutant, &format!("seed {seed}"), || simulate(seed, TraceMode::Silent)))
     });
     Row { mutant, verdict: found.unwrap_or(Verdict::Survived { tried: seeds }) }
 }

@@ -55,7 +55,7 @@ use self::world::World;
 
 /// Whether a simulation prints its trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Telling {
+pub enum TraceMode {
     Silent,
     Aloud,
 }
@@ -115,7 +115,7 @@ pub fn simulate_all(first: u64, count: u64) -> (Totals, Vec<Failure>) {
             if seed >= first + count {
                 return (totals, failures);
             }
-            let outcome = simulate(seed, Telling::Silent);
+            let outcome = simulate(seed, TraceMode::Silent);
             totals += &outcome.totals;
             failures.extend(outcome.failure);
         }
@@ -136,20 +136,20 @@ pub fn simulate_all(first: u64, count: u64) -> (Totals, Vec<Failure>) {
 
 /// Runs one seed.
 #[must_use]
-pub fn simulate(seed: u64, telling: Telling) -> Outcome {
+pub fn simulate(seed: u64, telling: TraceMode) -> Outcome {
     run(Plan::of(seed), telling)
 }
 
 /// Runs a directed scenario.
 #[must_use]
-pub fn play(scenario: Scenario, telling: Telling) -> Outcome {
+pub fn play(scenario: Scenario, telling: TraceMode) -> Outcome {
     run(Plan::of_scenario(scenario), telling)
 }
 
-fn run(plan: Plan, telling: Telling) -> Outcome {
+fn run(plan: Plan, telling: TraceMode) -> Outcome {
     let seed = plan.seed;
     let scenario = plan.scenario;
-    let watch = Watch::new(Invariants::default(), Trace::new(telling == Telling::Aloud));
+    let watch = Watch::new(Invariants::default(), Trace::new(telling == TraceMode::Aloud));
     let mut world = World::new(plan, watch);
     let panicked = catch_unwind(AssertUnwindSafe(|| world.run())).err();
     if let Some(payload) = panicked {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::clock::{MILLISECOND, Time};
 use super::raft::Node;
-use super::random::Random;
+use super::random::SplitMix64;
 
 /// One process of the simulated cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,14 +21,14 @@ pub(crate) struct Network {
     cuts: BTreeMap<(Process, Process), u32>,
     /// Enables [`LOSS`] and [`DUPLICATION`], both per mille, and more frequent long delays.
     pub(crate) lossy: bool,
-    random: Random,
+    random: SplitMix64,
 }
 
 const LOSS: u64 = 80;
 const DUPLICATION: u64 = 50;
 
 impl Network {
-    pub(crate) fn new(random: Random) -> Self {
+    pub(crate) fn new(random: SplitMix64) -> Self {
         Self { cuts: BTreeMap::new(), lossy: false, random }
     }
 

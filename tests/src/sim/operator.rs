@@ -9,7 +9,7 @@ use tidemill_model::id::TaskManagerId;
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::coordinator::Proposer;
 use super::event::Event;
-use super::random::Random;
+use super::random::SplitMix64;
 use super::world::World;
 
 /// Retry interval for ending drains after the faults.
@@ -17,11 +17,11 @@ const AGAIN: Time = 500 * MILLISECOND;
 
 #[derive(Debug)]
 pub(crate) struct Operator {
-    random: Random,
+    random: SplitMix64,
 }
 
 impl Operator {
-    pub(crate) fn new(random: Random) -> Self {
+    pub(crate) fn new(random: SplitMix64) -> Self {
         Self { random }
     }
 }

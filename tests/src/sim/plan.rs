@@ -10,7 +10,7 @@ use tidemill_model::restart::RestartStrategy;
 use uuid::Uuid;
 
 use super::clock::{BEGINNING, MILLISECOND, SECOND, Time};
-use super::random::Random;
+use super::random::SplitMix64;
 use super::scenario::Scenario;
 
 /// The two vertices of every simulated job.
@@ -64,7 +64,7 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn of(seed: u64) -> Self {
-        let mut random = Random::new(seed ^ 0x7D3E_11A7_0F5E_ED00);
+        let mut random = SplitMix64::new(seed ^ 0x7D3E_11A7_0F5E_ED00);
         let profile = if random.chance(350) { Profile::Coordinators } else { Profile::Everything };
         let coordinators = random.pick(&[3, 3, 3, 3, 5, 1]).expect("not empty");
         let task_managers = 2 + random.index(3);
@@ -111,7 +111,7 @@ impl Plan {
 
 /// Returns an unbounded job with parallelism 4 and frequent checkpoints.
 pub(crate) fn endless_job(number: u64) -> Job {
-    let mut job = job(number, 4, &mut Random::new(1));
+    let mut job = job(number, 4, &mut SplitMix64::new(1));
     job.spec.graph = JobGraph {
         vertices: vec![vertex(SOURCES, "Source", 4), vertex(SINKS, "Sink", 4)],
         edges: vec![JobEdge { source: SOURCES, target: SINKS, partitioning: Partitioning::Hash }],
@@ -124,8 +124,9 @@ pub(crate) fn endless_job(number: u64) -> Job {
     Job { records: None, poison: None, submit_at: SECOND, cancel_at: None, ..job }
 }
 
-fn job(number: u64, capacity: u64, random: &mut Random) -> Job {
-    let parallelism = |random: &mut Random| u32::try_from(random.between(1, PARALLELISM.min(capacity))).expect("small");
+fn job(number: u64, capacity: u64, random: &mut SplitMix64) -> Job {
+    let parallelism =
+        |random: &mut SplitMix64| u32::try_from(random.between(1, PARALLELISM.min(capacity))).expect("small");
     let sources = parallelism(random);
     let forward = random.chance(300);
     let sinks = if forward { sources } else { parallelism(random) };
@@ -150,7 +151,7 @@ fn job(number: u64, capacity: u64, random: &mut Random) -> Job {
     Job { spec, records, poison, submit_at, cancel_at }
 }
 
-fn checkpointing(random: &mut Random) -> CheckpointSettings {
+fn checkpointing(random: &mut SplitMix64) -> CheckpointSettings {
     let settings = CheckpointSettings {
         interval: Duration::from_millis(random.between(200, 1500)),
         pause_min: Duration::from_millis(random.between(0, 200)),

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use tidemill_coordinator::engine::replicated::Command;
 
 use super::clock::{MILLISECOND, Time};
-use super::random::Random;
+use super::random::SplitMix64;
 
 /// A replica's index in the list of coordinators.
 pub(crate) type Node = usize;
@@ -86,11 +86,11 @@ pub(crate) struct Replica {
     commit: u64,
     heard: Option<Time>,
     election_at: Time,
-    random: Random,
+    random: SplitMix64,
 }
 
 impl Replica {
-    pub(crate) fn new(me: Node, size: usize, mut random: Random) -> Self {
+    pub(crate) fn new(me: Node, size: usize, mut random: SplitMix64) -> Self {
         let election_at = random.between(ELECTION.0, ELECTION.1);
         Self {
             me,

@@ -6,7 +6,7 @@ use tidemill_model::protocol::{AddressedCommand, TaskManagerCommand, TaskManager
 
 use super::clock::{MILLISECOND, SECOND, Time};
 use super::connection::Connection;
-use super::event::{ConnectionId, Downward, Event, SessionTimer, Upward};
+use super::event::{ConnectionId, Event, SessionTimer, ToCoordinator, ToTaskManager};
 use super::network::Process;
 use super::raft::Node;
 use super::world::World;
@@ -77,7 +77,7 @@ impl World {
                     return self.lost(place, connection);
                 }
                 let message = self.heartbeat(place);
-                self.send_up(connection, Upward::Message(message));
+                self.send_up(connection, ToCoordinator::Message(message));
                 self.session_later(place, HEARTBEAT, SessionTimer::Beat);
             }
             (SessionTimer::Resume | SessionTimer::NoWelcome | SessionTimer::Beat, _) => {}
@@ -122,7 +122,7 @@ impl World {
         let fresh = Connection::new((place, boots.0), (node, boots.1), reachable);
         self.connections.insert(connection, fresh);
         let hello = self.places[place].hello();
-        self.send_up(connection, Upward::Hello(Box::new(hello)));
+        self.send_up(connection, ToCoordinator::Hello(Box::new(hello)));
         let patience = self.places[place].search.patience;
         self.session_later(place, patience, SessionTimer::NoWelcome);
     }
@@ -157,7 +157,7 @@ impl World {
         if self.places[place].handle == Some(connection) {
             self.places[place].handle = None;
         }
-        self.send_up(connection, Upward::End);
+        self.send_up(connection, ToCoordinator::End);
         if let Some(connection) = self.connections.get_mut(&connection) {
             connection.down.queue.clear();
         }
@@ -171,32 +171,36 @@ impl World {
         self.miss(place);
     }
 
-    pub(super) fn arrived_down(&mut self, id: ConnectionId, message: Downward) {
+    pub(super) fn arrived_down(&mut self, id: ConnectionId, message: ToTaskManager) {
         let Some(connection) = self.connections.get(&id) else { return };
         let place = connection.place;
         let node = connection.node;
         let session = self.places[place].search.session;
         match (session, message) {
-            (Session::Opening { connection }, Downward::Command(command)) if connection == id => {
+            (Session::Opening { connection }, ToTaskManager::Command(command)) if connection == id => {
                 self.welcomed(place, id, command);
             }
-            (Session::Opening { connection }, Downward::Refused(leader)) if connection == id => {
+            (Session::Opening { connection }, ToTaskManager::Refused(leader)) if connection == id => {
                 self.refused(place, node, leader);
             }
-            (Session::Opening { connection }, Downward::End) if connection == id => self.refused(place, node, None),
+            (Session::Opening { connection }, ToTaskManager::End) if connection == id => {
+                self.refused(place, node, None)
+            }
             (
                 Session::Serving { connection, .. },
-                Downward::Command(AddressedCommand { epoch, task_manager, command }),
+                ToTaskManager::Command(AddressedCommand { epoch, task_manager, command }),
             ) if connection == id => {
                 self.places[place].search.session = Session::Serving { connection, heard: self.now };
                 self.directed(place, epoch, task_manager, command);
             }
-            (Session::Serving { connection, .. }, Downward::End | Downward::Refused(_)) if connection == id => {
+            (Session::Serving { connection, .. }, ToTaskManager::End | ToTaskManager::Refused(_))
+                if connection == id =>
+            {
                 self.lost(place, id);
             }
             (
                 Session::Pausing | Session::Opening { .. } | Session::Serving { .. },
-                Downward::Command(_) | Downward::Refused(_) | Downward::End,
+                ToTaskManager::Command(_) | ToTaskManager::Refused(_) | ToTaskManager::End,
             ) => {}
         }
     }

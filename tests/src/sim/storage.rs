@@ -7,7 +7,7 @@ use tidemill_model::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId, Jo
 use tidemill_model::savepoint::description;
 
 use super::clock::Time;
-pub(crate) use super::fact::Written;
+pub(crate) use super::fact::WrittenRecord;
 
 /// A sink's output between two snapshots. Without checkpoints, each attempt has a single transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,11 +42,11 @@ pub(crate) enum Publication {
 /// The shared file system.
 #[derive(Debug, Default)]
 pub(crate) struct Storage {
-    pending: BTreeMap<Transaction, Vec<Written>>,
+    pending: BTreeMap<Transaction, Vec<WrittenRecord>>,
     /// Sink attempts that have begun a transaction.
     begun: BTreeSet<ExecutionAttemptId>,
     /// Committed records of each sink subtask, in commit order.
-    visible: BTreeMap<(JobId, ExecutionVertexId), Vec<Written>>,
+    visible: BTreeMap<(JobId, ExecutionVertexId), Vec<WrittenRecord>>,
     published: BTreeSet<JobId>,
     snapshots: Vec<Snapshot>,
     /// The files of checkpoints, by job and path.
@@ -68,14 +68,14 @@ impl Storage {
     }
 
     /// Appends a record. Writes to a deleted file are silently lost.
-    pub(crate) fn write(&mut self, transaction: Transaction, written: Written) {
+    pub(crate) fn write(&mut self, transaction: Transaction, written: WrittenRecord) {
         if let Some(file) = self.pending.get_mut(&transaction) {
             file.push(written);
         }
     }
 
     /// Commits a transaction and returns its records, or `None` if it is missing or already committed.
-    pub(crate) fn commit(&mut self, transaction: Transaction) -> Option<Vec<Written>> {
+    pub(crate) fn commit(&mut self, transaction: Transaction) -> Option<Vec<WrittenRecord>> {
         let records = self.pending.remove(&transaction)?;
         let sink = (transaction.sink.job, transaction.sink.vertex);
         self.visible.entry(sink).or_default().extend(&records);
@@ -113,9 +113,9 @@ impl Storage {
     }
 
     /// Returns a job's committed records, sorted.
-    pub(crate) fn content(&self, job: JobId) -> Vec<Written> {
+    pub(crate) fn content(&self, job: JobId) -> Vec<WrittenRecord> {
         let sinks = self.visible.iter().filter(|((of, _), _)| *of == job);
-        let mut content: Vec<Written> = sinks.flat_map(|(_, records)| records).copied().collect();
+        let mut content: Vec<WrittenRecord> = sinks.flat_map(|(_, records)| records).copied().collect();
         content.sort_unstable();
         content
     }

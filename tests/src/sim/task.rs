@@ -13,7 +13,7 @@ use tidemill_taskmanager::engine::ExecutorId;
 
 use super::fact::Fact;
 use super::plan::{Job, SINKS, SOURCES};
-use super::storage::{Transaction, Written};
+use super::storage::{Transaction, WrittenRecord};
 use super::world::World;
 
 /// Capacity of a channel, in records.
@@ -120,7 +120,7 @@ fn route(source: u32, offset: u64, consumers: usize) -> usize {
 }
 
 /// Returns the output of a failure-free run.
-pub(crate) fn expected_output(job: &Job) -> Vec<Written> {
+pub(crate) fn expected_output(job: &Job) -> Vec<WrittenRecord> {
     let (sources, sinks, partitioning) = shape(&job.spec.graph);
     let mut output = Vec::new();
     for source in 0..sources {
@@ -129,7 +129,7 @@ pub(crate) fn expected_output(job: &Job) -> Vec<Written> {
         for offset in 0..job.records.unwrap_or(0) {
             let count = counts.entry(consumers[route(source, offset, consumers.len())]).or_default();
             *count += 1;
-            output.push(Written { source, offset, count: *count });
+            output.push(WrittenRecord { source, offset, count: *count });
         }
     }
     output.sort_unstable();
@@ -137,14 +137,14 @@ pub(crate) fn expected_output(job: &Job) -> Vec<Written> {
 }
 
 /// A task's location: task manager index and executor.
-pub(super) type At = (usize, ExecutorId);
+pub(super) type TaskLocation = (usize, ExecutorId);
 
 /// A task's state after a step; `None` if unchanged.
 pub(super) type Change = Option<ExecutionState>;
 
 impl World {
     /// Advances a task by one step.
-    pub(crate) fn step_task(&mut self, at: At, task: &mut Task) -> Change {
+    pub(crate) fn step_task(&mut self, at: TaskLocation, task: &mut Task) -> Change {
         if !task.running {
             task.running = true;
             return Some(ExecutionState::Running);
@@ -186,7 +186,7 @@ impl World {
         None
     }
 
-    fn step_sink(&mut self, at: At, task: &mut Task, budget: u64) -> Change {
+    fn step_sink(&mut self, at: TaskLocation, task: &mut Task, budget: u64) -> Change {
         let attempt = task.attempt;
         for peer in task.peers.clone() {
             let Work::Sink(sink) = &task.work else { return None };
@@ -209,7 +209,7 @@ impl World {
                         let source = peer.vertex.subtask.0;
                         let count = sink.counts.entry(source).or_default();
                         *count += 1;
-                        let written = Written { source, offset, count: *count };
+                        let written = WrittenRecord { source, offset, count: *count };
                         self.storage.write(Transaction { sink: attempt, number: sink.current }, written);
                     }
                 }

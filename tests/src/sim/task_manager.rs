@@ -14,13 +14,13 @@ use tidemill_taskmanager::engine::{Action, Agent, Event as AgentEvent, ExecutorI
 use uuid::Uuid;
 
 use super::clock::{MILLISECOND, Time};
-use super::event::{ConnectionId, Event, Upward};
+use super::event::{ConnectionId, Event, ToCoordinator};
 use super::executor::Executor;
 use super::fact::Fact;
 use super::plan::Plan;
-use super::random::Random;
+use super::random::SplitMix64;
 use super::session::Search;
-use super::world::{Life, World};
+use super::world::{ProcessState, World};
 
 const TICK: Time = 100 * MILLISECOND;
 
@@ -29,7 +29,7 @@ const CLUSTER: ClusterId = ClusterId(Uuid::from_u128(0xC1));
 /// A task manager's machine and its current incarnation.
 #[derive(Debug)]
 pub(crate) struct Place {
-    pub(crate) life: Life,
+    pub(crate) life: ProcessState,
     place: usize,
     /// The data port's address, stable across incarnations.
     pub(crate) address: String,
@@ -42,11 +42,11 @@ pub(crate) struct Place {
     pub(crate) handle: Option<ConnectionId>,
     pub(crate) search: Search,
     pub(crate) executors: BTreeMap<ExecutorId, Executor>,
-    pub(crate) random: Random,
+    pub(crate) random: SplitMix64,
 }
 
 impl Place {
-    pub(crate) fn new(place: usize, plan: &Plan, life: Life, mut random: Random) -> Self {
+    pub(crate) fn new(place: usize, plan: &Plan, life: ProcessState, mut random: SplitMix64) -> Self {
         let offer = SlotOffer { count: plan.slots, memory_bytes: 1 << 20 };
         let id = incarnation(place, life.boot);
         let agent = Agent::new(settings(id, offer, plan), life.clock.instant(0));
@@ -218,7 +218,7 @@ impl World {
                 };
                 self.storage.excused.extend(outcomes.iter().filter(failed).map(|outcome| outcome.job));
                 if let Some(connection) = self.places[place].handle {
-                    self.send_up(connection, Upward::Message(outbound));
+                    self.send_up(connection, ToCoordinator::Message(outbound));
                 }
             }
             Action::StoreCollected { .. } | Action::AbandonCollected { .. } => {

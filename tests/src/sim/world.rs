@@ -9,14 +9,14 @@ use super::clock::{MILLISECOND, ProcessClock, SECOND, Time};
 use super::connection::Connection;
 use super::coordinator::Coordinator;
 use super::echo::Echo;
-use super::event::{ConnectionId, Event, Scheduled};
+use super::event::{ConnectionId, Event, ScheduledEvent};
 use super::fact::Fact;
 use super::fault::Nemesis;
 use super::network::{Network, Process};
 use super::operator::Operator;
 use super::plan::Plan;
 use super::raft::Node;
-use super::random::Random;
+use super::random::SplitMix64;
 use super::scenario::Scenario;
 use super::storage::Storage;
 use super::task::Plane;
@@ -28,7 +28,7 @@ const BACKLOG: usize = 4096;
 
 /// The life cycle state of a simulated process.
 #[derive(Debug)]
-pub(crate) struct Life {
+pub(crate) struct ProcessState {
     /// Start counter. Events for an earlier boot are ignored.
     pub(crate) boot: u64,
     pub(crate) up: bool,
@@ -40,8 +40,8 @@ pub(crate) struct Life {
     pub(crate) clock: ProcessClock,
 }
 
-impl Life {
-    fn new(random: &mut Random) -> Self {
+impl ProcessState {
+    fn new(random: &mut SplitMix64) -> Self {
         let clock = ProcessClock { origin: random.below(1000 * SECOND), behind_ms: random.below(2000) };
         Self { boot: 1, up: true, dark: false, paused: false, backlog: Vec::new(), clock }
     }
@@ -55,9 +55,9 @@ impl Life {
 pub(crate) struct World {
     pub(crate) now: Time,
     sequence: u64,
-    queue: BinaryHeap<Scheduled>,
+    queue: BinaryHeap<ScheduledEvent>,
     pub(crate) plan: Plan,
-    pub(crate) random: Random,
+    pub(crate) random: SplitMix64,
     pub(crate) network: Network,
     pub(crate) coordinators: Vec<Coordinator>,
     pub(crate) places: Vec<Place>,
@@ -80,13 +80,14 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(plan: Plan, watch: Watch) -> Self {
-        let mut random = Random::new(plan.seed);
+        let mut random = SplitMix64::new(plan.seed);
         let network = Network::new(random.fork());
         let count = plan.coordinators;
-        let coordinators =
-            (0..count).map(|node| Coordinator::new(node, count, Life::new(&mut random), random.fork())).collect();
-        let places =
-            (0..plan.task_managers).map(|place| Place::new(place, &plan, Life::new(&mut random), random.fork()));
+        let coordinators = (0..count)
+            .map(|node| Coordinator::new(node, count, ProcessState::new(&mut random), random.fork()))
+            .collect();
+        let places = (0..plan.task_managers)
+            .map(|place| Place::new(place, &plan, ProcessState::new(&mut random), random.fork()));
         let places = places.collect();
         let clients = plan.jobs.iter().map(|job| Client::new(job.clone(), random.fork())).collect();
         let nemesis = Nemesis::new(&plan, random.fork());
@@ -103,8 +104,8 @@ impl World {
             storage: Storage::default(),
             plane: Plane::default(),
             nemesis,
-            echo: Echo::new(Random::new(plan.seed ^ 0x00EC_4012)),
-            operator: Operator::new(Random::new(plan.seed ^ 0x0D8A_1215)),
+            echo: Echo::new(SplitMix64::new(plan.seed ^ 0x00EC_4012)),
+            operator: Operator::new(SplitMix64::new(plan.seed ^ 0x0D8A_1215)),
             watch,
             last_proposal: 0,
             last_connection: 0,
@@ -137,7 +138,7 @@ impl World {
 
     /// Runs until convergence or a violation, including a convergence timeout.
     pub(crate) fn run(&mut self) {
-        while let Some(Scheduled { at, event, .. }) = self.queue.pop() {
+        while let Some(ScheduledEvent { at, event, .. }) = self.queue.pop() {
             self.now = at;
             self.watch.now = at;
             self.happen(event);
@@ -150,10 +151,10 @@ impl World {
     /// Schedules an event.
     pub(crate) fn after(&mut self, delay: Time, event: Event) {
         self.sequence += 1;
-        self.queue.push(Scheduled { at: self.now + delay, sequence: self.sequence, event });
+        self.queue.push(ScheduledEvent { at: self.now + delay, sequence: self.sequence, event });
     }
 
-    pub(crate) fn life(&mut self, process: Process) -> Option<&mut Life> {
+    pub(crate) fn life(&mut self, process: Process) -> Option<&mut ProcessState> {
         match process {
             Process::Coordinator(node) => Some(&mut self.coordinators[node].life),
             Process::TaskManager(place) => Some(&mut self.places[place].life),

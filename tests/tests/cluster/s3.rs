@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use tidemill::job_client::JobDetails;
 use tidemill_tests::cluster::{TestCluster, until};
 use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
-use tidemill_tests::s3::{Mood, S3Server};
+use tidemill_tests::s3::{FaultMode, S3Server};
 
 use crate::JOB;
 
@@ -36,7 +36,7 @@ async fn throttled_s3_with_outages_keeps_output_exactly_once() -> Result<()> {
     let mut orders = start(&server, 100_000).await?;
     let submitted = orders.submit("out", 4, &[]).await?;
     let job = submitted.job;
-    server.set(Mood::Throttling);
+    server.set(FaultMode::Throttling);
     let mut restored = BTreeSet::new();
     let mut latest = None;
     for kill in 0..=KILLS {
@@ -51,18 +51,18 @@ async fn throttled_s3_with_outages_keeps_output_exactly_once() -> Result<()> {
             orders.cluster.processes.kill(name).await?;
             orders.cluster.processes.start_process(name).await?;
         } else if kill == OUTAGE {
-            server.set(Mood::Away);
+            server.set(FaultMode::Away);
             kill_process(attempt.process_id.context("an executor")?)?;
             // The kill causes one restart, and the failed restore another.
             let again = |now: &JobDetails| now.restarts >= details.restarts + 2;
             orders.cluster.until_job(job, "it cannot be restored", again).await?;
-            server.set(Mood::Throttling);
+            server.set(FaultMode::Throttling);
         } else {
             kill_process(attempt.process_id.context("an executor")?)?;
         }
     }
     ensure!(server.throttled() > 20, "only {} requests were throttled", server.throttled());
-    server.set(Mood::Well);
+    server.set(FaultMode::Well);
     orders.release()?;
     orders.check_result(submitted, "out").await?;
     ensure!(restored.len() == KILLS, "{restored:?}");
@@ -77,7 +77,7 @@ async fn s3_outage_fails_checkpoints_without_blocking_records() -> Result<()> {
     let submitted = orders.submit("out", 2, &[]).await?;
     let job = submitted.job;
     orders.until_checkpoint(job, None).await?;
-    server.set(Mood::Away);
+    server.set(FaultMode::Away);
     let during = orders.cluster.until_job(job, "checkpoints fail", |details| failed(details) >= 2).await?;
     let last = during.checkpoints.as_ref().and_then(|checkpoints| checkpoints.activity.as_ref()?.last_failure.clone());
     let last = last.context("the last failure")?;
@@ -85,7 +85,7 @@ async fn s3_outage_fails_checkpoints_without_blocking_records() -> Result<()> {
     let flows = |details: &JobDetails| details.records_in > during.records_in + 1000;
     let later = orders.cluster.until_job(job, "records flow", flows).await?;
     ensure!(later.restarts == 0 && later.latest_checkpoint == during.latest_checkpoint, "{later:?}");
-    server.set(Mood::Well);
+    server.set(FaultMode::Well);
     let after = orders.until_checkpoint(job, later.latest_checkpoint).await?;
     ensure!(after.restarts == 0, "the outage disturbed nothing: {after:?}");
     orders.release()?;
@@ -97,13 +97,13 @@ async fn unusable_bucket_fails_the_submission() -> Result<()> {
     let server = S3Server::start(BUCKET)?;
     let mut orders = start(&server, 100).await?;
     let refused = |answer: Result<_>| answer.err().map(|error| format!("{error:#}")).context("it was accepted");
-    server.set(Mood::Denying);
+    server.set(FaultMode::Denying);
     let denied = refused(orders.submit("out", 1, &[]).await)?;
     ensure!(denied.contains(BUCKET) && denied.contains("Access Denied"), "{denied}");
-    server.set(Mood::Away);
+    server.set(FaultMode::Away);
     let away = refused(orders.submit("out", 1, &[]).await)?;
     ensure!(away.contains(BUCKET), "{away}");
-    server.set(Mood::Well);
+    server.set(FaultMode::Well);
     for (url, reason) in [
         ("s3://no-such-bucket/jobs", "bucket does not exist"),
         ("s3:///jobs", "names no bucket"),
@@ -129,7 +129,7 @@ async fn transient_s3_errors_do_not_end_the_job() -> Result<()> {
         newest.is_some_and(|newest| newest.size_bytes > 16 << 10)
     };
     orders.cluster.until_job(job, "the state is in files", in_files).await?;
-    for mood in [Mood::Ignorant, Mood::Denying] {
+    for mood in [FaultMode::Ignorant, FaultMode::Denying] {
         let before = orders.until_checkpoint(job, None).await?;
         server.set(mood);
         kill_process(before.attempts[0].process_id.context("an executor")?)?;
@@ -137,7 +137,7 @@ async fn transient_s3_errors_do_not_end_the_job() -> Result<()> {
         let again = |now: &JobDetails| now.restarts >= before.restarts + 3 || now.status.is_terminal();
         let during = orders.cluster.until_job(job, "it cannot be restored", again).await?;
         ensure!(!during.status.is_terminal(), "{mood:?}: {:?}", during.status);
-        server.set(Mood::Well);
+        server.set(FaultMode::Well);
         orders.until_checkpoint(job, before.latest_checkpoint).await?;
     }
     orders.release()?;

@@ -11,7 +11,7 @@ use tidemill_model::id::CheckpointId;
 use tidemill_tests::cluster::{TestCluster, sorted_lines, until};
 use tidemill_tests::orders;
 use tidemill_tests::orders_cluster::OrdersCluster;
-use tidemill_tests::s3::{Mood, S3Server};
+use tidemill_tests::s3::{FaultMode, S3Server};
 
 use crate::JOB;
 
@@ -37,7 +37,7 @@ async fn concurrent_savepoints_to_a_slow_folder_all_complete() -> Result<()> {
     let newest = client.get_savepoint(job).await?.checkpoint.context("a savepoint")?.checkpoint;
     ensure!(newest == first, "one command has taken {first} and {newest}");
 
-    server.set(Mood::Holding);
+    server.set(FaultMode::Holding);
     let folder = format!("s3://{BUCKET}/slow");
     let slow = Command::new(Programs::find()?.coordinator.with_file_name("tidemill"))
         .args([
@@ -55,7 +55,7 @@ async fn concurrent_savepoints_to_a_slow_folder_all_complete() -> Result<()> {
     let second = client.take_savepoint(job, &orders.text("second")?).await?.savepoint.checkpoint;
     // By then, unprotected source files of the slow copy would have been deleted.
     orders.until_checkpoint(job, Some(CheckpointId(second.0 + 3))).await?;
-    server.set(Mood::Well);
+    server.set(FaultMode::Well);
     let copied = slow.wait_with_output()?;
     ensure!(copied.status.success(), "{}", String::from_utf8_lossy(&copied.stderr));
     Ok(())

@@ -19,7 +19,7 @@ use tidemill_dataflow::key_selector::KeySelector;
 use tidemill_dataflow::operator::window::{Eviction, NoEvictor, WindowFunction};
 use tidemill_dataflow::pipe::Pipe;
 
-use self::settings::{Settings, Windowed};
+use self::settings::{Settings, WindowedPipe};
 use self::windows::WindowKind;
 pub(super) use self::windows::millis;
 use super::{DataStream, KeyedStream};
@@ -292,7 +292,7 @@ impl<P: Pipe, S: KeySelector<P::Out>, W: WindowKind<P::Out>, E: Eviction<P::Out>
     }
 
     /// Adds a keyed exchange followed by the window operator.
-    fn operate<F>(self, name: &str, function: F) -> DataStream<Windowed<P::Out, W, E, S, F>>
+    fn operate<F>(self, name: &str, function: F) -> DataStream<WindowedPipe<P::Out, W, E, S, F>>
     where
         F: WindowFunction<S::Key, P::Out>,
     {

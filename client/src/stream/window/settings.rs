@@ -24,7 +24,7 @@ pub(super) struct Settings<T, W, E> {
 }
 
 /// The window operator built from `Settings`.
-pub(super) type Windowed<T, W, E, S, F> =
+pub(super) type WindowedPipe<T, W, E, S, F> =
     Window<T, S, <W as WindowKind<T>>::Gap, <E as Eviction<T>>::Around<<S as KeySelector<T>>::Key, F>>;
 
 impl<T: Data, W, E> Settings<T, W, E> {
@@ -41,7 +41,7 @@ impl<T: Data, W: WindowKind<T>, E: Eviction<T>> Settings<T, W, E> {
         name: &str,
         (selector, function): (S, F),
         exchange: impl FnOnce(&mut FlowBuilder, VertexIndex),
-    ) -> DataStream<Windowed<T, W, E, S, F>>
+    ) -> DataStream<WindowedPipe<T, W, E, S, F>>
     where
         S: KeySelector<T>,
         F: WindowFunction<S::Key, T>,

@@ -51,7 +51,7 @@ impl Aggregate<i64> for Sum {
 
 /// Adds each record to every kind of state and emits the states' contents.
 #[derive(Clone, Default)]
-struct Everything {
+struct AllStateKinds {
     time_to_live: Option<TimeToLive>,
     value: ValueState<Account>,
     list: ListState<Account>,
@@ -61,10 +61,10 @@ struct Everything {
 }
 
 /// Amounts in the list and the map, and the totals of the other three states.
-type Held = (Vec<i64>, Vec<i64>, [i64; 3]);
+type StateContents = (Vec<i64>, Vec<i64>, [i64; 3]);
 
-impl KeyedProcessFunction<(), i64> for Everything {
-    type Out = Held;
+impl KeyedProcessFunction<(), i64> for AllStateKinds {
+    type Out = StateContents;
 
     fn open(&mut self, states: &mut StateRegistry<'_, ()>) -> Result<(), UserError> {
         let time_to_live = self.time_to_live;
@@ -84,7 +84,7 @@ impl KeyedProcessFunction<(), i64> for Everything {
         &mut self,
         amount: i64,
         context: &mut KeyedContext<'_, ()>,
-        out: &mut Collector<Held>,
+        out: &mut Collector<StateContents>,
     ) -> Result<(), UserError> {
         let one = Account { visits: 1, total: amount };
         self.value.get_or_insert_with(context, Account::default).add(amount);
@@ -109,8 +109,11 @@ fn ten() -> Option<TimeToLive> {
     Some(TimeToLive::new(Duration::from_secs(10)))
 }
 
-fn everything(amounts: TestStream<i64>, time_to_live: Option<TimeToLive>) -> DataStream<impl Pipe<Out = Held> + use<>> {
-    amounts.key_by(|_| ()).process(Everything { time_to_live, ..Everything::default() }).uid("everything")
+fn everything(
+    amounts: TestStream<i64>,
+    time_to_live: Option<TimeToLive>,
+) -> DataStream<impl Pipe<Out = StateContents> + use<>> {
+    amounts.key_by(|_| ()).process(AllStateKinds { time_to_live, ..AllStateKinds::default() }).uid("everything")
 }
 
 #[test]
@@ -182,9 +185,9 @@ struct Other {
 }
 
 #[derive(Clone)]
-struct Asking(Kind);
+struct StateQuery(Kind);
 
-impl KeyedProcessFunction<(), i64> for Asking {
+impl KeyedProcessFunction<(), i64> for StateQuery {
     type Out = i64;
 
     fn open(&mut self, states: &mut StateRegistry<'_, ()>) -> Result<(), UserError> {
@@ -209,11 +212,11 @@ fn changed_state_kind_is_refused() {
     let one_value = [Kind::Value, Kind::Reducing, Kind::Aggregating];
     for before in [Kind::Value, Kind::List, Kind::Map, Kind::Reducing, Kind::Aggregating] {
         let places = Places::new((super::BACKENDS[0], super::BACKENDS[0]), (1, 1));
-        let mut job = places.before(|amounts| amounts.key_by(|_| ()).process(Asking(before)).uid("asking"));
+        let mut job = places.before(|amounts| amounts.key_by(|_| ()).process(StateQuery(before)).uid("asking"));
         job.push([(0, 1)]);
         places.save(job);
         for after in [Kind::Value, Kind::List, Kind::Map, Kind::Reducing, Kind::Aggregating, Kind::OtherReducing] {
-            let mut job = places.after(&[], |amounts| amounts.key_by(|_| ()).process(Asking(after)).uid("asking"));
+            let mut job = places.after(&[], |amounts| amounts.key_by(|_| ()).process(StateQuery(after)).uid("asking"));
             let goes_on = before == after
                 || one_value.contains(&before) && one_value.contains(&after)
                 || (before, after) == (Kind::Reducing, Kind::OtherReducing);

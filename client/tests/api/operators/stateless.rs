@@ -72,7 +72,7 @@ fn empty_input_gives_empty_output_for_every_operator() {
     check(|numbers| numbers.key_by(|number| *number).max_by(|number| *number));
     check(|numbers| numbers.key_by(|number| *number).count());
     check(|numbers| numbers.key_by(|number| *number).fold(0u64, |sum, number| *sum += number));
-    check(|numbers| numbers.process(Aside::default()));
+    check(|numbers| numbers.process(SideOutputFunction::default()));
 }
 
 #[test]
@@ -106,18 +106,18 @@ fn an_input_of_another_job_is_refused() {
 
 /// Sends odd numbers and their time context to a side output. Emits the record count at the end of input.
 #[derive(Clone)]
-struct Aside {
+struct SideOutputFunction {
     tag: OutputTag<String>,
     count: u64,
 }
 
-impl Default for Aside {
+impl Default for SideOutputFunction {
     fn default() -> Self {
         Self { tag: OutputTag::new("odd"), count: 0 }
     }
 }
 
-impl ProcessFunction<u64> for Aside {
+impl ProcessFunction<u64> for SideOutputFunction {
     type Out = u64;
 
     fn process(
@@ -152,7 +152,7 @@ impl ProcessFunction<u64> for Aside {
 
 #[test]
 fn process_function_sees_time_and_feeds_its_side_output() {
-    let function = Aside::default();
+    let function = SideOutputFunction::default();
     let tag = function.tag.clone();
     let mut harness = TestHarness::new(|numbers: TestStream<u64>| numbers.process(function)).unwrap();
     let odd = harness.side_output(&tag);
@@ -187,7 +187,8 @@ fn process_function_sees_time_and_feeds_its_side_output() {
 
 #[test]
 fn unread_side_output_discards_and_function_errors_fail() {
-    let mut harness = TestHarness::new(|numbers: TestStream<u64>| numbers.process(Aside::default())).unwrap();
+    let mut harness =
+        TestHarness::new(|numbers: TestStream<u64>| numbers.process(SideOutputFunction::default())).unwrap();
     harness.push(1, None).unwrap();
     assert_eq!(harness.events(), []);
     let Err(Error::JobFailed { failure, .. }) = harness.push(13, None) else { panic!("it must fail") };

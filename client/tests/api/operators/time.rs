@@ -102,9 +102,9 @@ fn minimum_timestamp_is_refused() {
 
 /// Emits each record's timestamp as a watermark.
 #[derive(Clone)]
-struct Punctuated;
+struct PunctuatedWatermarks;
 
-impl WatermarkGenerator<i64> for Punctuated {
+impl WatermarkGenerator<i64> for PunctuatedWatermarks {
     fn on_record(&mut self, _: &i64, time: i64) -> Option<i64> {
         Some(time)
     }
@@ -117,7 +117,7 @@ impl WatermarkGenerator<i64> for Punctuated {
 #[test]
 fn a_generators_watermark_follows_its_record_and_never_goes_back() {
     let assign = |times: TestStream<i64>| {
-        times.assign_timestamps_and_watermarks(WatermarkStrategy::new(|time: &i64| *time, Punctuated))
+        times.assign_timestamps_and_watermarks(WatermarkStrategy::new(|time: &i64| *time, PunctuatedWatermarks))
     };
     let mut harness = TestHarness::new(assign).unwrap();
     for time in [5, 3, i64::MAX, 9] {

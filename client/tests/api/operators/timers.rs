@@ -7,34 +7,34 @@ use tidemill::{Collector, KeyedContext, KeyedProcessFunction, OutputTag, TimeDom
 
 /// Timer operation that a record requests for its key.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-enum Act {
+enum TimerRequest {
     Set(i64),
     Delete(i64),
     SetByClock(i64),
     DeleteByClock(i64),
 }
 
-/// Applies each `Act` and reports fired timers. With `again`, a fired timer registers another after that delay.
+/// Applies each `TimerRequest` and reports fired timers. With `again`, a fired timer registers another after that delay.
 #[derive(Clone)]
 struct Timers {
     again: Option<i64>,
     side: OutputTag<i64>,
 }
 
-impl KeyedProcessFunction<char, (char, Act)> for Timers {
+impl KeyedProcessFunction<char, (char, TimerRequest)> for Timers {
     type Out = String;
 
     fn process(
         &mut self,
-        (_, act): (char, Act),
+        (_, act): (char, TimerRequest),
         context: &mut KeyedContext<'_, char>,
         _out: &mut Collector<String>,
     ) -> Result<(), UserError> {
         match act {
-            Act::Set(time) => context.set_event_timer(time),
-            Act::Delete(time) => context.delete_event_timer(time),
-            Act::SetByClock(time) => context.set_processing_timer(time),
-            Act::DeleteByClock(time) => context.delete_processing_timer(time),
+            TimerRequest::Set(time) => context.set_event_timer(time),
+            TimerRequest::Delete(time) => context.delete_event_timer(time),
+            TimerRequest::SetByClock(time) => context.set_processing_timer(time),
+            TimerRequest::DeleteByClock(time) => context.delete_processing_timer(time),
         }
         Ok(())
     }
@@ -68,14 +68,14 @@ impl KeyedProcessFunction<char, (char, Act)> for Timers {
     }
 }
 
-type Harness = TestHarness<(char, Act), String>;
+type Harness = TestHarness<(char, TimerRequest), String>;
 
 fn harness(again: Option<i64>) -> Harness {
     let function = Timers { again, side: OutputTag::new("side") };
-    TestHarness::new(|acts: TestStream<(char, Act)>| acts.key_by(|act| act.0).process(function)).unwrap()
+    TestHarness::new(|acts: TestStream<(char, TimerRequest)>| acts.key_by(|act| act.0).process(function)).unwrap()
 }
 
-fn tell(harness: &mut Harness, acts: &[(char, Act)]) {
+fn tell(harness: &mut Harness, acts: &[(char, TimerRequest)]) {
     for act in acts {
         harness.push(*act, 0).unwrap();
     }
@@ -99,7 +99,15 @@ fn at_clock(harness: &mut Harness, time: i64) -> Vec<String> {
 #[test]
 fn event_timers_fire_in_time_order_after_the_watermark() {
     let mut harness = harness(None);
-    tell(&mut harness, &[('b', Act::Set(20)), ('a', Act::Set(10)), ('a', Act::Set(-5)), ('c', Act::Set(11))]);
+    tell(
+        &mut harness,
+        &[
+            ('b', TimerRequest::Set(20)),
+            ('a', TimerRequest::Set(10)),
+            ('a', TimerRequest::Set(-5)),
+            ('c', TimerRequest::Set(11)),
+        ],
+    );
     assert_eq!(harness.events(), []);
     assert_eq!(at_watermark(&mut harness, 9), ["a-5"]);
     assert_eq!(at_watermark(&mut harness, 19), ["a10", "c11"]);
@@ -111,7 +119,7 @@ fn event_timers_fire_in_time_order_after_the_watermark() {
 fn a_timer_emits_with_its_own_time_and_to_side_outputs() {
     let mut harness = harness(None);
     let side = harness.side_output(&OutputTag::<i64>::new("side"));
-    tell(&mut harness, &[('a', Act::Set(10)), ('a', Act::SetByClock(3))]);
+    tell(&mut harness, &[('a', TimerRequest::Set(10)), ('a', TimerRequest::SetByClock(3))]);
     harness.set_processing_time(3).unwrap();
     harness.watermark(15).unwrap();
     let events = [Record("a3 by clock".to_owned(), None), Record("a10".to_owned(), Some(10)), Watermark(15)];
@@ -122,8 +130,16 @@ fn a_timer_emits_with_its_own_time_and_to_side_outputs() {
 #[test]
 fn timers_are_deduplicated_per_key_and_time_domain() {
     let mut harness = harness(None);
-    tell(&mut harness, &[('a', Act::Set(5)), ('a', Act::Set(5)), ('b', Act::Set(5)), ('a', Act::SetByClock(5))]);
-    tell(&mut harness, &[('a', Act::SetByClock(5))]);
+    tell(
+        &mut harness,
+        &[
+            ('a', TimerRequest::Set(5)),
+            ('a', TimerRequest::Set(5)),
+            ('b', TimerRequest::Set(5)),
+            ('a', TimerRequest::SetByClock(5)),
+        ],
+    );
+    tell(&mut harness, &[('a', TimerRequest::SetByClock(5))]);
     let mut due = at_watermark(&mut harness, 5);
     due.sort();
     assert_eq!(due, ["a5", "b5"]);
@@ -133,12 +149,23 @@ fn timers_are_deduplicated_per_key_and_time_domain() {
 #[test]
 fn deleted_timer_does_not_fire() {
     let mut harness = harness(None);
-    tell(&mut harness, &[('a', Act::Set(5)), ('b', Act::Set(5)), ('a', Act::SetByClock(5)), ('a', Act::Delete(6))]);
-    tell(&mut harness, &[('a', Act::Delete(5)), ('a', Act::Delete(5)), ('c', Act::Delete(5))]);
+    tell(
+        &mut harness,
+        &[
+            ('a', TimerRequest::Set(5)),
+            ('b', TimerRequest::Set(5)),
+            ('a', TimerRequest::SetByClock(5)),
+            ('a', TimerRequest::Delete(6)),
+        ],
+    );
+    tell(
+        &mut harness,
+        &[('a', TimerRequest::Delete(5)), ('a', TimerRequest::Delete(5)), ('c', TimerRequest::Delete(5))],
+    );
     assert_eq!(at_watermark(&mut harness, 5), ["b5"]);
-    tell(&mut harness, &[('b', Act::DeleteByClock(5)), ('a', Act::DeleteByClock(5))]);
+    tell(&mut harness, &[('b', TimerRequest::DeleteByClock(5)), ('a', TimerRequest::DeleteByClock(5))]);
     assert_eq!(at_clock(&mut harness, 10), [] as [&str; 0]);
-    tell(&mut harness, &[('a', Act::Set(7)), ('a', Act::Delete(7)), ('a', Act::Set(7))]);
+    tell(&mut harness, &[('a', TimerRequest::Set(7)), ('a', TimerRequest::Delete(7)), ('a', TimerRequest::Set(7))]);
     assert_eq!(at_watermark(&mut harness, 7), ["a7"], "what is set again after it was deleted comes");
 }
 
@@ -146,7 +173,7 @@ fn deleted_timer_does_not_fire() {
 fn late_timer_fires_at_the_next_watermark() {
     let mut harness = harness(None);
     assert_eq!(at_watermark(&mut harness, 100), [] as [&str; 0]);
-    tell(&mut harness, &[('a', Act::Set(50)), ('a', Act::Set(i64::MIN + 1))]);
+    tell(&mut harness, &[('a', TimerRequest::Set(50)), ('a', TimerRequest::Set(i64::MIN + 1))]);
     assert_eq!(harness.events(), []);
     assert_eq!(at_watermark(&mut harness, 101), [format!("a{}", i64::MIN + 1), "a50".to_owned()]);
 }
@@ -155,7 +182,14 @@ fn late_timer_fires_at_the_next_watermark() {
 fn due_processing_timer_fires_without_input() {
     let mut harness = harness(None);
     harness.set_processing_time(100).unwrap();
-    tell(&mut harness, &[('a', Act::SetByClock(100)), ('a', Act::SetByClock(-1)), ('a', Act::SetByClock(101))]);
+    tell(
+        &mut harness,
+        &[
+            ('a', TimerRequest::SetByClock(100)),
+            ('a', TimerRequest::SetByClock(-1)),
+            ('a', TimerRequest::SetByClock(101)),
+        ],
+    );
     assert_eq!(harness.records(), ["a100 by clock", "a-1 by clock"]);
     drop(harness.take_events());
     assert_eq!(at_clock(&mut harness, 102), ["a101 by clock"]);
@@ -164,7 +198,14 @@ fn due_processing_timer_fires_without_input() {
 #[test]
 fn clock_jumps_fire_timers_in_order_and_never_backwards() {
     let mut harness = harness(None);
-    tell(&mut harness, &[('c', Act::SetByClock(30)), ('a', Act::SetByClock(10)), ('b', Act::SetByClock(20))]);
+    tell(
+        &mut harness,
+        &[
+            ('c', TimerRequest::SetByClock(30)),
+            ('a', TimerRequest::SetByClock(10)),
+            ('b', TimerRequest::SetByClock(20)),
+        ],
+    );
     assert_eq!(at_clock(&mut harness, 25), ["a10 by clock", "b20 by clock"]);
     assert_eq!(at_clock(&mut harness, 5), [] as [&str; 0]);
     assert_eq!(at_clock(&mut harness, 29), [] as [&str; 0]);
@@ -174,7 +215,7 @@ fn clock_jumps_fire_timers_in_order_and_never_backwards() {
 #[test]
 fn timer_set_by_a_timer_fires_when_due() {
     let mut harness = harness(Some(10));
-    tell(&mut harness, &[('a', Act::Set(5)), ('b', Act::SetByClock(5))]);
+    tell(&mut harness, &[('a', TimerRequest::Set(5)), ('b', TimerRequest::SetByClock(5))]);
     assert_eq!(at_watermark(&mut harness, 27), ["a5", "a15", "a25"]);
     assert_eq!(at_clock(&mut harness, 15), ["b5 by clock", "b15 by clock"]);
     assert_eq!(at_clock(&mut harness, 24), [] as [&str; 0]);
@@ -184,7 +225,10 @@ fn timer_set_by_a_timer_fires_when_due() {
 #[test]
 fn end_of_input_fires_each_existing_timer_once() {
     let mut harness = harness(Some(10));
-    tell(&mut harness, &[('a', Act::Set(5)), ('a', Act::Set(i64::MAX)), ('b', Act::SetByClock(1_000))]);
+    tell(
+        &mut harness,
+        &[('a', TimerRequest::Set(5)), ('a', TimerRequest::Set(i64::MAX)), ('b', TimerRequest::SetByClock(1_000))],
+    );
     harness.end_input().unwrap();
     let record = |text: &str, time| Record(text.to_owned(), time);
     let events = [

@@ -64,8 +64,8 @@ fn invalid_windows_are_refused_by_execute() {
 #[test]
 fn window_function_failure_names_the_operator() {
     #[derive(Clone)]
-    struct Refuses;
-    impl ProcessWindowFunction<u64, Event> for Refuses {
+    struct FailingFunction;
+    impl ProcessWindowFunction<u64, Event> for FailingFunction {
         type Out = u64;
         fn process(
             &mut self,
@@ -78,7 +78,7 @@ fn window_function_failure_names_the_operator() {
     }
     let env = environment(1);
     let keyed = || timed(&env, &[event(1, 1, 1), event(1, 2, 2)]).key_by(|event| event.key);
-    keyed().window(Windows::tumbling(ms(10))).process(Refuses).discard();
+    keyed().window(Windows::tumbling(ms(10))).process(FailingFunction).discard();
     let Error::JobFailed { failure, .. } = env.execute("error").unwrap_err() else { panic!("it failed") };
     assert_eq!((failure.operator.as_deref(), &*failure.message), (Some("Window Process"), "not today"));
     keyed().window(Windows::tumbling(ms(10))).reduce(|_, _| panic!("on purpose")).discard();

@@ -2,7 +2,7 @@
 
 use tidemill::{Environment, RuntimeMode};
 
-use super::oracles::{Emitted, Shape, run};
+use super::oracles::{Shape, WindowOutputs, run};
 use super::{Event, environment, event, timed};
 
 /// Sized with `KEYS` so that the windows of a tenth of the keys fill the memory set in `on_disk`.
@@ -44,7 +44,7 @@ fn check(shape: Shape, lateness: i64) {
         for env in [&heap, &disk] {
             env.set_runtime_mode(RuntimeMode::Streaming);
         }
-        let Emitted { values, means, late } = run(&events, shape, lateness, &heap);
+        let WindowOutputs { values, means, late } = run(&events, shape, lateness, &heap);
         let found = run(&events, shape, lateness, &disk);
         assert!(values[0].len() > 5_000 && late.len() > 100, "{} windows, {} late", values[0].len(), late.len());
         assert!(found.values == values && found.means == means, "{shape:?} differ with parallelism {parallelism}");

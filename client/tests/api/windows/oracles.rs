@@ -7,7 +7,7 @@ use tidemill::{
     DataStream, Environment, Evictor, KeyedStream, OutputTag, Pipe, RuntimeMode, TimeWindow, Trigger, Windows,
 };
 
-use super::{Event, Fired, Mean, Values, environment, event, ms, timed};
+use super::{Event, FiredWindow, Mean, Values, environment, event, ms, timed};
 
 /// Pseudo-random number generator (splitmix64).
 struct Numbers(u64);
@@ -92,13 +92,13 @@ impl Shape {
 
 /// The oracle's windows for one key.
 #[derive(Default)]
-struct Kept {
+struct OracleWindows {
     windows: BTreeMap<(i64, i64), Vec<u64>>,
 }
 
 /// Returns the expected window firings and late records.
-fn oracle(events: &[Event], shape: Shape, lateness: i64) -> (Vec<Fired>, Vec<u64>) {
-    let (mut keys, mut watermark) = (BTreeMap::<u64, Kept>::new(), i64::MIN);
+fn oracle(events: &[Event], shape: Shape, lateness: i64) -> (Vec<FiredWindow>, Vec<u64>) {
+    let (mut keys, mut watermark) = (BTreeMap::<u64, OracleWindows>::new(), i64::MIN);
     let mut fired = Vec::new();
     let mut late = Vec::new();
     for event in events {
@@ -140,7 +140,13 @@ fn oracle(events: &[Event], shape: Shape, lateness: i64) -> (Vec<Fired>, Vec<u64
     (fired, late)
 }
 
-fn advance(keys: &mut BTreeMap<u64, Kept>, now: &mut i64, to: i64, lateness: i64, fired: &mut Vec<Fired>) {
+fn advance(
+    keys: &mut BTreeMap<u64, OracleWindows>,
+    now: &mut i64,
+    to: i64,
+    lateness: i64,
+    fired: &mut Vec<FiredWindow>,
+) {
     let before = *now;
     *now = before.max(to);
     for (key, kept) in keys {
@@ -154,13 +160,13 @@ fn advance(keys: &mut BTreeMap<u64, Kept>, now: &mut i64, to: i64, lateness: i64
 }
 
 /// Output of four window variants that must agree, and the late records.
-pub(crate) struct Emitted {
-    pub(crate) values: [Vec<Fired>; 2],
-    pub(crate) means: [Vec<Fired>; 2],
+pub(crate) struct WindowOutputs {
+    pub(crate) values: [Vec<FiredWindow>; 2],
+    pub(crate) means: [Vec<FiredWindow>; 2],
     pub(crate) late: Vec<u64>,
 }
 
-pub(crate) fn run(events: &[Event], shape: Shape, lateness: i64, env: &Environment) -> Emitted {
+pub(crate) fn run(events: &[Event], shape: Shape, lateness: i64, env: &Environment) -> WindowOutputs {
     let stream = timed(env, events).share();
     let late = OutputTag::new("late");
     let mean = |key: &u64, window: TimeWindow, mean: u64| (*key, window.start, window.end, vec![mean]);
@@ -183,14 +189,14 @@ pub(crate) fn run(events: &[Event], shape: Shape, lateness: i64, env: &Environme
     };
     let result = env.execute("windows").unwrap();
     let sorted = |fired| {
-        let mut fired: Vec<Fired> = result.collected(&fired).unwrap();
+        let mut fired: Vec<FiredWindow> = result.collected(&fired).unwrap();
         fired.iter_mut().for_each(|fired| fired.3.sort_unstable());
         fired.sort();
         fired
     };
     let mut late = result.collected(&late).unwrap();
     late.sort_unstable();
-    Emitted { values: values.map(sorted), means: means.map(sorted), late }
+    WindowOutputs { values: values.map(sorted), means: means.map(sorted), late }
 }
 
 fn mode(seed: u64) -> RuntimeMode {

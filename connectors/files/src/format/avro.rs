@@ -153,7 +153,7 @@ impl Blocks {
     }
 
     /// Returns the next block's records, which may be none. Returns `None` at the file's end.
-    fn next<T: Data>(&mut self) -> Result<Option<Vec<super::Decoded<T>>>, UserError> {
+    fn next<T: Data>(&mut self) -> Result<Option<Vec<super::DecodedRecord<T>>>, UserError> {
         if self.input.fill_buf()?.is_empty() {
             return Ok(None);
         }

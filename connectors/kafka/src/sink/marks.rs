@@ -13,7 +13,7 @@ use tidemill::{UserError, permanent};
 
 use super::topics::Settings;
 use crate::Brokers;
-use crate::client::{Observed, Observer, REQUEST_TIME, code_of};
+use crate::client::{ObservedClient, Observer, REQUEST_TIME, code_of};
 
 /// The partition of all marks, so that adding partitions cannot hide a mark.
 pub(super) const PARTITION: i32 = 0;

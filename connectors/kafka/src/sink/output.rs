@@ -8,13 +8,13 @@ use tidemill::{Counter, UserError, permanent};
 
 use super::marks;
 use super::producer::Sender;
-use super::staged::Staged;
+use super::staged::StagedMessage;
 use super::topics::{Rules, Settings, Topics};
 use crate::Brokers;
-use crate::client::{Observed, Observer, REQUEST_TIME};
+use crate::client::{ObservedClient, Observer, REQUEST_TIME};
 
 #[derive(Clone)]
-pub(super) enum Refused {
+pub(super) enum RefusalPolicy {
     Fail,
     Skip(Counter),
     /// Into this topic.
@@ -28,7 +28,7 @@ pub(super) struct Output {
     pub(super) has_further_topics: bool,
     pub(super) marks_topic: String,
     pub(super) id_prefix: String,
-    pub(super) refused: Refused,
+    pub(super) refused: RefusalPolicy,
     /// The largest message that the topic for refused records takes.
     pub(super) diverted_bytes_max: usize,
     pub(super) topics: Topics,
@@ -44,7 +44,7 @@ impl Output {
         let settings = Settings::read(&admin, &self.topic)?;
         self.topics.learn(&self.topic, Rules::new(&self.brokers, &settings)?);
         let mut limit = settings.number("max.message.bytes").filter(|_| !self.has_further_topics);
-        if let Refused::Divert(topic) = &self.refused {
+        if let RefusalPolicy::Divert(topic) = &self.refused {
             probe.topic(topic)?;
             let aside = Settings::read(&admin, topic)?;
             limit = limit.min(aside.number("max.message.bytes"));
@@ -73,7 +73,7 @@ impl Output {
     }
 
     #[cold]
-    pub(super) fn failure(message: &Staged<'_>, reason: &str) -> UserError {
+    pub(super) fn failure(message: &StagedMessage<'_>, reason: &str) -> UserError {
         let advice = "KafkaSink::skip_refused or divert_refused lets the job go on";
         permanent(format!("topic {:?} refuses a record: {reason}; {advice}", message.topic))
     }
@@ -83,7 +83,7 @@ impl Output {
     pub(super) fn send(
         &mut self,
         sender: &Sender,
-        mut message: Staged<'_>,
+        mut message: StagedMessage<'_>,
         refusal: Option<String>,
     ) -> Result<bool, UserError> {
         let Some(reason) =
@@ -92,11 +92,11 @@ impl Output {
             return sender.send(message.record()?).map(|()| true);
         };
         match &self.refused {
-            Refused::Fail => Err(Self::failure(&message, &reason)),
-            Refused::Divert(topic) => {
+            RefusalPolicy::Fail => Err(Self::failure(&message, &reason)),
+            RefusalPolicy::Divert(topic) => {
                 sender.send(message.diverted(topic, &reason, self.diverted_bytes_max)?).map(|()| true)
             }
-            Refused::Skip(_) => {
+            RefusalPolicy::Skip(_) => {
                 // A job's end writes outside its tasks, where no counter counts. A closed log must not fail the job.
                 let _ = writeln!(std::io::stderr(), "skipped a record for topic {:?}: {reason}", message.topic);
                 Ok(false)

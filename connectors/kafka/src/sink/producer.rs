@@ -7,7 +7,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use tidemill::UserError;
 
 use super::topics::QUEUE_KBYTES;
-use crate::client::{Observed, Observer, code_of, is_refusal};
+use crate::client::{ObservedClient, Observer, code_of, is_refusal};
 use crate::{Brokers, native};
 
 /// The time between two looks at a queue that must shrink.

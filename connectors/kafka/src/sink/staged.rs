@@ -52,7 +52,7 @@ pub(super) fn bytes(staged: &mut Vec<u8>, bytes: Option<&[u8]>) {
     staged.extend_from_slice(bytes.unwrap_or_default());
 }
 
-pub(super) struct Staged<'a> {
+pub(super) struct StagedMessage<'a> {
     pub(super) topic: &'a str,
     pub(super) time: i64,
     pub(super) key: Option<&'a [u8]>,
@@ -62,7 +62,7 @@ pub(super) struct Staged<'a> {
     pub(super) length: usize,
 }
 
-impl<'a> Staged<'a> {
+impl<'a> StagedMessage<'a> {
     /// Takes the first message off `staged`. `topic` is the sink's own topic.
     #[inline]
     pub(super) fn take(staged: &mut &'a [u8], topic: &'a str) -> Result<Self, UserError> {

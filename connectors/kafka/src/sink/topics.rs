@@ -9,9 +9,9 @@ use rdkafka::admin::{AdminClient, AdminOptions, ResourceSpecifier};
 use rustix::time::{ClockId, clock_gettime};
 use tidemill::UserError;
 
-use super::staged::Staged;
+use super::staged::StagedMessage;
 use crate::Brokers;
-use crate::client::{Observed, Observer, REQUEST_TIME};
+use crate::client::{ObservedClient, Observer, REQUEST_TIME};
 
 /// The brokers' default of `max.message.bytes`.
 const MESSAGE_BYTES_DEFAULT: usize = 1_048_588;
@@ -108,7 +108,7 @@ impl Rules {
     }
 
     #[inline]
-    fn refusal(&self, message: &Staged<'_>) -> Option<String> {
+    fn refusal(&self, message: &StagedMessage<'_>) -> Option<String> {
         let limit = self.bytes_max;
         // Kafka's framing cannot multiply the size of a message, so most need no exact size.
         let bytes = if message.length < limit / 4 && limit > 1024 { 0 } else { message.stored_bytes() };
@@ -162,7 +162,11 @@ impl Topics {
     ///
     /// Gives the message the time of sending if its own is out of the topic's reach.
     #[inline]
-    pub(super) fn refusal(&mut self, brokers: &Brokers, message: &mut Staged<'_>) -> Result<Option<String>, UserError> {
+    pub(super) fn refusal(
+        &mut self,
+        brokers: &Brokers,
+        message: &mut StagedMessage<'_>,
+    ) -> Result<Option<String>, UserError> {
         let rules = match &self.last {
             Some((topic, rules)) if topic == message.topic && rules.refusal(message).is_none() => {
                 if message.time == 0 || !rules.is_out_of_reach(message.time) {
@@ -186,7 +190,7 @@ impl Topics {
         Ok(rules.refusal(message))
     }
 
-    fn look_up(&mut self, brokers: &Brokers, message: &Staged<'_>) -> Result<Option<Rules>, UserError> {
+    fn look_up(&mut self, brokers: &Brokers, message: &StagedMessage<'_>) -> Result<Option<Rules>, UserError> {
         let shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
         let (known, is_unconnected) = (shared.get(message.topic).copied(), shared.is_empty());
         drop(shared);
@@ -202,7 +206,7 @@ impl Topics {
                     Some(admin) => admin,
                     None => self.admin.insert(Arc::new(brokers.connect(&[], &[])?)),
                 };
-                let find = if known.is_some() { Observed::find_topic } else { Observed::await_topic };
+                let find = if known.is_some() { ObservedClient::find_topic } else { ObservedClient::await_topic };
                 let exists = !message.topic.is_empty()
                     && !message.topic.contains('\0')
                     && find(admin.as_ref(), message.topic)?.is_some();

@@ -7,9 +7,9 @@ use tidemill::UserError;
 
 use super::marks::{self, Mark, MarkReader};
 use super::producer::Sender;
-use super::staged::Staged;
-use super::{Output, Refused};
-use crate::client::{Observed, REQUEST_TIME};
+use super::staged::StagedMessage;
+use super::{Output, RefusalPolicy};
+use crate::client::{ObservedClient, REQUEST_TIME};
 
 /// The time limit for fencing a writer, and for a commit.
 const TRANSACTION_TIME: Duration = Duration::from_secs(60);
@@ -110,7 +110,7 @@ impl Writer {
             if count == 2 && staged.len() <= self.budget {
                 return Ok((staged, count));
             }
-            let message = Staged::take(&mut rest, topic)?.length;
+            let message = StagedMessage::take(&mut rest, topic)?.length;
             if count > 0 && length + message > self.budget {
                 break;
             }
@@ -143,7 +143,7 @@ impl Writer {
         let failed = |error| sender.client.explain(&format!("commit to topic {topic:?}"), &error);
         sender.client.begin_transaction().map_err(failed)?;
         while !staged.is_empty() {
-            skipped += i64::from(!output.send(sender, Staged::take(&mut staged, &topic)?, refusal.take())?);
+            skipped += i64::from(!output.send(sender, StagedMessage::take(&mut staged, &topic)?, refusal.take())?);
         }
         // Send the mark last. While it is uncommitted, restarting sinks must wait to read their marks.
         sender.flush()?;
@@ -151,7 +151,7 @@ impl Writer {
         sender.send(record.payload(mark.to_string().as_bytes()))?;
         sender.flush()?;
         sender.client.commit_transaction(TRANSACTION_TIME).map_err(failed)?;
-        if let Refused::Skip(counter) = &output.refused {
+        if let RefusalPolicy::Skip(counter) = &output.refused {
             counter.add(skipped);
         }
         Ok(())

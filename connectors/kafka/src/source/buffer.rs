@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use rdkafka::error::RDKafkaErrorCode as Code;
 
-use crate::native::Fetched;
+use crate::native::FetchResult;
 
 /// The size at which a further chunk begins, so that memory is freed while a long queue is read.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -13,7 +13,7 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// A message's bytes. `None` is null.
 type Part = Option<Range<usize>>;
 
-struct Stored {
+struct BufferedMessage {
     offset: i64,
     epoch: i32,
     timestamp: Option<i64>,
@@ -24,7 +24,7 @@ struct Stored {
 }
 
 enum Entry {
-    Message(Stored),
+    Message(BufferedMessage),
     End(i64),
     Error(Code, String),
 }
@@ -53,7 +53,7 @@ impl Chunk {
 
 pub struct RawMessage<'a> {
     chunk: &'a Chunk,
-    stored: Stored,
+    stored: BufferedMessage,
 }
 
 impl RawMessage<'_> {
@@ -102,7 +102,7 @@ pub(super) struct Buffer {
 
 impl Buffer {
     #[inline]
-    pub(super) fn push(&mut self, fetched: &Fetched<'_>) {
+    pub(super) fn push(&mut self, fetched: &FetchResult<'_>) {
         if self.chunks.back().is_none_or(|chunk| chunk.size >= CHUNK_BYTES) {
             self.chunks.push_back(Chunk::default());
         }
@@ -119,7 +119,7 @@ impl Buffer {
                 }
                 let (key, value, headers) =
                     (chunk.add(fetched.key()), chunk.add(fetched.value()), first_header..chunk.headers.len());
-                Entry::Message(Stored {
+                Entry::Message(BufferedMessage {
                     offset: fetched.offset(),
                     epoch: fetched.epoch(),
                     timestamp: fetched.timestamp(),

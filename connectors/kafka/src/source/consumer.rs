@@ -9,7 +9,7 @@ use rdkafka::{Offset, TopicPartitionList};
 use tidemill::{UserError, permanent};
 
 use super::{KafkaSource, PartitionPosition};
-use crate::client::{Observed, Observer, REQUEST_TIME, code_of, is_forbidden};
+use crate::client::{ObservedClient, Observer, REQUEST_TIME, code_of, is_forbidden};
 
 const DEFAULTS: [(&str, &str); 9] = [
     // These limits apply to the subtask's one queue, and are checked between requests. A message costs some 300 bytes

@@ -9,7 +9,7 @@ use tidemill::{Discovery, SplitEnumerator, UserError, permanent};
 
 use super::offsets::{Extent, check_given};
 use super::{KafkaSource, PartitionPosition, StartingOffsets, consumer};
-use crate::client::{Observed, Observer, REQUEST_TIME};
+use crate::client::{ObservedClient, Observer, REQUEST_TIME};
 use crate::native;
 
 /// The default interval for partitions. Event time moves on meanwhile, so a longer one makes their first records late.

@@ -12,7 +12,7 @@ use super::buffer::Buffer;
 use super::consumer::{self, Offsets};
 use super::watcher::Watcher;
 use super::{KafkaSource, PartitionPosition};
-use crate::client::{Observed, Observer};
+use crate::client::{ObservedClient, Observer};
 use crate::native::FetchQueue;
 
 /// Most memory of all partitions' buffers.

@@ -10,7 +10,7 @@ use tidemill::{UserError, permanent};
 
 use super::consumer::{self, Offsets};
 use super::{KafkaSource, StartingOffsets, StoppingOffsets};
-use crate::client::{Observed, Observer, REQUEST_TIME, code_of, is_forbidden};
+use crate::client::{ObservedClient, Observer, REQUEST_TIME, code_of, is_forbidden};
 
 /// Some partitions of a topic, with their ends behind any open transaction.
 pub(super) struct Extent<'a> {

@@ -13,7 +13,7 @@ use super::offsets::Extent;
 use super::unpack::{Place, Unpack};
 use super::{BadRecords, KafkaSource, PartitionPosition};
 use crate::BadMessage;
-use crate::client::{Observed, PROPAGATION_TIME, REQUEST_TIME};
+use crate::client::{ObservedClient, PROPAGATION_TIME, REQUEST_TIME};
 
 /// Most messages in one turn of a partition.
 const MESSAGES_PER_READ: usize = 1024;

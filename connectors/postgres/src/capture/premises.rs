@@ -5,7 +5,7 @@ use tidemill::{UserError, permanent};
 
 use super::position::{Step, TableFacts};
 use super::value::Layout;
-use super::worker::{Captured, Worker};
+use super::worker::{CapturedTable, Worker};
 use super::{parts, publication};
 use crate::table::Table;
 
@@ -106,7 +106,7 @@ pub(super) fn check<E>(worker: &mut Worker<E>) -> Result<(), UserError> {
     Ok(())
 }
 
-fn describe<E>(worker: &mut Worker<E>, index: usize) -> Result<(Captured, TableFacts), UserError> {
+fn describe<E>(worker: &mut Worker<E>, index: usize) -> Result<(CapturedTable, TableFacts), UserError> {
     let table = Table::find(&mut worker.client, &worker.options.tables[index].0)?;
     let old = worker.position.tables[index].facts.clone();
     if old.as_ref().is_some_and(|old| old.oid != table.oid) {
@@ -141,7 +141,7 @@ fn describe<E>(worker: &mut Worker<E>, index: usize) -> Result<(Captured, TableF
         let is_unused = |oid: &u32| old.unused_parts.contains(oid) || old.parts.iter().all(|(own, _)| own != oid);
         facts.unused_parts = facts.parts.iter().map(|(oid, _)| *oid).filter(is_unused).collect();
     }
-    Ok((Captured { table, layout }, facts))
+    Ok((CapturedTable { table, layout }, facts))
 }
 
 fn compare_columns<E>(

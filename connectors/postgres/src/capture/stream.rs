@@ -12,7 +12,7 @@ use super::connection::Connection;
 use super::pgoutput::{self, Begin, Message, Values};
 use super::position::{AwaitedRow, Commit, Key, Snapshot, Step, TableFacts};
 use super::value::Layout;
-use super::worker::{Captured, Event, TICK, Worker};
+use super::worker::{CapturedTable, Event, TICK, Worker};
 use super::{parts, premises, slot};
 use crate::Change;
 use crate::table::{KeyColumn, Kind};
@@ -171,7 +171,7 @@ impl<E> Stream<'_, E> {
 
     /// Handles a table's description, which the server sends before its first row, and after each alteration.
     fn describe(&mut self, oid: u32, columns: &[(&str, u32)]) -> Result<(), UserError> {
-        let may_own = |captured: &Captured| {
+        let may_own = |captured: &CapturedTable| {
             let has = |key: &KeyColumn| columns.iter().any(|(name, _)| *name == key.name);
             captured.table.kind == "p" && captured.table.key.iter().all(has)
         };

@@ -98,7 +98,7 @@ impl Link {
 }
 
 /// A table as the catalogue last described it.
-pub(super) struct Captured {
+pub(super) struct CapturedTable {
     pub(super) table: Table,
     /// The published columns.
     pub(super) layout: Layout,
@@ -113,7 +113,7 @@ pub(super) struct Worker<E> {
     /// The application name of this job's connections to the slot.
     pub(super) name: String,
     /// Empty before the first check.
-    pub(super) tables: Vec<Captured>,
+    pub(super) tables: Vec<CapturedTable>,
     /// The position after the last queued event.
     pub(super) position: CapturePosition,
     /// The position up to which the premises are known to have held.
@@ -257,7 +257,7 @@ impl<E> Worker<E> {
     }
 }
 
-impl Captured {
+impl CapturedTable {
     pub(super) fn key(&self, layout: &Layout, values: &[Option<&str>]) -> Result<Key, UserError> {
         let value =
             |name: &str| Some((*values.get(layout.columns.iter().position(|(own, _)| own == name)?)?)?.to_owned());

@@ -26,16 +26,16 @@ use tidemill_model::id::{CheckpointId, ExecutionAttemptId, ExecutionVertexId, Jo
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::time::Instant;
 
-pub use self::copies::Kept;
+pub use self::copies::SavepointLease;
 pub use self::history::CheckpointActivity;
 
-use self::cleaning::Cleaning;
+use self::cleaning::CleanupState;
 pub(super) use self::copies::Copies;
 use self::history::History;
 pub(super) use self::participants::Participants;
 use self::pending::PendingCheckpoint;
-use self::savepoint::SavepointWish;
-pub(super) use self::wish::Wish;
+use self::savepoint::SavepointRequestState;
+pub(super) use self::wish::CheckpointRequest;
 use crate::engine::replicated::{Checkpoints, CommandBody, Response};
 
 /// Number of ids reserved per log entry.
@@ -70,8 +70,8 @@ pub(super) struct CheckpointCoordinator {
     /// Time at which a task manager last reported progress; `None`: never.
     flowed: Option<Instant>,
     notification: Option<Notification>,
-    savepoint: SavepointWish,
-    cleaning: Cleaning,
+    savepoint: SavepointRequestState,
+    cleaning: CleanupState,
     pub(super) copies: Copies,
     history: History,
 }
@@ -91,8 +91,8 @@ impl CheckpointCoordinator {
             failures: 0,
             flowed: None,
             notification: None,
-            savepoint: SavepointWish::None,
-            cleaning: Cleaning::default(),
+            savepoint: SavepointRequestState::None,
+            cleaning: CleanupState::default(),
             copies,
             history: History::default(),
         }
@@ -100,11 +100,11 @@ impl CheckpointCoordinator {
 
     /// Makes the next checkpoint a savepoint, due as soon as possible.
     pub(super) fn want_savepoint(&mut self) {
-        self.savepoint = SavepointWish::Next;
+        self.savepoint = SavepointRequestState::Next;
     }
 
     /// Handles a participant's report.
-    pub(super) fn reported(&mut self, now: Instant, report: CheckpointReport, wishes: &mut Vec<Wish>) {
+    pub(super) fn reported(&mut self, now: Instant, report: CheckpointReport, wishes: &mut Vec<CheckpointRequest>) {
         let CheckpointReport { attempt, checkpoint: id, outcome } = report;
         match outcome {
             CheckpointOutcome::Acknowledged(state) => match self.pending.get_mut(&id) {
@@ -130,7 +130,12 @@ impl CheckpointCoordinator {
     }
 
     /// Aborts all pending checkpoints, which cannot complete once participants are replaced.
-    pub(super) fn superseded(&mut self, now: Instant, replaced: &BTreeSet<ExecutionAttemptId>, wishes: &mut Vec<Wish>) {
+    pub(super) fn superseded(
+        &mut self,
+        now: Instant,
+        replaced: &BTreeSet<ExecutionAttemptId>,
+        wishes: &mut Vec<CheckpointRequest>,
+    ) {
         let pending: Vec<CheckpointId> = self.pending.keys().copied().collect();
         for id in pending {
             self.drop_pending(now, id, AbortReason::Superseded, wishes);
@@ -151,7 +156,7 @@ impl CheckpointCoordinator {
         &mut self,
         now: Instant,
         attempts: &BTreeSet<ExecutionAttemptId>,
-        wishes: &mut Vec<Wish>,
+        wishes: &mut Vec<CheckpointRequest>,
     ) {
         let lost = |pending: &PendingCheckpoint| {
             let expected = |attempt: &&ExecutionAttemptId| pending.expects(**attempt);
@@ -167,14 +172,20 @@ impl CheckpointCoordinator {
         if let Some(Notification { id, waiting, .. }) = &self.notification {
             let again: BTreeSet<ExecutionAttemptId> = waiting.intersection(attempts).copied().collect();
             if !again.is_empty() {
-                wishes.push(Wish::Notify(*id, again));
+                wishes.push(CheckpointRequest::Notify(*id, again));
             }
         }
     }
 
     /// Handles the response to an applied command, which may be a refusal.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few commands concern checkpoints")]
-    pub(super) fn applied(&mut self, now: Instant, body: &CommandBody, response: &Response, wishes: &mut Vec<Wish>) {
+    pub(super) fn applied(
+        &mut self,
+        now: Instant,
+        body: &CommandBody,
+        response: &Response,
+        wishes: &mut Vec<CheckpointRequest>,
+    ) {
         let done = *response == Response::Done;
         match body {
             CommandBody::ReserveCheckpoints { upto, .. } => {
@@ -199,7 +210,7 @@ impl CheckpointCoordinator {
 
     /// Tells whether a savepoint is requested or pending.
     pub(super) fn takes_savepoint(&self) -> bool {
-        self.savepoint != SavepointWish::None
+        self.savepoint != SavepointRequestState::None
             || self.pending.values().any(|pending| pending.kind == CheckpointKind::Savepoint)
     }
 
@@ -216,7 +227,7 @@ impl CheckpointCoordinator {
     }
 
     /// Handles a committed completion. Only now may the participants be notified.
-    fn completed(&mut self, now: Instant, id: CheckpointId, wishes: &mut Vec<Wish>) {
+    fn completed(&mut self, now: Instant, id: CheckpointId, wishes: &mut Vec<CheckpointRequest>) {
         let pending = self.pending.remove(&id);
         pending.iter().for_each(|pending| self.history.completed(id, pending));
         let taken_part = pending.map(|pending| pending.attempts()).unwrap_or_default();
@@ -230,19 +241,24 @@ impl CheckpointCoordinator {
         self.notify(id, taken_part, wishes);
     }
 
-    fn notify(&mut self, id: CheckpointId, attempts: BTreeSet<ExecutionAttemptId>, wishes: &mut Vec<Wish>) {
+    fn notify(
+        &mut self,
+        id: CheckpointId,
+        attempts: BTreeSet<ExecutionAttemptId>,
+        wishes: &mut Vec<CheckpointRequest>,
+    ) {
         self.notification = Some(Notification { id, waiting: attempts.clone(), proposed: false });
         if !attempts.is_empty() {
-            wishes.push(Wish::Notify(id, attempts));
+            wishes.push(CheckpointRequest::Notify(id, attempts));
         }
     }
 
     /// Aborts a checkpoint and counts the failure. A failed savepoint does not count: the next checkpoint shows whether
     /// snapshots still work.
-    fn abort(&mut self, now: Instant, id: CheckpointId, reason: AbortReason, wishes: &mut Vec<Wish>) {
+    fn abort(&mut self, now: Instant, id: CheckpointId, reason: AbortReason, wishes: &mut Vec<CheckpointRequest>) {
         if self.is_savepoint(id) {
             self.drop_pending(now, id, reason, wishes);
-            self.savepoint = SavepointWish::AfterCheckpoint;
+            self.savepoint = SavepointRequestState::AfterCheckpoint;
             return;
         }
         self.failures += 1;
@@ -250,7 +266,7 @@ impl CheckpointCoordinator {
         let text = format!("checkpoint {id}: {reason}; {} in a row have failed", self.failures);
         self.drop_pending(now, id, reason, wishes);
         if exhausted {
-            wishes.push(Wish::Fail(text));
+            wishes.push(CheckpointRequest::Fail(text));
         }
     }
 
@@ -258,10 +274,16 @@ impl CheckpointCoordinator {
         self.pending.get(&id).is_some_and(|pending| pending.kind == CheckpointKind::Savepoint)
     }
 
-    fn drop_pending(&mut self, now: Instant, id: CheckpointId, reason: AbortReason, wishes: &mut Vec<Wish>) {
+    fn drop_pending(
+        &mut self,
+        now: Instant,
+        id: CheckpointId,
+        reason: AbortReason,
+        wishes: &mut Vec<CheckpointRequest>,
+    ) {
         if let Some(pending) = self.pending.remove(&id) {
             if pending.kind == CheckpointKind::Savepoint {
-                self.savepoint = SavepointWish::Next;
+                self.savepoint = SavepointRequestState::Next;
             }
             if pending.is_described() {
                 self.cleaning.undescribe(id);
@@ -269,7 +291,7 @@ impl CheckpointCoordinator {
             self.cleaning.suspect(id);
             self.history.aborted(id, &reason);
             self.last_end = Some(now);
-            wishes.push(Wish::Abort(id, reason));
+            wishes.push(CheckpointRequest::Abort(id, reason));
         }
     }
 
@@ -291,7 +313,7 @@ impl CheckpointCoordinator {
         now: Instant,
         replicated: &Checkpoints,
         participants: Option<&Participants>,
-        wishes: &mut Vec<Wish>,
+        wishes: &mut Vec<CheckpointRequest>,
     ) {
         if let Some(participants) = participants {
             self.settle_inherited(now, replicated, participants, wishes);
@@ -308,7 +330,7 @@ impl CheckpointCoordinator {
         now: Instant,
         replicated: &Checkpoints,
         participants: &Participants,
-        wishes: &mut Vec<Wish>,
+        wishes: &mut Vec<CheckpointRequest>,
     ) {
         for (id, acknowledged) in self.inherited.take().into_iter().flatten() {
             if !replicated.completable(id) {
@@ -318,13 +340,18 @@ impl CheckpointCoordinator {
             if pending.missing().is_empty() {
                 self.pending.insert(id, pending);
             } else {
-                wishes.push(Wish::Abort(id, AbortReason::LeaderChanged));
+                wishes.push(CheckpointRequest::Abort(id, AbortReason::LeaderChanged));
             }
         }
     }
 
     /// Announces the latest completion. Each leader repeats this until all participants have confirmed it.
-    fn make_known(&mut self, replicated: &Checkpoints, participants: &Participants, wishes: &mut Vec<Wish>) {
+    fn make_known(
+        &mut self,
+        replicated: &Checkpoints,
+        participants: &Participants,
+        wishes: &mut Vec<CheckpointRequest>,
+    ) {
         let Some(latest) = replicated.latest().filter(|&latest| latest > replicated.notified) else { return };
         let known = self.notification.as_ref().is_some_and(|notification| notification.id >= latest);
         if !known {
@@ -334,21 +361,27 @@ impl CheckpointCoordinator {
         // Finished attempts need not confirm. The final checkpoint commits everything in their last snapshots.
         notification.waiting.retain(|attempt| participants.running.get(&attempt.vertex) == Some(attempt));
         if notification.waiting.is_empty() && !std::mem::replace(&mut notification.proposed, true) {
-            wishes.push(Wish::Propose(CommandBody::RecordNotified { job: self.job, checkpoint: latest }));
+            wishes.push(CheckpointRequest::Propose(CommandBody::RecordNotified { job: self.job, checkpoint: latest }));
         }
     }
 
     fn is_due(&self, now: Instant) -> bool {
         let settings = &self.settings;
         // After a failure even a savepoint waits, because the cause may persist.
-        let due = (self.savepoint == SavepointWish::Next && self.failures == 0)
+        let due = (self.savepoint == SavepointRequestState::Next && self.failures == 0)
             || self.last_trigger.is_none_or(|last| now.since(last) >= settings.interval)
                 && self.last_end.is_none_or(|last| now.since(last) >= settings.pause_min);
         let room = self.pending.len() < usize::try_from(settings.concurrent_max).unwrap_or(usize::MAX);
         due && room
     }
 
-    fn trigger(&mut self, now: Instant, replicated: &Checkpoints, participants: &Participants, wishes: &mut Vec<Wish>) {
+    fn trigger(
+        &mut self,
+        now: Instant,
+        replicated: &Checkpoints,
+        participants: &Participants,
+        wishes: &mut Vec<CheckpointRequest>,
+    ) {
         if !self.is_due(now) || participants.running.is_empty() {
             return;
         }
@@ -356,18 +389,22 @@ impl CheckpointCoordinator {
         self.last_trigger = Some(now);
         let kind = self.savepoint.fulfil();
         self.pending.insert(id, PendingCheckpoint::triggered(now, kind, participants, replicated.notified));
-        wishes.push(Wish::Trigger(id, kind));
+        wishes.push(CheckpointRequest::Trigger(id, kind));
     }
 
     /// Takes the next id that this leader may use. If none is left, requests a reservation and returns `None`.
-    pub(super) fn next_id(&mut self, replicated: &Checkpoints, wishes: &mut Vec<Wish>) -> Option<CheckpointId> {
+    pub(super) fn next_id(
+        &mut self,
+        replicated: &Checkpoints,
+        wishes: &mut Vec<CheckpointRequest>,
+    ) -> Option<CheckpointId> {
         self.ids.start = self.ids.start.max(replicated.min_completable.0);
         if let Some(id) = self.ids.next() {
             return Some(CheckpointId(id));
         }
         if !std::mem::replace(&mut self.reserving, true) {
             let upto = CheckpointId(replicated.reserved.0 + RESERVED_AT_ONCE);
-            wishes.push(Wish::Propose(CommandBody::ReserveCheckpoints { job: self.job, upto }));
+            wishes.push(CheckpointRequest::Propose(CommandBody::ReserveCheckpoints { job: self.job, upto }));
         }
         None
     }

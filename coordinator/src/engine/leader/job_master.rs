@@ -36,7 +36,7 @@ pub use event::{
 };
 
 use self::attempts::Attempts;
-use self::committing::Committing;
+use self::committing::CommitProgress;
 use self::ending::Teardown;
 use self::folders::Folders;
 pub use self::folders::Marks;
@@ -62,7 +62,7 @@ pub struct JobMaster {
     /// The final checkpoint while its metadata is being written; otherwise `None`.
     last_described: Option<CheckpointId>,
     folders: Folders,
-    committing: Committing,
+    committing: CommitProgress,
     teardown: Teardown,
 }
 
@@ -86,7 +86,7 @@ impl JobMaster {
             }),
             last_described: None,
             folders: Folders::default(),
-            committing: Committing::default(),
+            committing: CommitProgress::default(),
             teardown: Teardown::default(),
             job,
         };

@@ -10,7 +10,7 @@ mod resource_manager;
 mod slot_pool;
 mod succession;
 
-pub use checkpoint_coordinator::{CheckpointActivity, Kept};
+pub use checkpoint_coordinator::{CheckpointActivity, SavepointLease};
 pub use job_master::{
     AttemptObservation, CheckpointNote, JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings, Marks,
     StorageAnswer,
@@ -23,4 +23,4 @@ pub use resource_manager::{
     DetectorSettings, ResourceManager, ResourceManagerAction, ResourceManagerEvent, TaskManagerObservation,
 };
 pub use slot_pool::{Grant, SlotPlacement, SlotPool, SlotRequestId};
-pub use succession::{Succession, calls_for_master};
+pub use succession::{PanicResponse, calls_for_master};

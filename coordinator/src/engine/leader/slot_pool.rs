@@ -37,7 +37,7 @@ pub enum SlotPlacement {
 
 /// A pending request. `former` lists the last task manager of each slot's subtasks, in grant order.
 #[derive(Debug, Clone)]
-struct Waiting {
+struct WaitingRequest {
     asking: Allocation,
     requirements: SlotRequirements,
     former: Vec<Option<TaskManagerId>>,
@@ -66,7 +66,7 @@ pub struct SlotPool {
     /// May name slots of task managers that have not registered with this leader yet.
     allocated: BTreeMap<SlotId, Allocation>,
     /// Requests for additional slots. Invariant: at most one per job.
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<WaitingRequest>,
     /// Number of requests at the end of `waiting` that have not been tried since slots last became free.
     untried: usize,
 }
@@ -156,7 +156,7 @@ impl SlotPool {
         if requirements.total() == 0 {
             return;
         }
-        self.waiting.push_back(Waiting { asking: Allocation { job, request }, requirements, former });
+        self.waiting.push_back(WaitingRequest { asking: Allocation { job, request }, requirements, former });
         // A repeated request may have replaced an untried request.
         self.untried = (self.untried + 1).min(self.waiting.len());
     }

@@ -72,7 +72,7 @@ impl LeaderSettings {
 
 /// The result of an applied proposal.
 #[derive(Debug)]
-pub(super) struct Decided {
+pub(super) struct ProposalResult {
     pub(super) response: Response,
     pub(super) log_index: u64,
 }
@@ -106,12 +106,12 @@ impl LeaderContext {
     ///
     /// A failed proposal ends the leadership: an actor awaits the outcome, and only a new leadership rereads the state.
     /// The Raft term may continue, if the lease expired and was renewed immediately.
-    pub(super) async fn propose(&self, body: CommandBody) -> Result<Decided, Error> {
+    pub(super) async fn propose(&self, body: CommandBody) -> Result<ProposalResult, Error> {
         let stamp = self.stamp();
         let applied = self.log.propose(Command { epoch: self.epoch, stamp, body }).await;
         let decided = match applied {
             Ok(applied) if matches!(applied.response, Response::Stale { .. }) => Err(Error::NotLeader),
-            Ok(applied) => Ok(Decided { response: applied.response, log_index: applied.index }),
+            Ok(applied) => Ok(ProposalResult { response: applied.response, log_index: applied.index }),
             Err(replicated_log::Error::NotLeader { .. }) => Err(Error::NotLeader),
             Err(replicated_log::Error::Unknown { reason }) => Err(Error::Unknown { reason }),
             Err(replicated_log::Error::Stopped { reason }) => Err(Error::Stopped { reason }),

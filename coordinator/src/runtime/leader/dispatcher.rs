@@ -15,9 +15,9 @@ use tidemill_model::id::JobId;
 use tokio::sync::mpsc;
 
 use super::context::{LeaderContext, MAILBOX_CAPACITY, MAILBOX_PER_SUBTASK};
-use super::job_master::{self, Decided, JobMasterActor, Retired, Undecided, deliver, keeps_up};
+use super::job_master::{self, DecisionApplied, JobMasterActor, PendingProposals, RetiredFlag, deliver, keeps_up};
 use super::resource_manager::{self, ResourceManagerActor};
-use crate::engine::leader::{JobMasterEvent, ResourceManagerEvent, Succession, calls_for_master};
+use crate::engine::leader::{JobMasterEvent, PanicResponse, ResourceManagerEvent, calls_for_master};
 use crate::engine::replicated::{ClusterState, CommandBody, Response};
 use crate::runtime::replicated_log::AppliedCommand;
 use crate::runtime::spawn::spawn;
@@ -40,28 +40,28 @@ pub(super) struct Dispatcher {
 
 struct Master {
     actor: ActorRef<JobMasterActor>,
-    undecided: Undecided,
-    retired: Retired,
+    undecided: PendingProposals,
+    retired: RetiredFlag,
 }
 
 /// A client's submission was applied. This covers all new jobs, because every submission in this epoch passes through
 /// its handle.
-pub(super) struct Submitted(pub(super) JobId);
+pub(super) struct JobSubmitted(pub(super) JobId);
 
 /// Asks for a job's master.
-pub(super) struct Find(pub(super) JobId);
+pub(super) struct FindJobMaster(pub(super) JobId);
 
 /// Asks why a job has no master.
-pub(super) struct GivenUp(pub(super) JobId);
+pub(super) struct AskAbandonReason(pub(super) JobId);
 
 /// Starts a new master for an abandoned job that was not failed.
-struct BeginAgain(JobId);
+struct RestartJobMaster(JobId);
 
 /// A job master's mailbox is full.
-pub(super) struct Overwhelmed(pub(super) JobId);
+pub(super) struct MailboxOverflow(pub(super) JobId);
 
 /// A job has ended and released everything.
-pub(super) struct Ended(pub(super) JobId);
+pub(super) struct JobReleased(pub(super) JobId);
 
 impl Actor for Dispatcher {
     type Args = (Arc<LeaderContext>, ActorRef<ResourceManagerActor>);
@@ -121,8 +121,8 @@ async fn follow(dispatcher: WeakActorRef<Dispatcher>, mut commands: mpsc::Receiv
 
 impl Dispatcher {
     async fn start(&mut self, job: JobId, me: &ActorRef<Self>) {
-        let undecided = Undecided::default();
-        let retired = Retired::default();
+        let undecided = PendingProposals::default();
+        let retired = RetiredFlag::default();
         let arguments = job_master::Arguments {
             job,
             context: self.context.clone(),
@@ -169,7 +169,7 @@ impl Dispatcher {
         }
     }
 
-    fn give_up(&mut self, job: JobId, undecided: Undecided, panic: &PanicError, me: WeakActorRef<Self>) {
+    fn give_up(&mut self, job: JobId, undecided: PendingProposals, panic: &PanicError, me: WeakActorRef<Self>) {
         let reason = panic.with_str(str::to_owned).unwrap_or_else(|| "a panic without a message".to_owned());
         tracing::error!(job_id = %job, leader_epoch = %self.context.epoch, reason, "job master panicked too often");
         let words = format!(
@@ -183,18 +183,18 @@ impl Dispatcher {
     }
 }
 
-/// Fails the job or restarts its master after repeated panics, as [`Succession`] decides.
+/// Fails the job or restarts its master after repeated panics, as [`PanicResponse`] decides.
 async fn succeed(
     context: Arc<LeaderContext>,
     job: JobId,
-    undecided: Undecided,
+    undecided: PendingProposals,
     message: String,
     dispatcher: WeakActorRef<Dispatcher>,
 ) {
     // The master's last proposal may move the job to `Committing`.
     undecided.settled().await;
     let (_, state) = context.job(job);
-    if state.is_some_and(|state| Succession::of(&state.status) == Succession::Fail) {
+    if state.is_some_and(|state| PanicResponse::of(&state.status) == PanicResponse::Fail) {
         let cause = Failure { kind: FailureKind::Panic, vertex: None, operator: None, message };
         match context.propose(CommandBody::FailJob { job, cause }).await {
             // The dispatcher sees the applied command and starts a master to stop the job's tasks.
@@ -211,47 +211,51 @@ async fn succeed(
 async fn begin_again(job: JobId, dispatcher: WeakActorRef<Dispatcher>) {
     if let Some(dispatcher) = dispatcher.upgrade() {
         // An error means that the leadership is over.
-        let _ = dispatcher.tell(BeginAgain(job)).await;
+        let _ = dispatcher.tell(RestartJobMaster(job)).await;
     }
 }
 
-impl Message<Submitted> for Dispatcher {
+impl Message<JobSubmitted> for Dispatcher {
     type Reply = ();
 
-    async fn handle(&mut self, Submitted(job): Submitted, context: &mut Context<Self, ()>) {
+    async fn handle(&mut self, JobSubmitted(job): JobSubmitted, context: &mut Context<Self, ()>) {
         self.start_missing(job, context.actor_ref()).await;
     }
 }
 
-impl Message<BeginAgain> for Dispatcher {
+impl Message<RestartJobMaster> for Dispatcher {
     type Reply = ();
 
-    async fn handle(&mut self, BeginAgain(job): BeginAgain, context: &mut Context<Self, ()>) {
+    async fn handle(&mut self, RestartJobMaster(job): RestartJobMaster, context: &mut Context<Self, ()>) {
         self.given_up.remove(&job);
         self.start_missing(job, context.actor_ref()).await;
     }
 }
 
-impl Message<Overwhelmed> for Dispatcher {
+impl Message<MailboxOverflow> for Dispatcher {
     type Reply = ();
 
-    async fn handle(&mut self, Overwhelmed(job): Overwhelmed, context: &mut Context<Self, ()>) {
+    async fn handle(&mut self, MailboxOverflow(job): MailboxOverflow, context: &mut Context<Self, ()>) {
         self.replace(job, context.actor_ref().downgrade());
     }
 }
 
-impl Message<GivenUp> for Dispatcher {
+impl Message<AskAbandonReason> for Dispatcher {
     type Reply = Option<String>;
 
-    async fn handle(&mut self, GivenUp(job): GivenUp, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
+    async fn handle(
+        &mut self,
+        AskAbandonReason(job): AskAbandonReason,
+        _: &mut Context<Self, Self::Reply>,
+    ) -> Self::Reply {
         self.given_up.get(&job).cloned()
     }
 }
 
-impl Message<Find> for Dispatcher {
+impl Message<FindJobMaster> for Dispatcher {
     type Reply = Option<ActorRef<JobMasterActor>>;
 
-    async fn handle(&mut self, Find(job): Find, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
+    async fn handle(&mut self, FindJobMaster(job): FindJobMaster, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
         self.masters.get(&job).map(|master| master.actor.clone())
     }
 }
@@ -276,7 +280,7 @@ impl Message<AppliedCommand> for Dispatcher {
             (Some(job), _) => {
                 let Some(master) = self.masters.get(&job) else { return };
                 let event = JobMasterEvent::Applied { body, stamp: now, response };
-                if !keeps_up(master.actor.tell(Decided { index, event }).try_send()) {
+                if !keeps_up(master.actor.tell(DecisionApplied { index, event }).try_send()) {
                     self.replace(job, context.actor_ref().downgrade());
                 }
             }
@@ -285,10 +289,10 @@ impl Message<AppliedCommand> for Dispatcher {
     }
 }
 
-impl Message<Ended> for Dispatcher {
+impl Message<JobReleased> for Dispatcher {
     type Reply = ();
 
-    async fn handle(&mut self, Ended(job): Ended, context: &mut Context<Self, ()>) {
+    async fn handle(&mut self, JobReleased(job): JobReleased, context: &mut Context<Self, ()>) {
         if let Some(master) = self.masters.remove(&job) {
             // The master may have stopped already.
             let _ = master.actor.stop_gracefully().await;

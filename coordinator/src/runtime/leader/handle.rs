@@ -12,12 +12,12 @@ use tidemill_model::protocol::{AddressedCommand, TaskManagerHello, TaskManagerMe
 use tidemill_model::status::ExecutorFigures;
 use tokio::sync::mpsc;
 
-use super::context::{Decided, LeaderContext};
+use super::context::{LeaderContext, ProposalResult};
 use super::dispatcher::{self, Dispatcher};
 use super::resource_manager::{self, ResourceManagerActor};
 use super::{job_master, storage};
 use crate::engine::leader::{
-    AttemptObservation, CheckpointActivity, JobMasterEvent, Kept, ResourceManagerEvent, SessionId,
+    AttemptObservation, CheckpointActivity, JobMasterEvent, ResourceManagerEvent, SavepointLease, SessionId,
     TaskManagerObservation,
 };
 use crate::engine::replicated::{
@@ -69,7 +69,7 @@ pub struct JobObservation {
 
 /// An accepted job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Accepted {
+pub struct AcceptedJob {
     /// False if an earlier call already submitted the same job.
     pub created: bool,
     /// Log index of this submission.
@@ -149,7 +149,7 @@ impl LeaderHandle {
     ///
     /// When the specification is invalid, or the proposal fails.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
-    pub async fn submit(&self, spec: JobSpec) -> Result<Accepted, Error> {
+    pub async fn submit(&self, spec: JobSpec) -> Result<AcceptedJob, Error> {
         let id = spec.id;
         spec.graph
             .validate()
@@ -161,10 +161,11 @@ impl LeaderHandle {
             let refused = |reason| Error::Refused { message: format!("cannot submit job {id}: {reason}") };
             storage::check(&settings.directory).await.map_err(refused)?;
         }
-        let Decided { response, log_index, .. } = self.propose(CommandBody::SubmitJob { spec: Box::new(spec) }).await?;
+        let ProposalResult { response, log_index, .. } =
+            self.propose(CommandBody::SubmitJob { spec: Box::new(spec) }).await?;
         let refused = |reason: String| Err(Error::Refused { message: format!("cannot submit job {id}: {reason}") });
         match response {
-            Response::Submitted { created } => Ok(Accepted { created, log_index }),
+            Response::Submitted { created } => Ok(AcceptedJob { created, log_index }),
             Response::Conflict => refused("the id belongs to a job with different content; use a new id".to_owned()),
             Response::Expired => refused("the id is older than the retained history; use a new id".to_owned()),
             Response::MadeAhead { by } => refused(format!(
@@ -226,7 +227,7 @@ impl LeaderHandle {
     /// Proposes a job command and returns its log index. `verb` and `refusal` form the error message.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     async fn order(&self, job: JobId, (verb, refusal): (&str, &str), body: CommandBody) -> Result<u64, Error> {
-        let Decided { response, log_index, .. } = self.propose(body).await?;
+        let ProposalResult { response, log_index, .. } = self.propose(body).await?;
         match response {
             Response::Done => Ok(log_index),
             Response::UnknownJob => Err(Error::UnknownJob(job)),
@@ -255,13 +256,13 @@ impl LeaderHandle {
     /// # Errors
     ///
     /// When the leadership is over.
-    pub async fn keep_savepoint(&self, job: JobId, kept: Kept) -> Result<(), Error> {
+    pub async fn keep_savepoint(&self, job: JobId, kept: SavepointLease) -> Result<(), Error> {
         self.tell_master(job, JobMasterEvent::SavepointKept(kept)).await
     }
 
     async fn tell_master(&self, job: JobId, event: JobMasterEvent) -> Result<(), Error> {
-        if let Some(master) = self.dispatcher.ask(dispatcher::Find(job)).await.ok().flatten() {
-            master.tell(job_master::Happened(event)).await.map_err(|_| Error::NotLeader)?;
+        if let Some(master) = self.dispatcher.ask(dispatcher::FindJobMaster(job)).await.ok().flatten() {
+            master.tell(job_master::EngineEvent(event)).await.map_err(|_| Error::NotLeader)?;
         }
         Ok(())
     }
@@ -301,7 +302,7 @@ impl LeaderHandle {
     /// When the proposal fails.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     pub async fn chaos(&self, command: ChaosCommand) -> Result<(ChaosAnswer, u64), Error> {
-        let Decided { response, log_index, .. } = self.propose(CommandBody::Chaos(command)).await?;
+        let ProposalResult { response, log_index, .. } = self.propose(CommandBody::Chaos(command)).await?;
         match response {
             Response::Chaos(answer) => Ok((answer, log_index)),
             response => Err(Error::Refused { message: format!("unexpected answer: {response}") }),
@@ -327,7 +328,7 @@ impl LeaderHandle {
         hello: TaskManagerHello,
         outbound: mpsc::Sender<AddressedCommand>,
     ) -> Result<SessionInbox, Error> {
-        let open = resource_manager::Open { hello, outbound };
+        let open = resource_manager::OpenSession { hello, outbound };
         let opened = self.resource_manager.ask(open).await;
         let session = opened.map_err(|error| match error.err() {
             Some(message) => Error::Refused { message },
@@ -338,12 +339,12 @@ impl LeaderHandle {
 
     /// Returns the leader's observations of a job, or `None` if the dispatcher does not manage it.
     pub async fn observe_job(&self, job: JobId) -> Option<JobObservation> {
-        let Some(master) = self.dispatcher.ask(dispatcher::Find(job)).await.ok()? else {
-            let waiting_reason = Some(self.dispatcher.ask(dispatcher::GivenUp(job)).await.ok()??);
+        let Some(master) = self.dispatcher.ask(dispatcher::FindJobMaster(job)).await.ok()? else {
+            let waiting_reason = Some(self.dispatcher.ask(dispatcher::AskAbandonReason(job)).await.ok()??);
             return Some(JobObservation { waiting_reason, ..JobObservation::default() });
         };
         let mut observation = master.ask(job_master::Observe).await.ok()?;
-        if let Ok(Some(waits_for_slots)) = self.resource_manager.ask(resource_manager::Waiting(job)).await {
+        if let Ok(Some(waits_for_slots)) = self.resource_manager.ask(resource_manager::AskWaitReason(job)).await {
             observation.waiting_reason = Some(waits_for_slots);
         }
         Some(observation)
@@ -356,7 +357,7 @@ impl LeaderHandle {
 
     /// Proposes in a separate task, so that the dispatcher learns of a new job even if the caller is dropped. Job
     /// masters receive applied commands from the log.
-    async fn propose(&self, body: CommandBody) -> Result<Decided, Error> {
+    async fn propose(&self, body: CommandBody) -> Result<ProposalResult, Error> {
         let handle = self.clone();
         let proposal = spawn("propose", async move {
             let decided = handle.context.propose(handle.with_origin(body.clone())).await?;
@@ -365,7 +366,7 @@ impl LeaderHandle {
             }
             if let (CommandBody::SubmitJob { spec }, Response::Submitted { .. }) = (&body, &decided.response) {
                 // The job is durable: if this leadership has ended meanwhile, the next one starts it.
-                let _ = handle.dispatcher.tell(dispatcher::Submitted(spec.id)).await;
+                let _ = handle.dispatcher.tell(dispatcher::JobSubmitted(spec.id)).await;
             }
             Ok(decided)
         });
@@ -402,7 +403,7 @@ impl Drop for SessionInbox {
         if tokio::runtime::Handle::try_current().is_ok() {
             spawn("session-closed", async move {
                 // An error means that the leadership is over, and with it the session.
-                let _ = resource_manager.tell(resource_manager::Closed(session)).await;
+                let _ = resource_manager.tell(resource_manager::SessionClosed(session)).await;
             });
         }
     }

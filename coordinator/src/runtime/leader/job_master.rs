@@ -34,15 +34,15 @@ pub(super) struct Arguments {
     pub(super) context: Arc<LeaderContext>,
     pub(super) dispatcher: ActorRef<Dispatcher>,
     pub(super) resource_manager: ActorRef<ResourceManagerActor>,
-    pub(super) undecided: Undecided,
-    pub(super) retired: Retired,
+    pub(super) undecided: PendingProposals,
+    pub(super) retired: RetiredFlag,
 }
 
 /// Set when a master is being replaced. It then ignores the events left in its mailbox.
 #[derive(Clone, Default)]
-pub(super) struct Retired(Arc<AtomicBool>);
+pub(super) struct RetiredFlag(Arc<AtomicBool>);
 
-impl Retired {
+impl RetiredFlag {
     pub(super) fn set(&self) {
         self.0.store(true, Ordering::SeqCst);
     }
@@ -55,15 +55,15 @@ impl Retired {
 /// Number of a job's proposals in flight. A restarted master waits for zero; otherwise it could repeat a decision, and
 /// both would be applied.
 #[derive(Clone, Default)]
-pub(super) struct Undecided(Arc<watch::Sender<usize>>);
+pub(super) struct PendingProposals(Arc<watch::Sender<usize>>);
 
 /// Counts one proposal as in flight until dropped.
-struct Proposed(Undecided);
+struct ProposalGuard(PendingProposals);
 
-impl Undecided {
-    fn begin(&self) -> Proposed {
+impl PendingProposals {
+    fn begin(&self) -> ProposalGuard {
         self.0.send_modify(|count| *count += 1);
-        Proposed(self.clone())
+        ProposalGuard(self.clone())
     }
 
     /// Waits until no proposal is in flight. A failed proposal ends the leadership and its masters.
@@ -73,7 +73,7 @@ impl Undecided {
     }
 }
 
-impl Drop for Proposed {
+impl Drop for ProposalGuard {
     fn drop(&mut self) {
         self.0.0.send_modify(|count| *count -= 1);
     }
@@ -90,10 +90,10 @@ pub(super) struct JobMasterActor {
 }
 
 /// An event for the engine.
-pub(super) struct Happened(pub(super) JobMasterEvent);
+pub(super) struct EngineEvent(pub(super) JobMasterEvent);
 
 /// A decision about the job has been applied, at this index.
-pub(super) struct Decided {
+pub(super) struct DecisionApplied {
     pub(super) index: u64,
     pub(super) event: JobMasterEvent,
 }
@@ -128,7 +128,7 @@ async fn tick(master: WeakActorRef<JobMasterActor>, interval: std::time::Duratio
         tokio::time::sleep(interval).await;
         let Some(master) = master.upgrade() else { return };
         if let Err(SendError::ActorNotRunning(_) | SendError::ActorStopped) =
-            master.tell(Happened(JobMasterEvent::Tick)).try_send()
+            master.tell(EngineEvent(JobMasterEvent::Tick)).try_send()
         {
             return;
         }
@@ -156,10 +156,10 @@ pub(super) fn keeps_up<M>(told: Result<(), SendError<M, Infallible>>) -> bool {
     !full
 }
 
-impl Message<Happened> for JobMasterActor {
+impl Message<EngineEvent> for JobMasterActor {
     type Reply = ();
 
-    async fn handle(&mut self, Happened(event): Happened, context: &mut Context<Self, ()>) {
+    async fn handle(&mut self, EngineEvent(event): EngineEvent, context: &mut Context<Self, ()>) {
         if event == JobMasterEvent::Tick {
             FailPoint::JobMasterTick.hit();
         }
@@ -167,10 +167,10 @@ impl Message<Happened> for JobMasterActor {
     }
 }
 
-impl Message<Decided> for JobMasterActor {
+impl Message<DecisionApplied> for JobMasterActor {
     type Reply = ();
 
-    async fn handle(&mut self, Decided { index, event }: Decided, context: &mut Context<Self, ()>) {
+    async fn handle(&mut self, DecisionApplied { index, event }: DecisionApplied, context: &mut Context<Self, ()>) {
         if index > self.started_at {
             self.step(event, context.actor_ref());
         }
@@ -245,7 +245,7 @@ impl JobMasterActor {
             }
             JobMasterAction::Ended => {
                 deliver(resource_manager.tell(resource_manager::JobEnded(job)).try_send());
-                deliver(self.arguments.dispatcher.tell(dispatcher::Ended(job)).try_send());
+                deliver(self.arguments.dispatcher.tell(dispatcher::JobReleased(job)).try_send());
             }
         }
     }
@@ -295,7 +295,7 @@ impl JobMasterActor {
                 note_deleted(&events, job, garbage);
             }
             if let Some(me) = me.upgrade() {
-                deliver(me.tell(Happened(JobMasterEvent::StorageAnswered(answer))).try_send());
+                deliver(me.tell(EngineEvent(JobMasterEvent::StorageAnswered(answer))).try_send());
             }
         });
     }
@@ -311,7 +311,7 @@ fn note_deleted(events: &EventLog, job: JobId, garbage: &Garbage) {
 }
 
 #[tracing::instrument(skip_all, fields(leader_epoch = %context.epoch, command = body.name()))]
-async fn propose(context: Arc<LeaderContext>, body: CommandBody, _proposed: Proposed) {
+async fn propose(context: Arc<LeaderContext>, body: CommandBody, _proposed: ProposalGuard) {
     // An older member would stop at the entry, and could take the majority with it.
     while codec::version_of(&body) == codec::UNPUBLISHED {
         let old = context.log.members_before(codec::UNPUBLISHED).await;

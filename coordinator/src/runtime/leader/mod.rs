@@ -14,6 +14,6 @@ mod storage;
 mod time;
 
 pub use context::LeaderSettings;
-pub use handle::{Accepted, Error, JobObservation, LeaderHandle, SessionInbox};
+pub use handle::{AcceptedJob, Error, JobObservation, LeaderHandle, SessionInbox};
 pub use run::run_leaderships;
 pub use tidemill_event_log::EventLog;

@@ -15,8 +15,8 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use super::context::LeaderContext;
-use super::dispatcher::{Dispatcher, Overwhelmed};
-use super::job_master::{Happened, JobMasterActor, deliver, keeps_up};
+use super::dispatcher::{Dispatcher, MailboxOverflow};
+use super::job_master::{EngineEvent, JobMasterActor, deliver, keeps_up};
 use crate::engine::leader::{
     JobMasterEvent, ResourceManager, ResourceManagerAction, ResourceManagerEvent, SessionId, TaskManagerObservation,
 };
@@ -40,7 +40,7 @@ pub(super) struct ResourceManagerActor {
 }
 
 /// A task manager opens a session.
-pub(super) struct Open {
+pub(super) struct OpenSession {
     pub(super) hello: TaskManagerHello,
     pub(super) outbound: mpsc::Sender<AddressedCommand>,
 }
@@ -49,7 +49,7 @@ pub(super) struct Open {
 pub(super) struct Step(pub(super) ResourceManagerEvent);
 
 /// A session's stream has ended.
-pub(super) struct Closed(pub(super) SessionId);
+pub(super) struct SessionClosed(pub(super) SessionId);
 
 /// Registers a job master.
 pub(super) struct JobStarted {
@@ -67,7 +67,7 @@ pub(super) struct Send {
 }
 
 /// Asks why a job waits.
-pub(super) struct Waiting(pub(super) JobId);
+pub(super) struct AskWaitReason(pub(super) JobId);
 
 /// Asks for all task managers.
 pub(super) struct Observe;
@@ -151,8 +151,8 @@ impl ResourceManagerActor {
 
     fn tell(&mut self, job: JobId, event: JobMasterEvent) {
         let Some(JobStarted { master, dispatcher, .. }) = self.masters.get(&job) else { return };
-        if !keeps_up(master.tell(Happened(event)).try_send()) {
-            deliver(dispatcher.tell(Overwhelmed(job)).try_send());
+        if !keeps_up(master.tell(EngineEvent(event)).try_send()) {
+            deliver(dispatcher.tell(MailboxOverflow(job)).try_send());
             self.masters.remove(&job);
         }
     }
@@ -175,11 +175,11 @@ async fn probe(me: ActorRef<ResourceManagerActor>, task_manager: TaskManagerId, 
     let _ = me.tell(Step(ResourceManagerEvent::PortProbed { task_manager, refused })).await;
 }
 
-impl Message<Open> for ResourceManagerActor {
+impl Message<OpenSession> for ResourceManagerActor {
     /// The session id, or the reason for refusal.
     type Reply = Result<u64, String>;
 
-    async fn handle(&mut self, open: Open, context: &mut Context<Self, Self::Reply>) -> Self::Reply {
+    async fn handle(&mut self, open: OpenSession, context: &mut Context<Self, Self::Reply>) -> Self::Reply {
         if let Some(reason) = self.engine.refusal(&open.hello) {
             return Err(reason);
         }
@@ -197,10 +197,10 @@ impl Message<Open> for ResourceManagerActor {
     }
 }
 
-impl Message<Closed> for ResourceManagerActor {
+impl Message<SessionClosed> for ResourceManagerActor {
     type Reply = ();
 
-    async fn handle(&mut self, Closed(session): Closed, context: &mut Context<Self, ()>) {
+    async fn handle(&mut self, SessionClosed(session): SessionClosed, context: &mut Context<Self, ()>) {
         self.sessions.remove(&session);
         let me = context.actor_ref().clone();
         self.step(ResourceManagerEvent::SessionClosed { session }, &me);
@@ -239,10 +239,10 @@ impl Message<Send> for ResourceManagerActor {
     }
 }
 
-impl Message<Waiting> for ResourceManagerActor {
+impl Message<AskWaitReason> for ResourceManagerActor {
     type Reply = Option<String>;
 
-    async fn handle(&mut self, Waiting(job): Waiting, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
+    async fn handle(&mut self, AskWaitReason(job): AskWaitReason, _: &mut Context<Self, Self::Reply>) -> Self::Reply {
         self.engine.waiting().remove(&job)
     }
 }

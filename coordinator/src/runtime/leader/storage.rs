@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidemill_failpoint::FailPoint;
 use tidemill_model::id::{JobId, TaskManagerName};
 use tidemill_model::savepoint::Savepoint;
-use tidemill_storage::{CheckpointStorage, Error, JobStorage, Patience};
+use tidemill_storage::{CheckpointStorage, Error, JobStorage, RetryBudget};
 
 use crate::engine::leader::{Marks, StorageAnswer};
 use crate::engine::replicated::Garbage;
@@ -46,7 +46,7 @@ pub(super) async fn answer(directory: String, job: JobId, request: Request) -> S
 }
 
 async fn delete(directory: String, job: JobId, garbage: Garbage) -> Result<StorageAnswer, Error> {
-    let storage = open(directory, Patience::Long).await?.job(job);
+    let storage = open(directory, RetryBudget::Long).await?.job(job);
     FailPoint::GarbagePreDelete.hit();
     match &garbage {
         Garbage::Files(paths) => storage.delete(paths).await?,
@@ -57,7 +57,7 @@ async fn delete(directory: String, job: JobId, garbage: Garbage) -> Result<Stora
 }
 
 async fn list(directory: String, job: JobId) -> Result<StorageAnswer, Error> {
-    let storage = open(directory, Patience::Long).await?.job(job);
+    let storage = open(directory, RetryBudget::Long).await?.job(job);
     let mut paths = storage.list_unfinished().await?;
     paths.extend(storage.list().await?.into_iter().map(|(path, _)| path));
     Ok(StorageAnswer::Listed(paths))
@@ -72,7 +72,7 @@ async fn describe(
     coordinator: &str,
 ) -> StorageAnswer {
     let describe = async {
-        let storage = open(directory.clone(), Patience::Long).await.map_err(|error| error.to_string())?.job(job);
+        let storage = open(directory.clone(), RetryBudget::Long).await.map_err(|error| error.to_string())?.job(job);
         let elsewhere = unseen(&storage, &marks.unseen).await.map_err(|error| error.to_string())?;
         if !elsewhere.is_empty() {
             let all = elsewhere.len() == marks.unseen.len() && !marks.others_seen;
@@ -129,7 +129,7 @@ const CHECK_LIMIT: Duration = Duration::from_secs(10);
 
 /// Checks that the directory is usable, so that a job fails at submission instead of at its first checkpoint.
 pub(super) async fn check(directory: &str) -> Result<(), String> {
-    let check = async { open(directory.to_owned(), Patience::Short).await?.check().await };
+    let check = async { open(directory.to_owned(), RetryBudget::Short).await?.check().await };
     let checked = match tokio::time::timeout(CHECK_LIMIT, check).await {
         Ok(checked) => checked.map_err(|error| error.to_string()),
         Err(_) => Err(format!("cannot use checkpoint folder {directory:?}: no answer within {CHECK_LIMIT:?}")),
@@ -141,7 +141,7 @@ pub(super) async fn check(directory: &str) -> Result<(), String> {
 }
 
 /// Opens the storage on a blocking thread, because opening a local folder accesses the disk.
-async fn open(directory: String, patience: Patience) -> Result<CheckpointStorage, Error> {
+async fn open(directory: String, patience: RetryBudget) -> Result<CheckpointStorage, Error> {
     let opened = tokio::task::spawn_blocking(move || CheckpointStorage::open_with(&directory, patience)).await;
     opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }

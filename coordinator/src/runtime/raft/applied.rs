@@ -7,10 +7,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::types::LogId;
 
 #[derive(Debug, Default)]
-pub(super) struct AppliedTerms(Mutex<Terms>);
+pub(super) struct AppliedTerms(Mutex<TermHistory>);
 
 #[derive(Debug, Default)]
-struct Terms {
+struct TermHistory {
     last: Option<u64>,
     /// Term by the index of its first known entry. The terms of earlier entries are unknown.
     begin: BTreeMap<u64, u64>,
@@ -29,7 +29,7 @@ impl AppliedTerms {
 
     /// Replaces all records after the installation of a snapshot that ends at `id`.
     pub(super) fn restart(&self, id: LogId) {
-        *self.terms() = Terms { last: Some(id.index()), begin: BTreeMap::from([(id.index(), term(id))]) };
+        *self.terms() = TermHistory { last: Some(id.index()), begin: BTreeMap::from([(id.index(), term(id))]) };
     }
 
     pub(super) fn last(&self) -> Option<u64> {
@@ -51,7 +51,7 @@ impl AppliedTerms {
         ids.into_iter().find(differs).map(|id| id.index())
     }
 
-    fn terms(&self) -> MutexGuard<'_, Terms> {
+    fn terms(&self) -> MutexGuard<'_, TermHistory> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -39,7 +39,7 @@ const HEAD_START: Duration = Duration::from_millis(3);
 
 /// A follower's dealings with its leader.
 #[derive(Debug)]
-pub(super) struct Contact {
+pub(super) struct LeaderContact {
     clock: Clock,
     state: Mutex<State>,
 }
@@ -53,7 +53,7 @@ struct State {
     returned: bool,
 }
 
-impl Contact {
+impl LeaderContact {
     pub(super) fn new() -> Self {
         let clock = Clock::default();
         Self { clock, state: Mutex::new(State { admitted: clock.now(), dismissed: None, returned: false }) }
@@ -154,7 +154,7 @@ mod tests {
 
     #[tokio::test]
     async fn dead_leader_is_ignored_only_after_its_lease() {
-        let contact = Contact::new();
+        let contact = LeaderContact::new();
         assert!(contact.admit(4, || 4));
         let admitted = contact.state().admitted;
         while !contact.dismiss(4) {

@@ -57,7 +57,7 @@ impl Notes {
 }
 
 /// A write that waits for the next fsync.
-pub(crate) enum Pending {
+pub(crate) enum PendingSync {
     Append(IoFlushed),
     Write(oneshot::Sender<io::Result<()>>),
 }
@@ -86,7 +86,7 @@ pub(super) fn identity(folder: &Path) -> Option<(u64, u64)> {
 }
 
 /// State of the sync thread.
-pub(super) struct Syncing {
+pub(super) struct SyncThreadState {
     pub(super) database: Arc<Database>,
     pub(super) notes: Arc<Notes>,
     /// RocksDB sequence number of the last synced write.
@@ -98,15 +98,15 @@ pub(super) struct Syncing {
     pub(super) identity: Option<(u64, u64)>,
 }
 
-impl Syncing {
+impl SyncThreadState {
     /// Runs the sync loop. Each fsync covers all writes queued during the previous fsync. A failed fsync leaves the
     /// pages in an unknown state, so all later writes fail too.
-    pub(super) fn run(&self, waiting: &Receiver<Pending>) {
+    pub(super) fn run(&self, waiting: &Receiver<PendingSync>) {
         let mut broken: Option<String> = None;
         let mut pace = DiskPace::default();
         while let Some(first) = next_or_idle(&self.database, &self.notes, waiting) {
-            let group: Vec<Pending> = std::iter::once(first).chain(waiting.try_iter()).collect();
-            let appends = group.iter().any(|pending| matches!(pending, Pending::Append(_)));
+            let group: Vec<PendingSync> = std::iter::once(first).chain(waiting.try_iter()).collect();
+            let appends = group.iter().any(|pending| matches!(pending, PendingSync::Append(_)));
             if appends {
                 FailPoint::RaftAppendPreSync.hit();
             }
@@ -121,9 +121,9 @@ impl Syncing {
             for pending in group {
                 let result = broken.clone().map_or(Ok(()), |reason| Err(io::Error::other(reason)));
                 match pending {
-                    Pending::Append(flushed) => flushed.io_completed(result),
+                    PendingSync::Append(flushed) => flushed.io_completed(result),
                     // The caller may have stopped waiting.
-                    Pending::Write(sender) => drop(sender.send(result)),
+                    PendingSync::Write(sender) => drop(sender.send(result)),
                 }
             }
         }
@@ -189,7 +189,7 @@ impl DiskPace {
 }
 
 /// Waits for the next write to sync, and writes notes when idle. Returns `None` once all senders are dropped.
-fn next_or_idle(database: &Database, notes: &Notes, waiting: &Receiver<Pending>) -> Option<Pending> {
+fn next_or_idle(database: &Database, notes: &Notes, waiting: &Receiver<PendingSync>) -> Option<PendingSync> {
     match waiting.recv_timeout(IDLE) {
         Ok(first) => Some(first),
         Err(RecvTimeoutError::Timeout) => {

@@ -17,7 +17,7 @@ const STALLED: Duration = Duration::from_secs(5);
 
 /// A problem that needs an administrator's attention, but does not stop the replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Concern {
+pub enum HealthAlarm {
     /// The machine's wall clock is wrong.
     Clock,
     /// The disk is nearly full.
@@ -37,7 +37,7 @@ pub(super) struct Health {
     difference: watch::Sender<Option<String>>,
     /// Reason for excluding this replica from elections.
     withheld: watch::Sender<Option<String>>,
-    concerns: Mutex<BTreeMap<Concern, String>>,
+    concerns: Mutex<BTreeMap<HealthAlarm, String>>,
     /// Whether this replica has been admitted to elections.
     admitted: AtomicBool,
     /// Whether this replica is backing off after failed elections.
@@ -86,7 +86,7 @@ impl RaftLog {
     }
 
     /// Raises a concern, or clears it if `reason` is `None`. Logs only the transitions.
-    pub fn note_concern(&self, concern: Concern, reason: Option<String>) {
+    pub fn note_concern(&self, concern: HealthAlarm, reason: Option<String>) {
         let mut concerns = self.health().concerns.lock().unwrap_or_else(PoisonError::into_inner);
         match reason {
             Some(reason) => {

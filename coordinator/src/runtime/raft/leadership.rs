@@ -9,7 +9,7 @@ use openraft::errors::Fatal;
 use tidemill_model::id::NodeId;
 use tokio::sync::watch;
 
-use super::reads::Heard;
+use super::reads::LastLeaderContact;
 use super::storage::DIVERGED;
 use super::types::{Metrics, ServerMetrics, TypeConfig};
 use crate::runtime::replicated_log::Leadership;
@@ -23,7 +23,7 @@ const LEADERLESS_TICK: Duration = Duration::from_millis(20);
 
 /// Channels on which the leadership watcher publishes changes.
 #[derive(Debug)]
-pub(crate) struct Announcements {
+pub(crate) struct LeadershipChannels {
     pub(crate) leadership: watch::Sender<Leadership>,
     /// Cause of the log's permanent stop; `None` until the log fails.
     pub(crate) failure: watch::Sender<Option<Failure>>,
@@ -84,14 +84,14 @@ impl std::fmt::Display for Failure {
 }
 
 /// Subscriptions to openraft's metrics.
-pub(crate) struct Observed {
+pub(crate) struct MetricSubscriptions {
     /// All metrics. Openraft sends them on each loop iteration, several times per entry, even if unchanged.
     pub(crate) metrics: WatchReceiverOf<TypeConfig, Metrics>,
     /// The subset that changes with elections and membership.
     pub(crate) server: WatchReceiverOf<TypeConfig, ServerMetrics>,
 }
 
-impl Observed {
+impl MetricSubscriptions {
     /// Waits for a possible leadership change, for at most `tick`, because a lease expires without an event. Returns
     /// `false` if openraft has stopped. A leader that awaits a quorum's acknowledgement wakes on every metrics update.
     async fn changed(&mut self, announced: Leadership, tick: Duration) -> bool {
@@ -115,10 +115,10 @@ impl Observed {
 
 /// Announces leadership until Raft stops.
 pub(crate) async fn watch_leadership(
-    mut observed: Observed,
-    heard: Heard,
+    mut observed: MetricSubscriptions,
+    heard: LastLeaderContact,
     lease: Duration,
-    announcements: Announcements,
+    announcements: LeadershipChannels,
 ) {
     let mut running = true;
     loop {

@@ -10,7 +10,7 @@ use openraft::storage::{RaftLogReader, RaftLogStorage};
 use rocksdb::{Direction, IteratorMode, WriteBatch};
 
 use super::format::{self, DurableEntry, DurableLogId};
-use super::group_commit::Pending;
+use super::group_commit::PendingSync;
 use super::recent_entries::RecentEntries;
 use super::storage::{LOG, META, Storage, diverged};
 use super::types::{Entry, IoFlushed, LogId, LogState, TypeConfig, Vote};
@@ -182,7 +182,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             self.storage.database().write(batch).map_err(|error| self.storage.failed("append to log", &error))?;
             self.recent.append(appended);
         }
-        self.storage.sync(Pending::Append(callback))
+        self.storage.sync(PendingSync::Append(callback))
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {

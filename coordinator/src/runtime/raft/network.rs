@@ -22,7 +22,7 @@ use tonic::{Code, Request, Status};
 use super::commit_news::with_later_entries;
 use super::member::Member;
 use super::refusals::Refusals;
-use super::standing::{Loss, Standings};
+use super::standing::{Loss, WriteCounts};
 use super::types::{
     AppendEntriesRequest, AppendEntriesResponse, RpcError, Snapshot, SnapshotResponse, StreamAppendResult,
     StreamingError, TransferLeaderRequest, TransferLeaderResponse, TypeConfig, Vote, VoteRequest, VoteResponse,
@@ -76,7 +76,7 @@ pub(crate) struct Frames {
     pub(crate) cluster: ClusterId,
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
-    pub(super) standings: Standings,
+    pub(super) standings: WriteCounts,
 }
 
 impl Frames {

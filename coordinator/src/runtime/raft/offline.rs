@@ -12,7 +12,7 @@ use super::format;
 use super::format::Error as FormatError;
 use super::log_store::LogStore;
 use super::member::Member;
-use super::state_machine::{StateMachine, Witness, write_snapshot};
+use super::state_machine::{CommandRecorder, StateMachine, write_snapshot};
 use super::storage::{Error, Storage};
 use super::types::{Committed, LogId, Membership, SnapshotMeta, StoredMembership, Vote};
 use crate::engine::replicated::ClusterState;
@@ -50,7 +50,7 @@ impl Survivor {
     pub async fn read(path: &Path, cluster: ClusterId, node: NodeId) -> Result<Self, Error> {
         let storage = Storage::open(path, cluster, node)?;
         let shared = SharedState::default();
-        let witness = Witness { node, events: EventLog::off(), audit: AuditTrail::default() };
+        let witness = CommandRecorder { node, events: EventLog::off(), audit: AuditTrail::default() };
         let machine = StateMachine::load(storage.clone(), shared.clone(), witness)?;
         let mut log = LogStore::new(storage);
         log.verify(machine.snapshot_index())?;
@@ -90,13 +90,13 @@ impl Survivor {
 
 /// Initial log position of a cluster that is recovered from another cluster's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Beginning {
+pub struct InitialPosition {
     pub term: u64,
     /// Index of the first snapshot. Every epoch of the new cluster is greater.
     pub index: u64,
 }
 
-impl Beginning {
+impl InitialPosition {
     /// Returns a position beyond all entries that the old cluster can have committed.
     #[must_use]
     pub fn after(term: u64, last_index: u64) -> Self {
@@ -114,7 +114,7 @@ pub async fn begin_cluster(
     (cluster, node): (ClusterId, NodeId),
     member: Member,
     state: &ClusterState,
-    beginning: Beginning,
+    beginning: InitialPosition,
 ) -> Result<(), Error> {
     let storage = Storage::create(path, cluster, node)?;
     let mut log = LogStore::new(storage.clone());

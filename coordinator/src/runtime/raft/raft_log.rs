@@ -16,19 +16,19 @@ use tidemill_security::Channels;
 use tokio::sync::watch;
 
 use super::applied::AppliedTerms;
-use super::dead_leader::{Contact, replace_dead_leaders};
+use super::dead_leader::{LeaderContact, replace_dead_leaders};
 use super::elections::pace_elections;
 use super::health::Health;
 use super::identify::identify_all;
-use super::leadership::{Announcements, Observed, watch_leadership};
+use super::leadership::{LeadershipChannels, MetricSubscriptions, watch_leadership};
 use super::log_store::LogStore;
 use super::member::Member;
 use super::network::{Frames, Network};
-use super::reads::{Heard, ReadIndexPolicy};
+use super::reads::{LastLeaderContact, ReadIndexPolicy};
 use super::refusals::Refusals;
 use super::settings::RaftSettings;
-use super::standing::Standings;
-use super::state_machine::{StateMachine, Witness};
+use super::standing::WriteCounts;
+use super::state_machine::{CommandRecorder, StateMachine};
 use super::storage::{Storage, WeakStorage};
 use super::types::{Metrics, TypeConfig};
 use super::votes::Reservations;
@@ -63,14 +63,14 @@ pub struct RaftLog {
     node: NodeId,
     shared: SharedState,
     refusals: Refusals,
-    standings: Standings,
+    standings: WriteCounts,
     channels: Channels,
     applied: Arc<AppliedTerms>,
     reservations: Reservations,
     /// Used only for inspection.
     storage: WeakStorage,
-    heard: Heard,
-    contact: Contact,
+    heard: LastLeaderContact,
+    contact: LeaderContact,
     lease: Duration,
     leadership: watch::Receiver<Leadership>,
     health: Health,
@@ -109,10 +109,10 @@ impl RaftLog {
         let sync_times = storage.sync_times();
         let refusals = Refusals::default();
         let shared = SharedState::default();
-        let witness = Witness { node, events, audit };
+        let witness = CommandRecorder { node, events, audit };
         let machine = StateMachine::load(storage.clone(), shared.clone(), witness);
         let machine = machine.map_err(super::storage::Error::from)?;
-        let standings = Standings::begin(&storage, node).await.map_err(super::storage::Error::from)?;
+        let standings = WriteCounts::begin(&storage, node).await.map_err(super::storage::Error::from)?;
         let frames = Frames { cluster, from: node, to: node, standings: standings.clone() };
         let reservations = Reservations { node, storage: weak_storage.clone() };
         let network = Network::new(frames, refusals.clone(), channels.clone(), reservations.clone());
@@ -122,10 +122,10 @@ impl RaftLog {
         let raft = raft.map_err(|error| Error::Fatal(error.to_string()))?;
         let (leader, leadership) = watch::channel(Leadership::Follower { leader: None });
         let health = Health::default();
-        let heard = Heard::default();
-        let announcements = Announcements { leadership: leader, failure: health.failure.clone() };
+        let heard = LastLeaderContact::default();
+        let announcements = LeadershipChannels { leadership: leader, failure: health.failure.clone() };
         let watching = watch_leadership(
-            Observed { metrics: raft.metrics(), server: raft.server_metrics() },
+            MetricSubscriptions { metrics: raft.metrics(), server: raft.server_metrics() },
             heard.clone(),
             settings.lease(),
             announcements,
@@ -143,7 +143,7 @@ impl RaftLog {
             reservations,
             storage: weak_storage,
             heard,
-            contact: Contact::new(),
+            contact: LeaderContact::new(),
             lease: settings.lease(),
             leadership,
             health,
@@ -184,7 +184,7 @@ impl RaftLog {
         &self.refusals
     }
 
-    pub(super) fn standings(&self) -> &Standings {
+    pub(super) fn standings(&self) -> &WriteCounts {
         &self.standings
     }
 
@@ -210,11 +210,11 @@ impl RaftLog {
         Frames { cluster: self.cluster, from: self.node, to, standings: self.standings.clone() }
     }
 
-    pub(super) fn contact(&self) -> &Contact {
+    pub(super) fn contact(&self) -> &LeaderContact {
         &self.contact
     }
 
-    pub(super) fn heard(&self) -> &Heard {
+    pub(super) fn heard(&self) -> &LastLeaderContact {
         &self.heard
     }
 

@@ -43,13 +43,13 @@ impl From<ReadIndexPolicy> for ReadPolicy {
 
 /// Time of this replica's last contact with a current leader.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Heard {
+pub(crate) struct LastLeaderContact {
     clock: Clock,
     /// Milliseconds of the clock plus one; 0: never.
     at: Arc<AtomicU64>,
 }
 
-impl Heard {
+impl LastLeaderContact {
     pub(crate) fn note(&self) {
         self.at.fetch_max(self.millis() + 1, Ordering::Relaxed);
     }
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn stale_read_reports_that_no_leader_was_ever_seen() {
-        let heard = Heard::default();
+        let heard = LastLeaderContact::default();
         assert_eq!(heard.age(), None);
         heard.note();
         assert!(heard.age().is_some());

@@ -12,10 +12,10 @@ const BYTES_MAX: usize = 4 << 20;
 
 /// Clones share the cache.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct RecentEntries(Arc<Mutex<Held>>);
+pub(crate) struct RecentEntries(Arc<Mutex<CachedEntries>>);
 
 #[derive(Debug, Default)]
-struct Held {
+struct CachedEntries {
     /// Entries with their encoded lengths. Invariant: they form a contiguous suffix of the log.
     entries: VecDeque<(Entry, usize)>,
     bytes: usize,
@@ -27,7 +27,7 @@ impl RecentEntries {
         let mut held = self.held();
         for (entry, bytes) in appended {
             if held.entries.back().is_some_and(|(last, _)| last.index() + 1 != entry.index()) {
-                *held = Held::default();
+                *held = CachedEntries::default();
             }
             held.entries.push_back((entry, bytes));
             held.bytes += bytes;
@@ -65,12 +65,12 @@ impl RecentEntries {
         }
     }
 
-    fn held(&self) -> MutexGuard<'_, Held> {
+    fn held(&self) -> MutexGuard<'_, CachedEntries> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Held {
+impl CachedEntries {
     fn drop_first(&mut self) {
         let bytes = self.entries.pop_front().map_or(0, |(_, bytes)| bytes);
         self.bytes -= bytes;

@@ -9,10 +9,10 @@ use super::member::Member;
 
 /// Current refusals. Typical causes are a removed member, or another cluster's data directory at a known address.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Refusals(Arc<Mutex<InForce>>);
+pub(crate) struct Refusals(Arc<Mutex<ActiveRefusals>>);
 
 #[derive(Debug, Default)]
-struct InForce {
+struct ActiveRefusals {
     /// Peers that refused this replica's last call.
     called: BTreeMap<NodeId, String>,
     /// Peers whose last call this replica refused.
@@ -60,12 +60,12 @@ impl Refusals {
         in_force.callers.remove(&leader);
     }
 
-    fn lock(&self) -> MutexGuard<'_, InForce> {
+    fn lock(&self) -> MutexGuard<'_, ActiveRefusals> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl InForce {
+impl ActiveRefusals {
     fn log(&mut self, peer: NodeId, reason: &str) {
         if self.logged.get(&peer).is_none_or(|logged| logged != reason) {
             self.logged.insert(peer, reason.to_owned());

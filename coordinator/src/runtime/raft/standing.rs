@@ -49,20 +49,20 @@ impl std::fmt::Display for Shortfall {
 
 /// Durable write counts of this replica and its peers.
 #[derive(Clone)]
-pub(super) struct Standings {
+pub(super) struct WriteCounts {
     node: NodeId,
     run: u64,
     storage: WeakStorage,
     known: Arc<Mutex<BTreeMap<NodeId, DurableStanding>>>,
 }
 
-impl std::fmt::Debug for Standings {
+impl std::fmt::Debug for WriteCounts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Standings").field("node", &self.node).field("run", &self.run).finish_non_exhaustive()
     }
 }
 
-impl Standings {
+impl WriteCounts {
     /// Loads the peers' standings and starts a new run with a synced write.
     pub(super) async fn begin(storage: &Storage, node: NodeId) -> io::Result<Self> {
         let known = storage.get::<BTreeMap<NodeId, DurableStanding>>(STANDINGS, STANDINGS)?.unwrap_or_default();
@@ -159,9 +159,9 @@ mod tests {
     const PEER: NodeId = NodeId(2);
     const THIRD: NodeId = NodeId(3);
 
-    async fn begin(dir: &TempDir) -> (Storage, Standings) {
+    async fn begin(dir: &TempDir) -> (Storage, WriteCounts) {
         let storage = Storage::create(dir.path(), ClusterId(Uuid::nil()), OWN).expect("a fresh folder, or its own");
-        let standings = Standings::begin(&storage, OWN).await.expect("writable");
+        let standings = WriteCounts::begin(&storage, OWN).await.expect("writable");
         (storage, standings)
     }
 

@@ -32,21 +32,21 @@ const STATE: &str = "state";
 pub(crate) struct StateMachine {
     storage: Storage,
     shared: SharedState,
-    applied: Arc<Mutex<Applied>>,
+    applied: Arc<Mutex<AppliedDetails>>,
     /// Serializes snapshot writes: a locally built snapshot may race with one from the leader.
     writing: Arc<Mutex<()>>,
-    witness: Witness,
+    witness: CommandRecorder,
 }
 
 /// Writes this replica's applied commands to the event log and the audit trail.
 #[derive(Debug, Clone)]
-pub(crate) struct Witness {
+pub(crate) struct CommandRecorder {
     pub(crate) node: NodeId,
     pub(crate) events: EventLog,
     pub(crate) audit: AuditTrail,
 }
 
-impl Witness {
+impl CommandRecorder {
     fn applied(&self, index: u64, command: &Command, response: &Response) {
         self.audit.applied(index, command, response);
         self.events.write(|| Event::ProposalApplied {
@@ -82,7 +82,7 @@ fn decided(body: &CommandBody) -> EventDecision {
 
 /// The last log id and membership applied to the shared state.
 #[derive(Debug, Clone, Default)]
-struct Applied {
+struct AppliedDetails {
     last_log_id: Option<LogId>,
     membership: StoredMembership,
 }
@@ -98,7 +98,7 @@ pub(crate) struct SnapshotBuilder {
 
 impl StateMachine {
     /// Loads the newest snapshot into `shared`.
-    pub(crate) fn load(storage: Storage, shared: SharedState, witness: Witness) -> io::Result<Self> {
+    pub(crate) fn load(storage: Storage, shared: SharedState, witness: CommandRecorder) -> io::Result<Self> {
         let machine = Self { storage, shared, applied: Arc::default(), writing: Arc::default(), witness };
         if let Some(snapshot) = read_snapshot(&machine.storage)? {
             let state = decode_state(&machine.storage, &snapshot.snapshot)?;
@@ -108,7 +108,7 @@ impl StateMachine {
     }
 
     fn replace(&self, meta: &SnapshotMeta, state: ClusterState) {
-        let applied = Applied { last_log_id: meta.last_log_id, membership: meta.last_membership.clone() };
+        let applied = AppliedDetails { last_log_id: meta.last_log_id, membership: meta.last_membership.clone() };
         *self.applied.lock().unwrap_or_else(PoisonError::into_inner) = applied;
         if let Some(id) = meta.last_log_id {
             self.storage.applied().restart(id);
@@ -129,7 +129,7 @@ impl StateMachine {
         self.applied().membership.membership().clone()
     }
 
-    fn applied(&self) -> Applied {
+    fn applied(&self) -> AppliedDetails {
         self.applied.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
@@ -216,12 +216,14 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let snapshot = tokio::task::spawn_blocking(seal).await.map_err(io::Error::other)?;
         FailPoint::SnapshotBuildPre.check()?;
         match self.write(&snapshot)? {
-            Written::Newest => {
+            SnapshotWriteOutcome::Newest => {
                 self.storage.synced().await?;
                 FailPoint::SnapshotBuildPost.check()?;
                 tracing::info!(last_log_id = ?self.meta.last_log_id, bytes = snapshot.len(), "wrote a snapshot");
             }
-            Written::Outdated => tracing::info!(last_log_id = ?self.meta.last_log_id, "a newer snapshot is here"),
+            SnapshotWriteOutcome::Outdated => {
+                tracing::info!(last_log_id = ?self.meta.last_log_id, "a newer snapshot is here")
+            }
         }
         // Returning an outdated snapshot is safe: openraft keeps the newest one.
         Ok(Snapshot { meta: self.meta.clone(), snapshot })
@@ -229,7 +231,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 }
 
 /// The outcome of storing a locally built snapshot.
-enum Written {
+enum SnapshotWriteOutcome {
     Newest,
     Outdated,
 }
@@ -237,14 +239,14 @@ enum Written {
 impl SnapshotBuilder {
     /// Writes the snapshot, unless the leader has sent a newer one. The log may be purged up to that snapshot, so
     /// overwriting it would lose entries.
-    fn write(&self, sealed: &[u8]) -> io::Result<Written> {
+    fn write(&self, sealed: &[u8]) -> io::Result<SnapshotWriteOutcome> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let stored = self.storage.get::<DurableSnapshotMeta>("snapshot", DESCRIPTION)?;
         if stored.and_then(|stored| stored.last_log_id).map(LogId::from) > self.meta.last_log_id {
-            return Ok(Written::Outdated);
+            return Ok(SnapshotWriteOutcome::Outdated);
         }
         write_snapshot(&self.storage, &self.meta, sealed)?;
-        Ok(Written::Newest)
+        Ok(SnapshotWriteOutcome::Newest)
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::applied::AppliedTerms;
 use super::format::{self, DurableLogId, DurableOwner};
-use super::group_commit::{Notes, OpenSync, Pending, Syncing, identity};
+use super::group_commit::{Notes, OpenSync, PendingSync, SyncThreadState, identity};
 use super::torn_log;
 
 pub(crate) type Database = DBWithThreadMode<MultiThreaded>;
@@ -92,7 +92,7 @@ impl WeakStorage {
 
 struct Inner {
     /// `None` only during `drop`.
-    pending: Option<SyncSender<Pending>>,
+    pending: Option<SyncSender<PendingSync>>,
     sync_thread: Option<thread::JoinHandle<()>>,
     // Drop order matters: the database must close before `_closed` signals it.
     database: Arc<Database>,
@@ -207,7 +207,7 @@ impl Storage {
             let database = Arc::clone(&database);
             let notes = Arc::clone(&notes);
             let durable = Arc::clone(&durable);
-            let syncing = Syncing {
+            let syncing = SyncThreadState {
                 database,
                 notes,
                 durable,
@@ -217,7 +217,7 @@ impl Storage {
                 path: path.to_owned(),
             };
             sync_thread.spawn(move || {
-                let _vital = crate::runtime::spawn::Vital("raft-log-sync");
+                let _vital = crate::runtime::spawn::PanicReporter("raft-log-sync");
                 syncing.run(&waiting);
             })?
         };
@@ -332,7 +332,7 @@ impl Storage {
     }
 
     /// Queues a completion for the next fsync.
-    pub(crate) fn sync(&self, pending: Pending) -> io::Result<()> {
+    pub(crate) fn sync(&self, pending: PendingSync) -> io::Result<()> {
         let ended = || io::Error::other("cannot sync Raft log: its thread has ended");
         self.inner.pending.as_ref().ok_or_else(ended)?.send(pending).map_err(|_| ended())
     }
@@ -340,7 +340,7 @@ impl Storage {
     /// Waits until everything written so far is on the disk.
     pub(crate) async fn synced(&self) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
-        self.sync(Pending::Write(sender))?;
+        self.sync(PendingSync::Write(sender))?;
         receiver.await.map_err(|_| io::Error::other("cannot sync Raft log: its thread has ended"))?
     }
 

@@ -55,28 +55,28 @@ impl From<Error> for Status {
 }
 
 /// A failed upload, by the side at fault.
-pub(super) enum Refused {
+pub(super) enum UploadError {
     Sender(Status),
     Store(Error),
 }
 
-impl From<Status> for Refused {
+impl From<Status> for UploadError {
     fn from(status: Status) -> Self {
         Self::Sender(status)
     }
 }
 
-impl From<Error> for Refused {
+impl From<Error> for UploadError {
     fn from(error: Error) -> Self {
         Self::Store(error)
     }
 }
 
-impl From<Refused> for Status {
-    fn from(refused: Refused) -> Self {
+impl From<UploadError> for Status {
+    fn from(refused: UploadError) -> Self {
         match refused {
-            Refused::Sender(status) => status,
-            Refused::Store(error) => error.into(),
+            UploadError::Sender(status) => status,
+            UploadError::Store(error) => error.into(),
         }
     }
 }
@@ -86,7 +86,7 @@ impl From<Refused> for Status {
 pub(super) async fn receive(
     store: &BlobStore,
     mut inbound: Streaming<pb::BlobChunk>,
-) -> Result<(BlobId, Option<u64>), Refused> {
+) -> Result<(BlobId, Option<u64>), UploadError> {
     let first = inbound.message().await?.ok_or_else(|| refusal::user("cannot store blob: the upload is empty"))?;
     let blob = convert::blob_id(&first.id, "BlobChunk.id").map_err(Status::from)?;
     if store.renew(blob) {

@@ -175,7 +175,7 @@ impl BlobStore {
         };
         let known = self.checksums().get(&blob).copied();
         let check = ReadCheck {
-            expected: known.map_or_else(|| Expected::Hash(Sha256::new()), Expected::Checksum),
+            expected: known.map_or_else(|| ExpectedBlob::Hash(Sha256::new()), ExpectedBlob::Checksum),
             checksum: crc32fast::Hasher::new(),
         };
         let start = Some((self.clone(), file, check));
@@ -222,11 +222,11 @@ impl BlobStore {
 /// The leader sends a program to every peer and task manager, and each of them verifies the hash. Computing it here
 /// each time would cost many times as much as the checksum.
 struct ReadCheck {
-    expected: Expected,
+    expected: ExpectedBlob,
     checksum: crc32fast::Hasher,
 }
 
-enum Expected {
+enum ExpectedBlob {
     /// This process has not verified the blob yet.
     Hash(Sha256),
     Checksum(u32),
@@ -235,7 +235,7 @@ enum Expected {
 impl ReadCheck {
     fn update(&mut self, piece: &[u8]) {
         self.checksum.update(piece);
-        if let Expected::Hash(hash) = &mut self.expected {
+        if let ExpectedBlob::Hash(hash) = &mut self.expected {
             hash.update(piece);
         }
     }
@@ -244,8 +244,8 @@ impl ReadCheck {
     fn verify(self, blob: BlobId) -> Option<u32> {
         let checksum = self.checksum.finalize();
         let is_intact = match self.expected {
-            Expected::Hash(hash) => BlobId(hash.finalize().into()) == blob,
-            Expected::Checksum(expected) => checksum == expected,
+            ExpectedBlob::Hash(hash) => BlobId(hash.finalize().into()) == blob,
+            ExpectedBlob::Checksum(expected) => checksum == expected,
         };
         is_intact.then_some(checksum)
     }

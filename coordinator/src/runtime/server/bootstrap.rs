@@ -107,7 +107,7 @@ pub enum Error {
 
 /// A failed `Identify` call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Unidentified {
+pub enum UnidentifiedCoordinators {
     /// The coordinator is unreachable, or its response is unusable.
     #[error("no answer from {address} ({reason}): start it")]
     Silent { address: String, reason: String },
@@ -210,15 +210,19 @@ impl Node {
 }
 
 /// Requests a coordinator's identity.
-pub(super) async fn identify(channels: &Channels, address: &str) -> Result<Identified, Unidentified> {
-    let failed = |reason: String| Unidentified::Silent { address: address.to_owned(), reason };
+pub(super) async fn identify(channels: &Channels, address: &str) -> Result<Identified, UnidentifiedCoordinators> {
+    let failed = |reason: String| UnidentifiedCoordinators::Silent { address: address.to_owned(), reason };
     let channel = channels.dedicated(address).map_err(|status| failed(describe(&status)))?;
     let asked = async { RaftClient::new(channel).identify(pb::IdentifyRequest {}).await };
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, asked).await;
     let answer = answer.map_err(|_| failed("silent".to_owned()))?;
     let answer = answer.map_err(|status| {
         let not_raft = status.code() == Code::Unimplemented;
-        if not_raft { Unidentified::NotRaft { address: address.to_owned() } } else { failed(describe(&status)) }
+        if not_raft {
+            UnidentifiedCoordinators::NotRaft { address: address.to_owned() }
+        } else {
+            failed(describe(&status))
+        }
     });
     let answer = answer?.into_inner();
     check_version(answer.protocol_version, || format!("coordinator {}", answer.name))

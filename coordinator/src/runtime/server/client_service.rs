@@ -21,7 +21,7 @@ use super::reads::ReadView;
 use super::security::Call;
 use super::status::{Figures, summary};
 use super::{chaos, draining, logs, refusal, rest};
-use crate::engine::leader::Kept;
+use crate::engine::leader::SavepointLease;
 use crate::runtime::codec;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
@@ -191,8 +191,11 @@ impl pb::client_server::Client for ClientService {
         let job = self.node.own_job(&request, &request.get_ref().job_id)?;
         let request = request.into_inner();
         let copy = convert::uuid(&request.copy_id, "KeepSavepointRequest.copy_id")?;
-        let kept =
-            Kept { copy, checkpoint: CheckpointId(request.checkpoint), time: Duration::from_millis(request.keep_ms) };
+        let kept = SavepointLease {
+            copy,
+            checkpoint: CheckpointId(request.checkpoint),
+            time: Duration::from_millis(request.keep_ms),
+        };
         handle.keep_savepoint(job, kept).await.map_err(|error| self.node.refused_by_leader(&error))?;
         Ok(Response::new(pb::KeepSavepointResponse {}))
     }

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::node::Replica;
 use crate::runtime::clock::{Clock, until_next};
-use crate::runtime::raft::{Concern, raft_client};
+use crate::runtime::raft::{HealthAlarm, raft_client};
 use crate::runtime::replicated_log::{Leadership, ReplicatedLog};
 
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -77,9 +77,9 @@ pub(super) async fn watch_clock(
         if let Some(time) = replica.cluster_time(&channels).await {
             let wall = clock.wall();
             replica.log.state().ahead().note(wall, time);
-            replica.log.note_concern(Concern::Clock, judge(&name, wall, time));
+            replica.log.note_concern(HealthAlarm::Clock, judge(&name, wall, time));
         } else if let Some(alarm) = replica.shut_out_by_clock(&name, &channels).await {
-            replica.log.note_concern(Concern::Clock, Some(alarm));
+            replica.log.note_concern(HealthAlarm::Clock, Some(alarm));
         }
     }
 }

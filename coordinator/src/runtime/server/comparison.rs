@@ -32,7 +32,7 @@ const RETRY: Duration = Duration::from_millis(30);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Applied index and state checksum.
-type Checked = (u64, u64);
+type StateChecksum = (u64, u64);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Verdict {
@@ -139,7 +139,7 @@ async fn compare(replica: &Replica, channels: &Channels) {
 
 /// Requests a peer's applied index and checksum. Returns `None` if the peer does not respond or runs another
 /// executable.
-async fn ask(id: NodeId, member: &Member, replica: &Replica, channels: &Channels) -> Option<(NodeId, Checked)> {
+async fn ask(id: NodeId, member: &Member, replica: &Replica, channels: &Channels) -> Option<(NodeId, StateChecksum)> {
     let mut client = ClientClient::new(channels.shared(&member.client_address).ok()?);
     let request = pb::ClusterStatusRequest { consistency: pb::ReadConsistency::Stale.into() };
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.cluster_status(request)).await.ok()?.ok()?.into_inner();

@@ -13,7 +13,7 @@ use tidemill_security::Channels;
 use tokio::sync::watch;
 
 use super::node::Replica;
-use crate::runtime::raft::{Concern, raft_client};
+use crate::runtime::raft::{HealthAlarm, raft_client};
 
 /// Alarm threshold for free space. An artifact with debug information takes dozens of megabytes, and the log needs
 /// space too.
@@ -41,7 +41,7 @@ pub(super) async fn watch_room(
         let Some(free) = free_bytes(&dir) else { continue };
         let reason = judge(&name, &dir, free);
         let low = reason.is_some();
-        replica.log.note_concern(Concern::Room, reason);
+        replica.log.note_concern(HealthAlarm::Room, reason);
         if !low || !replica.log.leads() {
             pause = INTERVAL;
         } else if let Some(successor) = with_room(&replica, &channels).await {

@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use super::node::Replica;
 use crate::runtime::clock::until_next;
-use crate::runtime::raft::Concern;
+use crate::runtime::raft::HealthAlarm;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -15,7 +15,7 @@ pub(super) async fn watch_stalls(replica: Replica, mut stopping: watch::Receiver
     while tokio::time::timeout(until_next(INTERVAL), stopping.wait_for(|stopping| *stopping)).await.is_err() {
         let stall = replica.log.stall();
         let hangs = stall.is_some();
-        replica.log.note_concern(Concern::Stall, stall);
+        replica.log.note_concern(HealthAlarm::Stall, stall);
         if hangs {
             replica.log.transfer_leadership().await;
         }

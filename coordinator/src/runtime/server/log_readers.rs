@@ -17,18 +17,18 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A queued request to a task manager.
-pub(super) struct Asked {
+pub(super) struct LogRequest {
     pub(super) question: pb::LogQuestion,
     pub(super) reply: oneshot::Sender<pb::LogAnswer>,
 }
 
 /// Request queues of the task managers with a log stream to this coordinator.
 #[derive(Default)]
-pub(super) struct LogReaders(watch::Sender<BTreeMap<TaskManagerId, mpsc::Sender<Asked>>>);
+pub(super) struct LogReaders(watch::Sender<BTreeMap<TaskManagerId, mpsc::Sender<LogRequest>>>);
 
 impl LogReaders {
     /// Registers a task manager's stream, and ends its previous stream.
-    pub(super) fn enter(&self, task_manager: TaskManagerId) -> mpsc::Receiver<Asked> {
+    pub(super) fn enter(&self, task_manager: TaskManagerId) -> mpsc::Receiver<LogRequest> {
         let (sender, inbox) = mpsc::channel(QUESTIONS_MAX);
         self.0.send_modify(|readers| {
             readers.retain(|_, reader| !reader.is_closed());
@@ -45,7 +45,7 @@ impl LogReaders {
     ) -> Result<pb::LogAnswer, String> {
         let mut readers = self.0.subscribe();
         let reader = async {
-            let serves = |reader: &mpsc::Sender<Asked>| !reader.is_closed();
+            let serves = |reader: &mpsc::Sender<LogRequest>| !reader.is_closed();
             let readers = readers.wait_for(|readers| readers.get(&task_manager).is_some_and(serves)).await.ok()?;
             readers.get(&task_manager).cloned()
         };
@@ -54,7 +54,7 @@ impl LogReaders {
         };
         let (reply, answer) = oneshot::channel();
         let answered = async {
-            reader.send(Asked { question, reply }).await.ok()?;
+            reader.send(LogRequest { question, reply }).await.ok()?;
             answer.await.ok()
         };
         match tokio::time::timeout(ANSWER_TIMEOUT, answered).await {

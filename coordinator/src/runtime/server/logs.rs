@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::log_readers::Asked;
+use super::log_readers::LogRequest;
 use super::node::{Node, Replica};
 use super::refusal;
 use super::security::Call;
@@ -49,7 +49,7 @@ pub(super) async fn serve(
 }
 
 async fn pump(
-    mut inbox: mpsc::Receiver<Asked>,
+    mut inbox: mpsc::Receiver<LogRequest>,
     questions: mpsc::Sender<Result<pb::LogQuestion, Status>>,
     mut answers: Streaming<pb::LogMessage>,
     mut stopping: watch::Receiver<bool>,
@@ -61,7 +61,7 @@ async fn pump(
             () = questions.closed() => return,
             asked = inbox.recv() => asked,
         };
-        let Some(Asked { question, reply }) = asked else { return };
+        let Some(LogRequest { question, reply }) = asked else { return };
         if questions.send(Ok(question)).await.is_err() {
             return;
         }

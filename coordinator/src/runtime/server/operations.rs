@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::node::Replica;
-use crate::engine::leader::Kept;
+use crate::engine::leader::SavepointLease;
 use crate::engine::replicated::{JobState, Operation, OperationCommand, OperationKind, Outcome};
 use crate::runtime::leader::{self, LeaderHandle};
 use crate::runtime::replicated_log::ReplicatedLog;
@@ -139,7 +139,8 @@ impl Worker {
         if let Some(id) = written {
             return Ok(Outcome::Savepoint(id, folder.to_owned()));
         }
-        let keep = |checkpoint, time| self.handle.keep_savepoint(job, Kept { copy: operation.id, checkpoint, time });
+        let keep =
+            |checkpoint, time| self.handle.keep_savepoint(job, SavepointLease { copy: operation.id, checkpoint, time });
         let (state, taken) = loop {
             let (state, taken) = self.trigger(job, operation).await?;
             keep(taken.id, KEEP).await?;

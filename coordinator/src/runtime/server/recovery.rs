@@ -21,7 +21,7 @@ use super::newest_checkpoints::{JobChoices, go_on_from_newest};
 use super::security::RestoredKeys;
 use crate::engine::replicated::{ClusterState, JobState};
 use crate::runtime::clock::Clock;
-use crate::runtime::raft::{Beginning, Member, Storage, StorageError, Survivor, begin_cluster};
+use crate::runtime::raft::{InitialPosition, Member, Storage, StorageError, Survivor, begin_cluster};
 
 /// Folder in which the new database is built.
 const FRESH: &str = "raft.new";
@@ -74,14 +74,14 @@ pub struct Plan {
     dir: PathBuf,
     member: Member,
     state: ClusterState,
-    beginning: Beginning,
+    beginning: InitialPosition,
     keys: RestoredKeys,
     backup: Option<Backup>,
 }
 
 /// The cluster that a recovery created.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Begun {
+pub struct RecoveredCluster {
     pub cluster: ClusterId,
     /// The cluster's only coordinator.
     pub member: Member,
@@ -113,7 +113,7 @@ impl Plan {
             directory,
             dir: dir.to_owned(),
             member,
-            beginning: Beginning::after(survivor.term, survivor.last_index),
+            beginning: InitialPosition::after(survivor.term, survivor.last_index),
             state: survivor.state,
             backup: None,
         })
@@ -140,7 +140,7 @@ impl Plan {
             directory,
             dir: dir.to_owned(),
             member,
-            beginning: Beginning::after(header.term, header.index),
+            beginning: InitialPosition::after(header.term, header.index),
             state: backup.state.clone(),
             backup: Some(backup),
         })
@@ -151,7 +151,7 @@ impl Plan {
     /// # Errors
     ///
     /// Fails if the phrase does not match, or on an I/O error.
-    pub async fn carry_out(mut self, typed: &str) -> Result<Begun, Error> {
+    pub async fn carry_out(mut self, typed: &str) -> Result<RecoveredCluster, Error> {
         if typed.trim() != self.phrase {
             return Err(Error::NotConfirmed { phrase: self.phrase });
         }
@@ -176,7 +176,7 @@ impl Plan {
         }
         move_folder(&fresh, &raft)?;
         self.directory.begin_cluster(cluster, FIRST_NODE)?;
-        Ok(Begun { cluster, member: self.member, kept })
+        Ok(RecoveredCluster { cluster, member: self.member, kept })
     }
 }
 

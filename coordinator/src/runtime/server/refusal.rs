@@ -4,7 +4,7 @@ use tidemill_proto::convert;
 use tidemill_proto::pb::ErrorKind;
 use tonic::Status;
 
-use super::blob_exchange::Refused;
+use super::blob_exchange::UploadError;
 use super::blob_store::Error as BlobError;
 use super::membership;
 use super::node::{Node, Replica};
@@ -72,8 +72,8 @@ impl Node {
     }
 
     /// Converts an upload failure. Clients upload only to the leader, so a disk error suggests transferring leadership.
-    pub(super) fn refused_upload(&self, refused: Refused) -> Status {
-        let disk = matches!(refused, Refused::Store(BlobError::Io { .. } | BlobError::Folder { .. }));
+    pub(super) fn refused_upload(&self, refused: UploadError) -> Status {
+        let disk = matches!(refused, UploadError::Store(BlobError::Io { .. } | BlobError::Folder { .. }));
         let status = Status::from(refused);
         if !disk {
             return status;

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::Error as _;
 
-use self::parts::{Chosen, Fields, Several};
+use self::parts::{ElementAccess, Fields, VariantChoice};
 use super::texts::{Texts, lengths};
-use crate::erased::{Error, Format, Item, Seed, Visit, Wanted};
+use crate::erased::{Error, Format, Item, RequestedKind, Seed, Visit};
 
 /// Styles in trial order. Distinct numbers come first, to detect swapped fields. Later styles suit types that validate
 /// values.
@@ -35,7 +35,7 @@ pub(super) struct Style {
 
 /// Coverage of a variant at one position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Known {
+enum VariantCoverage {
     Nothing,
     /// Generated in a value that is still incomplete.
     Made,
@@ -57,7 +57,7 @@ enum Choice {
 }
 
 /// A format that generates the values that a type requests.
-pub(super) struct Inventor<'a> {
+pub(super) struct SampleGenerator<'a> {
     style: Style,
     texts: &'a Texts,
     /// Index of the string or length to use at each position. Defaults to 0.
@@ -67,7 +67,7 @@ pub(super) struct Inventor<'a> {
     /// Field names to skip because they alias another field.
     doubled: BTreeSet<Path>,
     /// Variant coverage of each enum. From the third level of a recursive enum, only one variant is generated.
-    variants: BTreeMap<Path, Vec<Known>>,
+    variants: BTreeMap<Path, Vec<VariantCoverage>>,
     /// First completed variant of each enum. This variant ends the recursion.
     ends: BTreeMap<&'static str, usize>,
     /// Whether the type requires a self-describing format.
@@ -92,7 +92,7 @@ pub(super) struct Inventor<'a> {
     open: Vec<&'static str>,
 }
 
-impl<'a> Inventor<'a> {
+impl<'a> SampleGenerator<'a> {
     pub(super) fn new(style: Style, texts: &'a Texts) -> Self {
         Self {
             style,
@@ -128,25 +128,25 @@ impl<'a> Inventor<'a> {
         self.choices.clear();
         self.enums.clear();
         self.open.clear();
-        self.settle(Known::Nothing);
+        self.settle(VariantCoverage::Nothing);
     }
 
     /// Records a completed value. Returns whether uncovered variants remain.
     pub(super) fn made(&mut self) -> bool {
-        self.settle(Known::Whole);
-        self.variants.values().flatten().any(|known| *known == Known::Nothing)
+        self.settle(VariantCoverage::Whole);
+        self.variants.values().flatten().any(|known| *known == VariantCoverage::Nothing)
     }
 
     /// Returns whether no part had to be omitted.
     pub(super) fn is_complete(&self) -> bool {
-        self.empty.is_empty() && self.variants.values().flatten().all(|known| *known != Known::Impossible)
+        self.empty.is_empty() && self.variants.values().flatten().all(|known| *known != VariantCoverage::Impossible)
     }
 
-    fn settle(&mut self, made: Known) {
+    fn settle(&mut self, made: VariantCoverage) {
         for known in self.variants.values_mut().flatten() {
             *known = match *known {
-                Known::Made => made,
-                Known::Nothing | Known::Whole | Known::Impossible => *known,
+                VariantCoverage::Made => made,
+                VariantCoverage::Nothing | VariantCoverage::Whole | VariantCoverage::Impossible => *known,
             };
         }
     }
@@ -171,7 +171,7 @@ impl<'a> Inventor<'a> {
             }
             Some(Choice::Variant(place, index)) => {
                 if let Some(known) = self.variants.get_mut(&place).and_then(|variants| variants.get_mut(index)) {
-                    *known = Known::Impossible;
+                    *known = VariantCoverage::Impossible;
                 }
                 place.into_iter().chain([index]).collect()
             }
@@ -230,16 +230,17 @@ impl<'a> Inventor<'a> {
 
     /// Returns the next variant for the current position, and whether it is new.
     fn next_variant(&mut self, count: usize) -> Option<(usize, bool)> {
-        let known = self.variants.entry(self.path.clone()).or_insert_with(|| vec![Known::Nothing; count]).clone();
-        if let Some(new) = known.iter().position(|known| *known == Known::Nothing) {
+        let known =
+            self.variants.entry(self.path.clone()).or_insert_with(|| vec![VariantCoverage::Nothing; count]).clone();
+        if let Some(new) = known.iter().position(|known| *known == VariantCoverage::Nothing) {
             return Some((new, true));
         }
         let is_unfinished = |index: &usize| {
             let below: Path = self.path.iter().copied().chain([*index]).collect();
             let mut places = self.variants.range(below.clone()..).take_while(|(place, _)| place.starts_with(&below));
-            places.any(|(_, known)| known.contains(&Known::Nothing))
+            places.any(|(_, known)| known.contains(&VariantCoverage::Nothing))
         };
-        let possible = || (0..count).filter(|index| known[*index] != Known::Impossible);
+        let possible = || (0..count).filter(|index| known[*index] != VariantCoverage::Impossible);
         possible().find(is_unfinished).or_else(|| possible().next()).map(|index| (index, false))
     }
 
@@ -267,7 +268,7 @@ impl<'a> Inventor<'a> {
         let before = (self.is_deep, self.field);
         self.is_deep = is_deep;
         self.field = names[index];
-        into.visit(Item::Enum(&mut Chosen { inventor: self, name: names[index] }))?;
+        into.visit(Item::Enum(&mut VariantChoice { inventor: self, name: names[index] }))?;
         (self.is_deep, self.field) = before;
         self.path.pop();
         self.enums.pop();
@@ -275,61 +276,66 @@ impl<'a> Inventor<'a> {
         if is_new {
             self.choices.pop();
             if let Some(variants) = self.variants.get_mut(&place) {
-                variants[index] = Known::Made;
+                variants[index] = VariantCoverage::Made;
             }
         }
         Ok(())
     }
 }
 
-impl Format<'static> for Inventor<'_> {
-    fn read(&mut self, wanted: Wanted, into: &mut dyn Visit<'static>) -> Result<(), Error> {
-        let has_no_room =
-            matches!(wanted, Wanted::Unit | Wanted::UnitStruct(_) | Wanted::NewtypeStruct(_) | Wanted::Struct(..));
+impl Format<'static> for SampleGenerator<'_> {
+    fn read(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'static>) -> Result<(), Error> {
+        let has_no_room = matches!(
+            wanted,
+            RequestedKind::Unit
+                | RequestedKind::UnitStruct(_)
+                | RequestedKind::NewtypeStruct(_)
+                | RequestedKind::Struct(..)
+        );
         self.asked += usize::from(!has_no_room);
         match wanted {
-            Wanted::Any | Wanted::Ignored | Wanted::Identifier => {
+            RequestedKind::Any | RequestedKind::Ignored | RequestedKind::Identifier => {
                 self.asks = true;
                 Err(Error::custom("the type asks what there is"))
             }
-            Wanted::Bool => into.visit(Item::Bool(self.style.truth)),
-            Wanted::I8 => into.visit(Item::I8(i8::try_from(self.number()).unwrap_or_default())),
-            Wanted::I16 => into.visit(Item::I16(self.number().into())),
-            Wanted::I32 => into.visit(Item::I32(self.number().into())),
-            Wanted::I64 => into.visit(Item::I64(self.number().into())),
-            Wanted::I128 => into.visit(Item::I128(self.number().into())),
-            Wanted::U8 => into.visit(Item::U8(self.number())),
-            Wanted::U16 => into.visit(Item::U16(self.number().into())),
-            Wanted::U32 => into.visit(Item::U32(self.number().into())),
-            Wanted::U64 => into.visit(Item::U64(self.number().into())),
-            Wanted::U128 => into.visit(Item::U128(self.number().into())),
-            Wanted::F32 => into.visit(Item::F32(self.number().into())),
-            Wanted::F64 => into.visit(Item::F64(self.number().into())),
-            Wanted::Char => into.visit(Item::Char(char::from(b'a' + self.number() % 26))),
-            Wanted::Str | Wanted::String => into.visit(Item::String(self.text())),
-            Wanted::Bytes | Wanted::ByteBuf => {
+            RequestedKind::Bool => into.visit(Item::Bool(self.style.truth)),
+            RequestedKind::I8 => into.visit(Item::I8(i8::try_from(self.number()).unwrap_or_default())),
+            RequestedKind::I16 => into.visit(Item::I16(self.number().into())),
+            RequestedKind::I32 => into.visit(Item::I32(self.number().into())),
+            RequestedKind::I64 => into.visit(Item::I64(self.number().into())),
+            RequestedKind::I128 => into.visit(Item::I128(self.number().into())),
+            RequestedKind::U8 => into.visit(Item::U8(self.number())),
+            RequestedKind::U16 => into.visit(Item::U16(self.number().into())),
+            RequestedKind::U32 => into.visit(Item::U32(self.number().into())),
+            RequestedKind::U64 => into.visit(Item::U64(self.number().into())),
+            RequestedKind::U128 => into.visit(Item::U128(self.number().into())),
+            RequestedKind::F32 => into.visit(Item::F32(self.number().into())),
+            RequestedKind::F64 => into.visit(Item::F64(self.number().into())),
+            RequestedKind::Char => into.visit(Item::Char(char::from(b'a' + self.number() % 26))),
+            RequestedKind::Str | RequestedKind::String => into.visit(Item::String(self.text())),
+            RequestedKind::Bytes | RequestedKind::ByteBuf => {
                 let length = lengths().nth(self.alternative(lengths().count())).unwrap_or_default();
                 into.visit(Item::ByteBuf(vec![self.number(); length]))
             }
-            Wanted::Option => self.filled(into, |inventor, into, is_filled| {
+            RequestedKind::Option => self.filled(into, |inventor, into, is_filled| {
                 into.visit(if is_filled { Item::Some(inventor) } else { Item::None })
             }),
-            Wanted::Unit | Wanted::UnitStruct(_) => into.visit(Item::Unit),
-            Wanted::NewtypeStruct(_) => into.visit(Item::Newtype(self)),
-            Wanted::Seq => self.filled(into, |inventor, into, is_filled| {
+            RequestedKind::Unit | RequestedKind::UnitStruct(_) => into.visit(Item::Unit),
+            RequestedKind::NewtypeStruct(_) => into.visit(Item::Newtype(self)),
+            RequestedKind::Seq => self.filled(into, |inventor, into, is_filled| {
                 let asked = inventor.asked;
-                into.visit(Item::Seq(&mut Several { inventor, next: 0, count: usize::from(is_filled) }))?;
+                into.visit(Item::Seq(&mut ElementAccess { inventor, next: 0, count: usize::from(is_filled) }))?;
                 inventor.is_thin |= is_filled && inventor.asked == asked;
                 Ok(())
             }),
-            Wanted::Tuple(count) | Wanted::TupleStruct(_, count) => {
-                into.visit(Item::Seq(&mut Several { inventor: self, next: 0, count }))
+            RequestedKind::Tuple(count) | RequestedKind::TupleStruct(_, count) => {
+                into.visit(Item::Seq(&mut ElementAccess { inventor: self, next: 0, count }))
             }
-            Wanted::Map => self.filled(into, |inventor, into, is_filled| {
-                into.visit(Item::Map(&mut Several { inventor, next: 0, count: 2 * usize::from(is_filled) }))
+            RequestedKind::Map => self.filled(into, |inventor, into, is_filled| {
+                into.visit(Item::Map(&mut ElementAccess { inventor, next: 0, count: 2 * usize::from(is_filled) }))
             }),
-            Wanted::Struct(_, names) => into.visit(Item::Map(&mut Fields { inventor: self, names, next: 0 })),
-            Wanted::Enum(_, names) => self.choose(names, into),
+            RequestedKind::Struct(_, names) => into.visit(Item::Map(&mut Fields { inventor: self, names, next: 0 })),
+            RequestedKind::Enum(_, names) => self.choose(names, into),
         }
     }
 

@@ -1,16 +1,16 @@
 //! Access to the elements, fields and variants of a generated value.
 
-use super::Inventor;
-use crate::erased::{Elements, Entries, Error, Format, Item, Seed, Variant, Visit, Wanted};
+use super::SampleGenerator;
+use crate::erased::{Elements, Entries, Error, Format, Item, RequestedKind, Seed, Variant, Visit};
 
 /// The elements of a list, or the keys and values of a map.
-pub(super) struct Several<'a, 'b> {
-    pub(super) inventor: &'a mut Inventor<'b>,
+pub(super) struct ElementAccess<'a, 'b> {
+    pub(super) inventor: &'a mut SampleGenerator<'b>,
     pub(super) next: usize,
     pub(super) count: usize,
 }
 
-impl Elements<'static> for Several<'_, '_> {
+impl Elements<'static> for ElementAccess<'_, '_> {
     fn next(&mut self, seed: &mut dyn Seed<'static>) -> Result<bool, Error> {
         if self.next >= self.count {
             return Ok(false);
@@ -25,7 +25,7 @@ impl Elements<'static> for Several<'_, '_> {
     }
 }
 
-impl Entries<'static> for Several<'_, '_> {
+impl Entries<'static> for ElementAccess<'_, '_> {
     fn next_key(&mut self, seed: &mut dyn Seed<'static>) -> Result<bool, Error> {
         Elements::next(self, seed)
     }
@@ -41,7 +41,7 @@ impl Entries<'static> for Several<'_, '_> {
 
 /// The fields of a struct.
 pub(super) struct Fields<'a, 'b> {
-    pub(super) inventor: &'a mut Inventor<'b>,
+    pub(super) inventor: &'a mut SampleGenerator<'b>,
     pub(super) names: &'static [&'static str],
     /// Index of the current field, plus one.
     pub(super) next: usize,
@@ -76,12 +76,12 @@ impl Entries<'static> for Fields<'_, '_> {
 }
 
 /// The selected enum variant.
-pub(super) struct Chosen<'a, 'b> {
-    pub(super) inventor: &'a mut Inventor<'b>,
+pub(super) struct VariantChoice<'a, 'b> {
+    pub(super) inventor: &'a mut SampleGenerator<'b>,
     pub(super) name: &'static str,
 }
 
-impl Variant<'static> for Chosen<'_, '_> {
+impl Variant<'static> for VariantChoice<'_, '_> {
     fn name(&mut self, seed: &mut dyn Seed<'static>) -> Result<(), Error> {
         seed.read(&mut Name(self.name))
     }
@@ -94,7 +94,7 @@ impl Variant<'static> for Chosen<'_, '_> {
         self.inventor.part(0, seed)
     }
 
-    fn fields(&mut self, wanted: Wanted, into: &mut dyn Visit<'static>) -> Result<(), Error> {
+    fn fields(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'static>) -> Result<(), Error> {
         self.inventor.read(wanted, into)
     }
 }
@@ -103,7 +103,7 @@ impl Variant<'static> for Chosen<'_, '_> {
 struct Name(&'static str);
 
 impl Format<'static> for Name {
-    fn read(&mut self, _wanted: Wanted, into: &mut dyn Visit<'static>) -> Result<(), Error> {
+    fn read(&mut self, _wanted: RequestedKind, into: &mut dyn Visit<'static>) -> Result<(), Error> {
         into.visit(Item::Str(self.0))
     }
 

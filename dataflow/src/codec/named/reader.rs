@@ -8,7 +8,7 @@ use std::fmt;
 use serde::de::{Error as _, Expected, Unexpected};
 
 use super::tokens::{Reader, Token};
-use crate::erased::{Elements, Entries, Error, Format, Item, Seed, Variant, Visit, Wanted};
+use crate::erased::{Elements, Entries, Error, Format, Item, RequestedKind, Seed, Variant, Visit};
 
 impl<'de> Reader<'de> {
     /// Passes an enum variant to the visitor.
@@ -22,7 +22,7 @@ impl<'de> Reader<'de> {
             },
             _ => return Err(unexpected(token, into)),
         };
-        into.visit(Item::Enum(&mut Chosen { reader: self, name, content }))?;
+        into.visit(Item::Enum(&mut VariantChoice { reader: self, name, content }))?;
         if matches!(token, Token::Map) && self.key()? {
             return Err(Error::custom("one variant was expected, there are several"));
         }
@@ -32,9 +32,9 @@ impl<'de> Reader<'de> {
 
 #[cold]
 fn unexpected(token: Token<'_>, into: &dyn Visit<'_>) -> Error {
-    struct Wish<'a, 'de>(&'a dyn Visit<'de>);
+    struct RequestedKind<'a, 'de>(&'a dyn Visit<'de>);
 
-    impl Expected for Wish<'_, '_> {
+    impl Expected for RequestedKind<'_, '_> {
         fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             self.0.expecting(f)
         }
@@ -54,10 +54,10 @@ fn unexpected(token: Token<'_>, into: &dyn Visit<'_>) -> Error {
         Token::Map => Unexpected::Map,
         Token::Variant(_) => Unexpected::Enum,
     };
-    Error::invalid_type(found, &Wish(into))
+    Error::invalid_type(found, &RequestedKind(into))
 }
 
-impl Wanted {
+impl RequestedKind {
     fn is_number(self) -> bool {
         let is_signed = matches!(self, Self::I8 | Self::I16 | Self::I32 | Self::I64 | Self::I128);
         let is_float = matches!(self, Self::F32 | Self::F64);
@@ -87,11 +87,11 @@ impl Wanted {
 }
 
 /// Converts a number to the type that serde_json would use.
-fn number<'a, 'de>(wanted: Wanted, token: Token<'de>) -> Item<'a, 'de> {
+fn number<'a, 'de>(wanted: RequestedKind, token: Token<'de>) -> Item<'a, 'de> {
     match (wanted, token) {
-        (Wanted::U128, Token::Whole(value)) => Item::U128(value),
-        (Wanted::I128, Token::Whole(value)) => i128::try_from(value).map_or(Item::U128(value), Item::I128),
-        (Wanted::I128, Token::Negative(value)) => Item::I128(value),
+        (RequestedKind::U128, Token::Whole(value)) => Item::U128(value),
+        (RequestedKind::I128, Token::Whole(value)) => i128::try_from(value).map_or(Item::U128(value), Item::I128),
+        (RequestedKind::I128, Token::Negative(value)) => Item::I128(value),
         (_, Token::Whole(value)) => u64::try_from(value).map_or(Item::U128(value), Item::U64),
         (_, Token::Negative(value)) => i64::try_from(value).map_or(Item::I128(value), Item::I64),
         (_, Token::Float(value)) => Item::F64(value),
@@ -100,10 +100,10 @@ fn number<'a, 'de>(wanted: Wanted, token: Token<'de>) -> Item<'a, 'de> {
 }
 
 impl<'de> Format<'de> for Reader<'de> {
-    fn read(&mut self, wanted: Wanted, into: &mut dyn Visit<'de>) -> Result<(), Error> {
+    fn read(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'de>) -> Result<(), Error> {
         match wanted {
-            Wanted::NewtypeStruct(_) => return into.visit(Item::Newtype(self)),
-            Wanted::Ignored => {
+            RequestedKind::NewtypeStruct(_) => return into.visit(Item::Newtype(self)),
+            RequestedKind::Ignored => {
                 self.skip()?;
                 return into.visit(Item::Unit);
             }
@@ -111,14 +111,14 @@ impl<'de> Format<'de> for Reader<'de> {
         }
         let token = self.token()?;
         match (wanted, token) {
-            (Wanted::Option, Token::None | Token::Unit) => into.visit(Item::None),
-            (Wanted::Option, Token::Some) => into.visit(Item::Some(self)),
-            (Wanted::Option, _) => {
+            (RequestedKind::Option, Token::None | Token::Unit) => into.visit(Item::None),
+            (RequestedKind::Option, Token::Some) => into.visit(Item::Some(self)),
+            (RequestedKind::Option, _) => {
                 self.ahead = Some(token);
                 into.visit(Item::Some(self))
             }
             (_, Token::Some) => self.read(wanted, into),
-            (Wanted::Enum(..), _) => self.choose(token, into),
+            (RequestedKind::Enum(..), _) => self.choose(token, into),
             _ if !wanted.takes(token) => Err(unexpected(token, into)),
             (_, Token::Bool(value)) => into.visit(Item::Bool(value)),
             (_, Token::Text(text) | Token::Word(text)) if wanted.is_bytes() => into.visit(Item::Bytes(text.as_bytes())),
@@ -126,16 +126,16 @@ impl<'de> Format<'de> for Reader<'de> {
             (_, Token::Bytes(bytes)) if wanted.is_bytes() => into.visit(Item::Bytes(bytes)),
             (_, Token::Bytes(bytes)) => into.visit(Item::Seq(&mut Numbers(bytes))),
             (_, Token::List) => {
-                let mut list = Several { reader: self, has_ended: false };
+                let mut list = ElementAccess { reader: self, has_ended: false };
                 into.visit(Item::Seq(&mut list))?;
                 if list.has_ended || list.reader.at_end()? { Ok(()) } else { Err(too_many()) }
             }
             (_, Token::Map) => {
-                let mut map = Several { reader: self, has_ended: false };
+                let mut map = ElementAccess { reader: self, has_ended: false };
                 into.visit(Item::Map(&mut map))?;
                 if !map.has_ended && map.reader.key()? { Err(too_many()) } else { Ok(()) }
             }
-            (_, Token::Variant(name)) => into.visit(Item::Map(&mut Named { reader: self, name: Some(name) })),
+            (_, Token::Variant(name)) => into.visit(Item::Map(&mut NamedVariant { reader: self, name: Some(name) })),
             _ => into.visit(number(wanted, token)),
         }
     }
@@ -151,12 +151,12 @@ fn too_many() -> Error {
 }
 
 /// The elements of a list, or the entries of a map.
-struct Several<'a, 'de> {
+struct ElementAccess<'a, 'de> {
     reader: &'a mut Reader<'de>,
     has_ended: bool,
 }
 
-impl<'de> Elements<'de> for Several<'_, 'de> {
+impl<'de> Elements<'de> for ElementAccess<'_, 'de> {
     fn next(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error> {
         self.has_ended = self.has_ended || self.reader.at_end()?;
         if !self.has_ended {
@@ -170,7 +170,7 @@ impl<'de> Elements<'de> for Several<'_, 'de> {
     }
 }
 
-impl<'de> Entries<'de> for Several<'_, 'de> {
+impl<'de> Entries<'de> for ElementAccess<'_, 'de> {
     fn next_key(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error> {
         self.has_ended = self.has_ended || !self.reader.key()?;
         if !self.has_ended {
@@ -205,12 +205,12 @@ impl<'de> Elements<'de> for Numbers<'de> {
 }
 
 /// A variant as a map of one entry.
-struct Named<'a, 'de> {
+struct NamedVariant<'a, 'de> {
     reader: &'a mut Reader<'de>,
     name: Option<&'de str>,
 }
 
-impl<'de> Entries<'de> for Named<'_, 'de> {
+impl<'de> Entries<'de> for NamedVariant<'_, 'de> {
     fn next_key(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error> {
         let Some(name) = self.name.take() else { return Ok(false) };
         seed.read(&mut Reader::of(Token::Text(name)))?;
@@ -234,13 +234,13 @@ enum Content {
 }
 
 /// The enum variant being decoded.
-struct Chosen<'a, 'de> {
+struct VariantChoice<'a, 'de> {
     reader: &'a mut Reader<'de>,
     name: &'de str,
     content: Content,
 }
 
-impl Chosen<'_, '_> {
+impl VariantChoice<'_, '_> {
     fn check(&self) -> Result<(), Error> {
         match self.content {
             Content::Value => Ok(()),
@@ -249,7 +249,7 @@ impl Chosen<'_, '_> {
     }
 }
 
-impl<'de> Variant<'de> for Chosen<'_, 'de> {
+impl<'de> Variant<'de> for VariantChoice<'_, 'de> {
     fn name(&mut self, seed: &mut dyn Seed<'de>) -> Result<(), Error> {
         seed.read(&mut Reader::of(Token::Text(self.name)))
     }
@@ -269,7 +269,7 @@ impl<'de> Variant<'de> for Chosen<'_, 'de> {
         seed.read(self.reader)
     }
 
-    fn fields(&mut self, wanted: Wanted, into: &mut dyn Visit<'de>) -> Result<(), Error> {
+    fn fields(&mut self, wanted: RequestedKind, into: &mut dyn Visit<'de>) -> Result<(), Error> {
         self.check()?;
         self.reader.read(wanted, into)
     }

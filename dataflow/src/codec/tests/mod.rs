@@ -11,7 +11,7 @@ use tidemill_model::id::SubtaskIndex;
 use tidemill_model::key::{Key, KeyBytes};
 use tidemill_model::key_group::KeyGroupRange;
 
-use self::types::Way;
+use self::types::TypeCheck;
 use super::*;
 use crate::record::{Batch, Data, decode, decode_batch, encode, encode_batch};
 use crate::state::{FORMS, FrozenState, KeyedTable, decode_entries, sections};
@@ -58,7 +58,7 @@ fn check_frozen<T: Data + PartialEq + Debug>(frozen: &dyn FrozenState, values: &
 /// Round trip through the wire format.
 struct Wire;
 
-impl Way for Wire {
+impl TypeCheck for Wire {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         for times in [Vec::new(), (0..).take(values.len()).collect()] {
             let batch = Batch::new(values.clone(), times);
@@ -72,9 +72,9 @@ impl Way for Wire {
 }
 
 /// Round trip of results collected for the caller of `execute`.
-struct Collected;
+struct CollectRoundTrip;
 
-impl Way for Collected {
+impl TypeCheck for CollectRoundTrip {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         assert_eq!(decode::<T>(&encode(&values).unwrap()).unwrap(), values);
     }
@@ -83,7 +83,7 @@ impl Way for Collected {
 /// Round trip as heap state, in checkpoints and savepoints.
 struct Heap;
 
-impl Way for Heap {
+impl TypeCheck for Heap {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         let mut table = fill(KeyedTable::of(&KeyGroupRange::of(SubtaskIndex(0), 1, GROUPS), GROUPS), &values);
         check_frozen(table.freeze().as_ref(), &values);
@@ -95,7 +95,7 @@ impl Way for Heap {
 struct Disk;
 
 #[cfg(feature = "rocksdb")]
-impl Way for Disk {
+impl TypeCheck for Disk {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         let test = crate::state::rocks::tests::TestStore::of_groups(GROUPS);
         let mut table = fill(test.table("values"), &values);
@@ -106,9 +106,9 @@ impl Way for Disk {
 }
 
 /// Round trip as non-keyed state of a subtask.
-struct Single;
+struct SubtaskRoundTrip;
 
-impl Way for Single {
+impl TypeCheck for SubtaskRoundTrip {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         for (value, form) in values.iter().flat_map(|value| FORMS.map(|form| (value, form))) {
             let (form, bytes) = form.encode(value).unwrap();
@@ -118,9 +118,9 @@ impl Way for Single {
 }
 
 /// Asserts whether a type is encoded by position.
-struct Fast(bool);
+struct PositionalCheck(bool);
 
-impl Way for Fast {
+impl TypeCheck for PositionalCheck {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         let bytes = encode(&values).unwrap();
         assert_eq!(!is_named(&bytes), self.0, "{}", std::any::type_name::<T>());
@@ -135,8 +135,8 @@ fn records_round_trip_through_the_wire() {
 
 #[test]
 fn collected_records_round_trip() {
-    types::plain(&mut Collected);
-    types::described(&mut Collected);
+    types::plain(&mut CollectRoundTrip);
+    types::described(&mut CollectRoundTrip);
 }
 
 #[test]
@@ -154,12 +154,12 @@ fn state_round_trips_through_rocksdb() {
 
 #[test]
 fn subtask_values_round_trip() {
-    types::plain(&mut Single);
-    types::described(&mut Single);
+    types::plain(&mut SubtaskRoundTrip);
+    types::described(&mut SubtaskRoundTrip);
 }
 
 #[test]
 fn positional_encoding_is_used_where_possible() {
-    types::plain(&mut Fast(true));
-    types::described(&mut Fast(false));
+    types::plain(&mut PositionalCheck(true));
+    types::described(&mut PositionalCheck(false));
 }

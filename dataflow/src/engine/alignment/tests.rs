@@ -197,7 +197,7 @@ fn an_input_that_has_ended_takes_no_early_snapshot() {
 
 /// Model of a gate: elements in transit, queued elements and the snapshot of checkpoint 1.
 #[derive(Clone)]
-struct Small {
+struct GateModel {
     alignment: Alignment,
     under_way: [Vec<Element>; 2],
     waiting: [Vec<Element>; 2],
@@ -213,7 +213,7 @@ enum Element {
     Control(Control),
 }
 
-impl Small {
+impl GateModel {
     fn take_in(&mut self, channel: usize) {
         if self.under_way[channel].is_empty() {
             return;
@@ -305,7 +305,7 @@ fn snapshot_has_each_pre_barrier_record_once_in_any_order() {
     for end in [Barrier(1), EndOfInput] {
         let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
         alignment.expect(1, 0);
-        let small = Small {
+        let small = GateModel {
             alignment,
             under_way: [barrier.to_vec(), vec![Record(1), Said(end)]],
             waiting: [vec![], vec![]],

@@ -43,9 +43,9 @@ fn decode(stream: &[u8], piece: usize) -> (Vec<Frame>, Result<(), Error>) {
 }
 
 /// A small seeded generator (splitmix64).
-struct Random(u64);
+struct SplitMix64(u64);
 
-impl Random {
+impl SplitMix64 {
     fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
@@ -118,7 +118,7 @@ fn every_flipped_bit_of_a_frame_is_noticed() {
 
 #[test]
 fn random_bytes_give_typed_errors() {
-    let mut random = Random(1);
+    let mut random = SplitMix64(1);
     for round in 0..20_000 {
         let mut stream: Vec<u8> =
             (0..random.below(100)).map(|_| u8::try_from(random.below(256)).expect("a byte")).collect();

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn drain(pending: &mut Pending<&'static str>) -> Vec<Output<&'static str>> {
+fn drain(pending: &mut PendingCalls<&'static str>) -> Vec<Output<&'static str>> {
     std::iter::from_fn(|| pending.pop()).collect()
 }
 
@@ -12,7 +12,7 @@ fn watermark(time: Timestamp) -> Output<&'static str> {
 
 #[test]
 fn ordered_results_come_out_in_the_order_of_their_records() {
-    let mut pending = Pending::new(Order::Ordered, 3);
+    let mut pending = PendingCalls::new(Order::Ordered, 3);
     let tickets = [1, 2, 3].map(|time| pending.begin(time));
     assert!(!pending.has_room());
     pending.complete(tickets[2], "c");
@@ -26,7 +26,7 @@ fn ordered_results_come_out_in_the_order_of_their_records() {
 
 #[test]
 fn unordered_results_do_not_overtake_control_signals() {
-    let mut pending = Pending::new(Order::Unordered, 4);
+    let mut pending = PendingCalls::new(Order::Unordered, 4);
     let first = pending.begin(1);
     let second = pending.begin(2);
     pending.control(Control::Watermark(2));
@@ -42,7 +42,7 @@ fn unordered_results_do_not_overtake_control_signals() {
 #[test]
 fn control_waits_for_the_records_before_it_in_either_order() {
     for order in [Order::Ordered, Order::Unordered] {
-        let mut pending = Pending::new(order, 2);
+        let mut pending = PendingCalls::new(order, 2);
         let ticket = pending.begin(1);
         pending.control(Control::Idle);
         pending.control(Control::Active);
@@ -57,7 +57,7 @@ fn control_waits_for_the_records_before_it_in_either_order() {
 
 #[test]
 fn control_without_records_before_it_comes_out_at_once() {
-    let mut pending = Pending::new(Order::Unordered, 1);
+    let mut pending = PendingCalls::new(Order::Unordered, 1);
     pending.control(Control::Watermark(1));
     assert_eq!(drain(&mut pending), [watermark(1)]);
     let ticket = pending.begin(2);
@@ -69,7 +69,7 @@ fn control_without_records_before_it_comes_out_at_once() {
 
 #[test]
 fn watermarks_behind_a_slow_call_are_coalesced() {
-    let mut pending = Pending::new(Order::Unordered, 2);
+    let mut pending = PendingCalls::new(Order::Unordered, 2);
     let ticket = pending.begin(0);
     for time in 0..100 {
         pending.control(Control::Watermark(time));
@@ -98,7 +98,7 @@ fn random_histories_keep_their_order() {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (state >> 33) % below
         };
-        let mut pending = Pending::new(order, 8);
+        let mut pending = PendingCalls::new(order, 8);
         let mut running = Vec::new();
         let mut out = Vec::new();
         let mut next = 0i64;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Now, TimeDomain, TimeWindow, TriggerResult};
+use super::{CurrentTimes, TimeDomain, TimeWindow, TriggerResult};
 
 /// A user-defined rule for when windows fire.
 ///
@@ -88,7 +88,7 @@ impl CustomState {
 pub struct TriggerContext<'a> {
     /// The trigger's state for this window.
     pub state: &'a mut CustomState,
-    pub(super) now: Now,
+    pub(super) now: CurrentTimes,
 }
 
 impl TriggerContext<'_> {

@@ -4,7 +4,7 @@ use super::{TimeDomain, TimeWindow, TimerSink};
 
 /// Outcome of adding a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Added<T> {
+pub enum AddOutcome<T> {
     /// Added to at least one window.
     Kept,
     /// All the record's windows have expired.
@@ -73,7 +73,7 @@ pub trait Host<T, A>: TimerSink {
 
 /// A [`Host`] made of closures and a sink for timers.
 #[derive(Debug)]
-pub struct Hooks<'a, S, F, M, E> {
+pub struct ClosureHost<'a, S, F, M, E> {
     /// Sink for timer registrations.
     pub timers: &'a mut S,
     /// Folds a value into a window's contents.
@@ -84,7 +84,7 @@ pub struct Hooks<'a, S, F, M, E> {
     pub emit: E,
 }
 
-impl<S: TimerSink, F, M, E> TimerSink for Hooks<'_, S, F, M, E> {
+impl<S: TimerSink, F, M, E> TimerSink for ClosureHost<'_, S, F, M, E> {
     fn register(&mut self, domain: TimeDomain, time: i64) {
         self.timers.register(domain, time);
     }
@@ -94,7 +94,7 @@ impl<S: TimerSink, F, M, E> TimerSink for Hooks<'_, S, F, M, E> {
     }
 }
 
-impl<T, A, S, F, M, E> Host<T, A> for Hooks<'_, S, F, M, E>
+impl<T, A, S, F, M, E> Host<T, A> for ClosureHost<'_, S, F, M, E>
 where
     S: TimerSink,
     F: FnMut(&mut Option<A>, T),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::assigner::Aligned;
 use super::key_panes::KeyPanes;
 use super::panes::Panes;
-use super::{Added, Contents, Host, TimeDomain, TimeWindow, TimerSink};
+use super::{AddOutcome, Contents, Host, TimeDomain, TimeWindow, TimerSink};
 
 /// State of a key with open windows of earlier layouts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -127,26 +127,26 @@ impl<A: Clone> KeyLayouts<A> {
         time: i64,
         watermark: i64,
         host: &mut impl Host<T, A>,
-    ) -> Added<T> {
-        let mut joint = Joint { host, layout, earlier: &self.earlier, fired: &mut Vec::new() };
+    ) -> AddOutcome<T> {
+        let mut joint = MergingHost { host, layout, earlier: &self.earlier, fired: &mut Vec::new() };
         self.now.add(layout, value, time, watermark, &mut joint)
     }
 
     /// Fires and expires windows up to `time`.
     pub(super) fn on_timer<T>(&mut self, layout: &Panes, time: i64, host: &mut impl Host<T, A>) {
         let fired = &mut Vec::new();
-        self.now.on_timer(layout, time, &mut Joint { host, layout, earlier: &self.earlier, fired });
+        self.now.on_timer(layout, time, &mut MergingHost { host, layout, earlier: &self.earlier, fired });
         for index in (0..self.earlier.len()).rev() {
             let (earlier, rest) = self.earlier.split_at_mut(index);
             let Earlier { windows, panes } = &mut rest[0];
-            panes.on_timer(&layout.of_windows(*windows), time, &mut Joint { host, layout, earlier, fired });
+            panes.on_timer(&layout.of_windows(*windows), time, &mut MergingHost { host, layout, earlier, fired });
         }
         self.earlier.retain(|earlier| !earlier.panes.is_empty());
     }
 }
 
 /// A host that fires a window shared by several layouts once, with merged contents.
-struct Joint<'a, A, H> {
+struct MergingHost<'a, A, H> {
     host: &'a mut H,
     layout: &'a Panes,
     earlier: &'a [Earlier<A>],
@@ -154,7 +154,7 @@ struct Joint<'a, A, H> {
     fired: &'a mut Vec<TimeWindow>,
 }
 
-impl<A, H: TimerSink> TimerSink for Joint<'_, A, H> {
+impl<A, H: TimerSink> TimerSink for MergingHost<'_, A, H> {
     fn register(&mut self, domain: TimeDomain, time: i64) {
         self.host.register(domain, time);
     }
@@ -164,7 +164,7 @@ impl<A, H: TimerSink> TimerSink for Joint<'_, A, H> {
     }
 }
 
-impl<T, A: Clone, H: Host<T, A>> Host<T, A> for Joint<'_, A, H> {
+impl<T, A: Clone, H: Host<T, A>> Host<T, A> for MergingHost<'_, A, H> {
     fn fold(&mut self, contents: &mut Option<A>, value: T) {
         self.host.fold(contents, value);
     }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::panes::Panes;
 use super::time_window::clamp;
 use super::timer::Armed;
-use super::{Added, Contents, Host, TimeDomain, TimeWindow};
+use super::{AddOutcome, Contents, Host, TimeDomain, TimeWindow};
 use crate::engine::long_list::LongList;
 
 /// State of one key. A window merges its panes when it fires.
@@ -100,7 +100,7 @@ impl<A: Clone> KeyPanes<A> {
         time: i64,
         watermark: i64,
         host: &mut impl Host<T, A>,
-    ) -> Added<T> {
+    ) -> AddOutcome<T> {
         let passed = match layout.domain {
             TimeDomain::Event => watermark.max(self.passed),
             TimeDomain::Processing => i64::MIN,
@@ -109,7 +109,7 @@ impl<A: Clone> KeyPanes<A> {
             && layout.surely_holds(pane.start, time, passed)
         {
             host.fold(&mut pane.contents, value);
-            return Added::Kept;
+            return AddOutcome::Kept;
         }
         self.add_anywhere(layout, value, time, passed, host)
     }
@@ -122,11 +122,11 @@ impl<A: Clone> KeyPanes<A> {
         time: i64,
         passed: i64,
         host: &mut impl Host<T, A>,
-    ) -> Added<T> {
-        let Some(pane) = layout.of(time) else { return Added::NoWindow(value) };
+    ) -> AddOutcome<T> {
+        let Some(pane) = layout.of(time) else { return AddOutcome::NoWindow(value) };
         let forgotten = layout.forgotten(pane);
         if layout.domain == TimeDomain::Event && forgotten <= passed {
-            return Added::Late(value);
+            return AddOutcome::Late(value);
         }
         let start = clamp(pane);
         let index = self.panes.partition_point(|known| known.start < start);
@@ -142,7 +142,7 @@ impl<A: Clone> KeyPanes<A> {
         if layout.domain == TimeDomain::Event && layout.lateness > 0 {
             self.fire_again(layout, pane, passed, host);
         }
-        Added::Kept
+        AddOutcome::Kept
     }
 
     /// Refires the pane's windows that have fired but not expired.

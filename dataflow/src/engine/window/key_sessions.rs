@@ -2,7 +2,7 @@
 
 use super::key_windows::KeyEntries;
 use super::windowing::Windowing;
-use super::{Added, Host, Now, TimeDomain, TimeWindow};
+use super::{AddOutcome, CurrentTimes, Host, TimeDomain, TimeWindow};
 
 impl<A> KeyEntries<A> {
     /// Adds a value to its session, merging overlapping sessions.
@@ -11,9 +11,9 @@ impl<A> KeyEntries<A> {
         windowing: &Windowing<T>,
         value: T,
         (time, timestamp, gap): (i64, i64, i64),
-        now: Now,
+        now: CurrentTimes,
         host: &mut impl Host<T, A>,
-    ) -> Added<T> {
+    ) -> AddOutcome<T> {
         let window = TimeWindow::session(time, gap);
         // The overlapped sessions are contiguous, because sessions are disjoint.
         let first = self.entries.partition_point(|entry| entry.window.end <= window.start);
@@ -22,7 +22,7 @@ impl<A> KeyEntries<A> {
         let merged =
             self.entries.iter_from(first).take(overlapped).fold(window, |merged, entry| merged.cover(entry.window));
         if windowing.is_late(merged, now) {
-            return Added::Late(value);
+            return AddOutcome::Late(value);
         }
         if overlapped == 0 {
             self.insert(first, merged);
@@ -30,7 +30,7 @@ impl<A> KeyEntries<A> {
             self.join(windowing, ends, merged, now, &mut |into, from| host.merge(into, from));
         }
         self.add_at(windowing, first, value, timestamp, now, host);
-        Added::Kept
+        AddOutcome::Kept
     }
 
     /// Moves the ends of the open sessions by the change of the gap, and merges those that then overlap.
@@ -38,7 +38,7 @@ impl<A> KeyEntries<A> {
         &mut self,
         windowing: &Windowing<T>,
         longer: i64,
-        now: Now,
+        now: CurrentTimes,
         merge: &mut dyn FnMut(&mut A, A),
     ) {
         let passed = if windowing.domain() == TimeDomain::Event { now.watermark } else { i64::MIN };
@@ -65,7 +65,7 @@ impl<A> KeyEntries<A> {
         windowing: &Windowing<T>,
         range: std::ops::Range<usize>,
         merged: TimeWindow,
-        now: Now,
+        now: CurrentTimes,
         merge: &mut dyn FnMut(&mut A, A),
     ) {
         range.clone().for_each(|index| self.set_indexed(windowing, index, false));

@@ -8,7 +8,7 @@ use super::assigner::Kind;
 use super::timer::Armed;
 use super::trigger_state::TriggerState;
 use super::windowing::Windowing;
-use super::{Added, Contents, Host, Now, OpenSessions, Session, TimeDomain, TimeWindow, TriggerResult};
+use super::{AddOutcome, Contents, CurrentTimes, Host, OpenSessions, Session, TimeDomain, TimeWindow, TriggerResult};
 use crate::engine::long_list::LongList;
 
 /// With more windows than this, a key's timers find their windows through an index.
@@ -89,7 +89,7 @@ impl<A> KeyEntries<A> {
     pub(super) fn of_windows<T>(
         windowing: &Windowing<T>,
         mut windows: Vec<(TimeWindow, A)>,
-        now: Now,
+        now: CurrentTimes,
         merge: &mut dyn FnMut(&mut A, A),
     ) -> Self {
         windows.sort_by_key(|(window, _)| *window);
@@ -149,11 +149,11 @@ impl<A> KeyEntries<A> {
         windowing: &Windowing<T>,
         value: T,
         (time, timestamp, gap): (i64, i64, i64),
-        now: Now,
+        now: CurrentTimes,
         host: &mut impl Host<T, A>,
-    ) -> Added<T> {
+    ) -> AddOutcome<T> {
         self.passed = self.passed.max(now.watermark);
-        let now = Now { watermark: self.passed, ..now };
+        let now = CurrentTimes { watermark: self.passed, ..now };
         match windowing.kind() {
             Kind::Global => self.add_to(windowing, TimeWindow::GLOBAL, value, timestamp, now, host),
             Kind::Session { .. } => return self.add_to_session(windowing, value, (time, timestamp, gap), now, host),
@@ -161,12 +161,12 @@ impl<A> KeyEntries<A> {
                 return self.add_to_all(windowing, aligned.windows(time), (value, timestamp), now, host);
             }
             Kind::Custom => {
-                let Some(windows) = windowing.custom_windows(time) else { return Added::BadWindow(value) };
+                let Some(windows) = windowing.custom_windows(time) else { return AddOutcome::BadWindow(value) };
                 return self.add_to_all(windowing, windows.into_iter(), (value, timestamp), now, host);
             }
         }
         self.disarm_if_empty(host);
-        Added::Kept
+        AddOutcome::Kept
     }
 
     /// Puts a value into those of its windows that have not expired.
@@ -175,22 +175,22 @@ impl<A> KeyEntries<A> {
         windowing: &Windowing<T>,
         windows: impl Iterator<Item = TimeWindow>,
         (value, timestamp): (T, i64),
-        now: Now,
+        now: CurrentTimes,
         host: &mut impl Host<T, A>,
-    ) -> Added<T> {
+    ) -> AddOutcome<T> {
         let mut windows = windows.peekable();
         if windows.peek().is_none() {
-            return Added::NoWindow(value);
+            return AddOutcome::NoWindow(value);
         }
         let mut windows = windows.filter(|window| !windowing.is_late(*window, now));
-        let Some(mut window) = windows.next() else { return Added::Late(value) };
+        let Some(mut window) = windows.next() else { return AddOutcome::Late(value) };
         for next in windows {
             self.add_to(windowing, window, value.clone(), timestamp, now, host);
             window = next;
         }
         self.add_to(windowing, window, value, timestamp, now, host);
         self.disarm_if_empty(host);
-        Added::Kept
+        AddOutcome::Kept
     }
 
     /// Puts a value into one window.
@@ -200,7 +200,7 @@ impl<A> KeyEntries<A> {
         window: TimeWindow,
         value: T,
         timestamp: i64,
-        now: Now,
+        now: CurrentTimes,
         host: &mut impl Host<T, A>,
     ) {
         let index = self.entries.partition_point(|entry| entry.window < window);
@@ -221,7 +221,7 @@ impl<A> KeyEntries<A> {
         index: usize,
         value: T,
         timestamp: i64,
-        now: Now,
+        now: CurrentTimes,
         host: &mut impl Host<T, A>,
     ) {
         let entry = &mut self.entries[index];
@@ -244,7 +244,7 @@ impl<A> KeyEntries<A> {
         &mut self,
         windowing: &Windowing<T>,
         (domain, time): (TimeDomain, i64),
-        now: Now,
+        now: CurrentTimes,
         host: &mut impl Host<T, A>,
     ) {
         if self.index.0.is_none() && self.entries.len() > VISITED_MAX {
@@ -316,7 +316,7 @@ impl<A> KeyEntries<A> {
     }
 
     /// Migrates the windows to a new trigger.
-    pub(super) fn change_trigger<T>(&mut self, windowing: &Windowing<T>, now: Now) {
+    pub(super) fn change_trigger<T>(&mut self, windowing: &Windowing<T>, now: CurrentTimes) {
         self.passed = self.passed.max(now.watermark);
         for index in 0..self.entries.len() {
             let Entry { window, trigger, .. } = &mut self.entries[index];

@@ -38,15 +38,15 @@ mod tests;
 pub use assigner::Assigner;
 pub use custom::{CustomState, Trigger, TriggerContext};
 pub use evictor::{AnyEvictor, Evictor, Order, Stamped};
-pub use host::{Added, Contents, Hooks, Host};
+pub use host::{AddOutcome, ClosureHost, Contents, Host};
 pub use key_state::KeyWindows;
 pub use layout::WindowLayout;
 pub(crate) use open_sessions::{OpenSessions, Session, SessionDue};
 pub(crate) use panes::Panes;
 pub use time_window::TimeWindow;
-pub use timer::{Now, TimeDomain, TimerSink};
+pub use timer::{CurrentTimes, TimeDomain, TimerSink};
 pub use trigger::{AnyTrigger, TriggerResult};
-pub use windowing::{CustomWindows, Sharing, Windowing};
+pub use windowing::{CustomWindows, PaneSharing, Windowing};
 
 /// An invalid window definition.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]

@@ -6,7 +6,7 @@ pub use crate::engine::timers::TimeDomain;
 
 /// Current event time and processing time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Now {
+pub struct CurrentTimes {
     /// The operator's current watermark; `i64::MIN` when there was none yet.
     pub watermark: i64,
     /// The current processing time.

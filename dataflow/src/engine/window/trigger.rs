@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::trigger_state::TriggerState;
-use super::{CustomState, Error, Now, TimeDomain, TimeWindow, Trigger, TriggerContext, positive};
+use super::{CurrentTimes, CustomState, Error, TimeDomain, TimeWindow, Trigger, TriggerContext, positive};
 
 /// Action that a trigger requests for its window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -139,7 +139,7 @@ impl<T> AnyTrigger<T> {
         timestamp: i64,
         window: TimeWindow,
         state: &mut TriggerState,
-        now: Now,
+        now: CurrentTimes,
     ) -> TriggerResult {
         let ended = window.max_timestamp() <= now.watermark;
         match self {
@@ -174,7 +174,7 @@ impl<T> AnyTrigger<T> {
         passed: i64,
         window: TimeWindow,
         state: &mut TriggerState,
-        now: Now,
+        now: CurrentTimes,
     ) -> TriggerResult {
         let end = window.max_timestamp();
         let ends = domain == TimeDomain::Event && passed < end && end <= time;
@@ -227,7 +227,7 @@ impl<T> AnyTrigger<T> {
         window: TimeWindow,
         state: &mut TriggerState,
         others: impl Iterator<Item = TriggerState>,
-        now: Now,
+        now: CurrentTimes,
     ) {
         match self {
             Self::Purging(inner) => inner.on_merge(window, state, others, now),
@@ -255,7 +255,7 @@ impl<T> AnyTrigger<T> {
     }
 
     /// Converts a previous trigger's state, as if this trigger had always applied.
-    pub(super) fn take_over(&self, window: TimeWindow, state: &mut TriggerState, now: Now) {
+    pub(super) fn take_over(&self, window: TimeWindow, state: &mut TriggerState, now: CurrentTimes) {
         let before = std::mem::take(state);
         let end = window.max_timestamp();
         match (self, before) {
@@ -276,7 +276,7 @@ impl<T> AnyTrigger<T> {
     }
 
     /// Notifies the trigger that the window expired.
-    pub(super) fn clear(&self, window: TimeWindow, state: &mut TriggerState, now: Now) {
+    pub(super) fn clear(&self, window: TimeWindow, state: &mut TriggerState, now: CurrentTimes) {
         match self {
             Self::Purging(inner) => inner.clear(window, state, now),
             Self::Custom(trigger) => trigger.clear(window, &mut TriggerContext { state: state.custom(), now }),
@@ -321,7 +321,7 @@ fn custom_timers<T>(
     (domain, time): (TimeDomain, i64),
     window: TimeWindow,
     state: &mut TriggerState,
-    now: Now,
+    now: CurrentTimes,
 ) -> TriggerResult {
     let mut fires = false;
     let mut purges = false;

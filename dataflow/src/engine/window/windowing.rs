@@ -9,11 +9,11 @@ use super::key_panes::KeyPanes;
 use super::key_state::{Form, KeyWindows};
 use super::key_windows::KeyEntries;
 use super::panes::Panes;
-use super::{Added, AnyTrigger, Error, Host, Now, TimeDomain, TimeWindow, WindowLayout};
+use super::{AddOutcome, AnyTrigger, CurrentTimes, Error, Host, TimeDomain, TimeWindow, WindowLayout};
 
 /// Whether windows may share contents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sharing {
+pub enum PaneSharing {
     /// Overlapping windows share panes. Contents must be mergeable and unchanged by firing.
     Panes,
     /// Each window has separate contents, as evictors require.
@@ -38,7 +38,7 @@ pub struct Windowing<T> {
     lateness: i64,
     /// Pane layout. `None` if the fast path does not apply.
     panes: Option<Panes>,
-    sharing: Sharing,
+    sharing: PaneSharing,
     /// Windows that end up to this time were discarded under a shorter lateness.
     discarded: i64,
     /// `None` unless the assigner is custom.
@@ -55,7 +55,7 @@ impl<T: Clone> Windowing<T> {
         assigner: Assigner,
         trigger: Option<AnyTrigger<T>>,
         lateness: i64,
-        sharing: Sharing,
+        sharing: PaneSharing,
     ) -> Result<Self, Error> {
         if lateness < 0 {
             return Err(Error::NegativeLateness { lateness });
@@ -63,8 +63,8 @@ impl<T: Clone> Windowing<T> {
         let panes = match (assigner.kind, &trigger) {
             (Kind::Aligned(aligned), None) => {
                 let mut panes = Panes::new(aligned, assigner.domain, lateness);
-                panes.merges = sharing == Sharing::Panes;
-                Some(panes).filter(|panes| panes.single() || sharing == Sharing::Panes)
+                panes.merges = sharing == PaneSharing::Panes;
+                Some(panes).filter(|panes| panes.single() || sharing == PaneSharing::Panes)
             }
             (Kind::Aligned(_) | Kind::Session { .. } | Kind::Global | Kind::Custom, _) => None,
         };
@@ -98,7 +98,7 @@ impl<T: Clone> Windowing<T> {
     /// # Errors
     /// The count is zero.
     pub fn count(count: u64) -> Result<Self, Error> {
-        Self::new(Assigner::global(), Some(AnyTrigger::Count(count).purging()), 0, Sharing::Windows)
+        Self::new(Assigner::global(), Some(AnyTrigger::Count(count).purging()), 0, PaneSharing::Windows)
     }
 
     /// Creates a window that fires every `slide` records. An evictor bounds its size.
@@ -106,7 +106,7 @@ impl<T: Clone> Windowing<T> {
     /// # Errors
     /// The slide is zero.
     pub fn count_sliding(slide: u64) -> Result<Self, Error> {
-        Self::new(Assigner::global(), Some(AnyTrigger::Count(slide)), 0, Sharing::Windows)
+        Self::new(Assigner::global(), Some(AnyTrigger::Count(slide)), 0, PaneSharing::Windows)
     }
 
     /// Puts a record into its windows and emits those that fire at once.
@@ -118,9 +118,9 @@ impl<T: Clone> Windowing<T> {
         keys: &mut KeyWindows<A>,
         value: T,
         timestamp: i64,
-        now: Now,
+        now: CurrentTimes,
         host: &mut impl Host<T, A>,
-    ) -> Added<T> {
+    ) -> AddOutcome<T> {
         self.add_with_gap(keys, value, timestamp, 0, now, host)
     }
 
@@ -132,9 +132,9 @@ impl<T: Clone> Windowing<T> {
         value: T,
         timestamp: i64,
         gap: i64,
-        now: Now,
+        now: CurrentTimes,
         host: &mut impl Host<T, A>,
-    ) -> Added<T> {
+    ) -> AddOutcome<T> {
         let time = match self.assigner.domain {
             TimeDomain::Event => timestamp,
             TimeDomain::Processing => now.processing_time,
@@ -143,7 +143,7 @@ impl<T: Clone> Windowing<T> {
             return self.add_to_entries(keys, value, (time, timestamp, gap), now, host);
         };
         if time == i64::MIN {
-            return Added::NoTimestamp(value);
+            return AddOutcome::NoTimestamp(value);
         }
         if matches!(keys.form, Form::Nothing) {
             keys.form = Form::Panes(KeyPanes::default());
@@ -151,7 +151,7 @@ impl<T: Clone> Windowing<T> {
         match &mut keys.form {
             Form::Panes(state) => state.add(panes, value, time, now.watermark, host),
             Form::PanesOfChangedWindows(state) => state.add(panes, value, time, now.watermark, host),
-            Form::Entries(_) | Form::Nothing => Added::Foreign(value),
+            Form::Entries(_) | Form::Nothing => AddOutcome::Foreign(value),
         }
     }
 
@@ -161,7 +161,7 @@ impl<T: Clone> Windowing<T> {
         keys: &mut KeyWindows<A>,
         domain: TimeDomain,
         time: i64,
-        now: Now,
+        now: CurrentTimes,
         host: &mut impl Host<T, A>,
     ) {
         match (&self.panes, &mut keys.form) {
@@ -186,7 +186,7 @@ impl<T: Clone> Windowing<T> {
         &self,
         keys: &mut KeyWindows<A>,
         before: &WindowLayout,
-        now: Now,
+        now: CurrentTimes,
         merge: &mut dyn FnMut(&mut A, A),
     ) {
         let old = match before.assigner.kind {
@@ -267,22 +267,22 @@ impl<T: Clone> Windowing<T> {
         keys: &mut KeyWindows<A>,
         value: T,
         (time, timestamp, gap): (i64, i64, i64),
-        now: Now,
+        now: CurrentTimes,
         host: &mut impl Host<T, A>,
-    ) -> Added<T> {
+    ) -> AddOutcome<T> {
         let gap = self.gap(gap);
         if gap <= 0 {
-            return Added::BadGap(value);
+            return AddOutcome::BadGap(value);
         }
         if time == i64::MIN && self.assigner.kind != Kind::Global {
-            return Added::NoTimestamp(value);
+            return AddOutcome::NoTimestamp(value);
         }
         if matches!(keys.form, Form::Nothing) {
             keys.form = Form::Entries(KeyEntries::default());
         }
         match &mut keys.form {
             Form::Entries(state) => state.add(self, value, (time, timestamp, gap), now, host),
-            Form::Panes(_) | Form::PanesOfChangedWindows(_) | Form::Nothing => Added::Foreign(value),
+            Form::Panes(_) | Form::PanesOfChangedWindows(_) | Form::Nothing => AddOutcome::Foreign(value),
         }
     }
 }
@@ -339,7 +339,7 @@ impl<T> Windowing<T> {
 
     /// Returns whether the contents of equal windows can be merged.
     pub(super) fn merges(&self) -> bool {
-        self.sharing == Sharing::Panes
+        self.sharing == PaneSharing::Panes
     }
 
     /// Returns a time's custom windows, or `None` if one of them does not contain it.
@@ -369,7 +369,7 @@ impl<T> Windowing<T> {
     }
 
     /// Returns whether an event-time window has expired and accepts no more records.
-    pub(super) fn is_late(&self, window: TimeWindow, now: Now) -> bool {
+    pub(super) fn is_late(&self, window: TimeWindow, now: CurrentTimes) -> bool {
         self.assigner.domain == TimeDomain::Event && self.forgets(window).unwrap_or(i64::MAX) <= now.watermark
     }
 }

@@ -8,7 +8,7 @@ use tidemill_model::key::{Key, KeyHash};
 use tidemill_model::key_group::KeyGroupRange;
 
 use super::handles::{AggregatingState, ListState, MapState, ReducingState, ValueState};
-use super::merging::{Merging, Reduce};
+use super::merging::{MergingTable, Reduce};
 use crate::engine::snapshot::StateType;
 use crate::engine::state_shape::{StateKind, StateShape};
 use crate::function::Aggregate;
@@ -235,7 +235,8 @@ impl<'a, K: Key> StateRegistry<'a, K> {
         record::check::<V>()?;
         let shape = (StateKind::Reducing, vec![type_name::<V>()]);
         let function: Reduce<V> = Box::new(reduce);
-        let make = |tables: &Tables<'_>, expiry| Merging { values: ValueTable::<K, V>::new(tables, expiry), function };
+        let make =
+            |tables: &Tables<'_>, expiry| MergingTable { values: ValueTable::<K, V>::new(tables, expiry), function };
         self.store.register(descriptor.into(), shape, make).map(ReducingState::new)
     }
 
@@ -250,7 +251,7 @@ impl<'a, K: Key> StateRegistry<'a, K> {
     ) -> Result<AggregatingState<T, A>, Error> {
         record::check::<A::Accumulator>()?;
         let shape = (StateKind::Aggregating, vec![type_name::<T>(), type_name::<A::Accumulator>()]);
-        let make = |tables: &Tables<'_>, expiry| Merging {
+        let make = |tables: &Tables<'_>, expiry| MergingTable {
             values: ValueTable::<K, A::Accumulator>::new(tables, expiry),
             function: aggregate,
         };

@@ -10,9 +10,9 @@ use crate::runtime::counter::Counters;
 
 /// Emits each record's time as a watermark.
 #[derive(Clone)]
-struct Punctuated;
+struct PunctuatedWatermarks;
 
-impl WatermarkGenerator<i64> for Punctuated {
+impl WatermarkGenerator<i64> for PunctuatedWatermarks {
     fn on_record(&mut self, _record: &i64, time: Timestamp) -> Option<Timestamp> {
         Some(time)
     }
@@ -31,7 +31,7 @@ fn events(mode: RuntimeMode, times: &[i64]) -> Vec<TestEvent<i64>> {
     let (records, feeder) = bench.input();
     let operator = builder.add_operator(vertex, "Timestamps/Watermarks", Vec::new());
     let assigner = |time: &i64, _: Timestamp| *time;
-    let timed = AssignTimestamps::new(records, (assigner, Punctuated), WatermarkClock::default(), operator);
+    let timed = AssignTimestamps::new(records, (assigner, PunctuatedWatermarks), WatermarkClock::default(), operator);
     builder.add_operator(vertex, "Sink", Vec::new());
     let (sink, observations) = bench.output(1);
     builder.end_in_sink(vertex, timed, sink);

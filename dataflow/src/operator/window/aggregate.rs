@@ -7,7 +7,7 @@ use tidemill_model::key::Key;
 
 use super::WindowFunction;
 use crate::engine::state_shape::StateKind;
-use crate::engine::window::{Contents, Sharing, TimeWindow};
+use crate::engine::window::{Contents, PaneSharing, TimeWindow};
 use crate::function::{Aggregate, Collector, WindowContext};
 use crate::record::{self, Data, Timestamp};
 use crate::user_error::UserError;
@@ -225,12 +225,12 @@ where
     type Contents = A::Accumulator;
     type Out = O;
     const KIND: StateKind = A::KIND;
-    const SHARING: Sharing = if A::MERGES { Sharing::Panes } else { Sharing::Windows };
+    const SHARING: PaneSharing = if A::MERGES { PaneSharing::Panes } else { PaneSharing::Windows };
     const MERGES: bool = A::MERGES;
     const BY_PANE: bool = true;
 
-    fn sharing(&self) -> Sharing {
-        if self.aggregate.merges_exactly() { Sharing::Panes } else { Sharing::Windows }
+    fn sharing(&self) -> PaneSharing {
+        if self.aggregate.merges_exactly() { PaneSharing::Panes } else { PaneSharing::Windows }
     }
 
     fn records_kept(&self) -> Option<u64> {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use tidemill_model::key::{Key, KeyHash};
 
-use super::host::Works;
+use super::host::WindowResources;
 use super::operator::WindowOperator;
 use super::{FIRED_PER_POLL, SessionGap, WindowFunction};
 use crate::engine::window::{Contents, KeyWindows, Panes, TimeWindow};
@@ -141,20 +141,20 @@ impl<K: Key, A: Data> ByPane<K, A> {
 }
 
 /// Passes window contents to the window function.
-struct Firing<'a, K: Key, T, F: WindowFunction<K, T>, S> {
+struct WindowFiring<'a, K: Key, T, F: WindowFunction<K, T>, S> {
     window: TimeWindow,
     operator: &'a OperatorName,
-    works: &'a mut Works<K, T, F>,
+    works: &'a mut WindowResources<K, T, F>,
     /// Forwards the buffered results.
     send: S,
     gathered: usize,
 }
 
-impl<K, T, F, S> PaneHost<K, F::Contents> for Firing<'_, K, T, F, S>
+impl<K, T, F, S> PaneHost<K, F::Contents> for WindowFiring<'_, K, T, F, S>
 where
     K: Key,
     F: WindowFunction<K, T>,
-    S: FnMut(&mut Works<K, T, F>) -> Result<(), Stopped>,
+    S: FnMut(&mut WindowResources<K, T, F>) -> Result<(), Stopped>,
 {
     type Error = Stopped;
 
@@ -259,7 +259,7 @@ where
             hashes[..times.len()].iter().for_each(|hash| table.prefetch_slot(hints[hash.0 as usize & mask].into()));
             for ((&hash, &time), record) in hashes.iter().zip(times).zip(&mut records) {
                 let hint = &mut hints[hash.0 as usize & mask];
-                let Self { selector, operator, works: Works { function, .. }, .. } = self;
+                let Self { selector, operator, works: WindowResources { function, .. }, .. } = self;
                 if let Some((key, held)) = table.guessed(hash, (*hint).into())
                     && blame(operator, || key == Borrow::<S::Key>::borrow(&selector.select(&record)))
                 {
@@ -294,7 +294,7 @@ where
         record: T,
         time: Timestamp,
     ) -> usize {
-        let Self { selector, operator, works: Works { function, .. }, .. } = self;
+        let Self { selector, operator, works: WindowResources { function, .. }, .. } = self;
         blame(
             operator,
             #[inline(always)]
@@ -336,7 +336,7 @@ where
                 let shown = layout.window(window);
                 let operator = &self.operator;
                 let works = &mut self.works;
-                let mut firing = Firing { window: shown, operator, works, send: |_: &mut _| Ok(()), gathered: 0 };
+                let mut firing = WindowFiring { window: shown, operator, works, send: |_: &mut _| Ok(()), gathered: 0 };
                 if let Some(held) = panes.tables.of_key(window, hash, &key, &mut firing) {
                     firing.emit(&key, held)?;
                 }
@@ -378,11 +378,11 @@ where
     fn fire_panes(&mut self, panes: &mut ByPane<S::Key, F::Contents>, window: i128) -> Result<(), Stopped> {
         let shown = panes.layout.window(window);
         let Self { works, next, operator, .. } = self;
-        let send = |works: &mut Works<S::Key, T, F>| {
+        let send = |works: &mut WindowResources<S::Key, T, F>| {
             works.runtime.task.poll()?;
             works.send_results(operator, next)
         };
-        panes.tables.fire(window, &mut Firing { window: shown, operator, works, send, gathered: 0 })?;
+        panes.tables.fire(window, &mut WindowFiring { window: shown, operator, works, send, gathered: 0 })?;
         self.send_results()
     }
 }

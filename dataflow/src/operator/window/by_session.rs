@@ -7,7 +7,7 @@ use tidemill_model::key::{Key, KeyHash};
 use super::operator::WindowOperator;
 use super::{FIRED_PER_POLL, SessionGap, WindowFunction};
 use crate::engine::timer_wheel::TimerWheel;
-use crate::engine::window::{Added, Contents, KeyWindows, OpenSessions, Session, SessionDue, TimeWindow};
+use crate::engine::window::{AddOutcome, Contents, KeyWindows, OpenSessions, Session, SessionDue, TimeWindow};
 use crate::key_selector::KeySelector;
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Data, NO_TIME, Timestamp};
@@ -75,7 +75,7 @@ where
         index: usize,
         record: T,
         time: Timestamp,
-    ) -> Added<T> {
+    ) -> AddOutcome<T> {
         let Self { selector, gap, windowing, works, operator, .. } = self;
         let hash = hashes[index];
         let (table, guess) = tables.table_at(hashes, index);
@@ -85,10 +85,10 @@ where
             || {
                 let gap = windowing.gap(gap.gap(&record));
                 if gap <= 0 {
-                    return Added::BadGap(record);
+                    return AddOutcome::BadGap(record);
                 }
                 if time == NO_TIME {
-                    return Added::NoTimestamp(record);
+                    return AddOutcome::NoTimestamp(record);
                 }
                 let window = TimeWindow::session(time, gap);
                 let is_late = window.max_timestamp() <= works.runtime.watermark;
@@ -100,24 +100,24 @@ where
                         let (_, sessions) = table.entry(slot);
                         if let Some(contents) = sessions.extend(window, |into, from| function.merge(into, from)) {
                             function.add(contents, record, time);
-                            return Added::Kept;
+                            return AddOutcome::Kept;
                         }
                         if is_late {
-                            return Added::Late(record);
+                            return AddOutcome::Late(record);
                         }
                         sessions.insert(Session { window, contents: function.first(record, time) });
                     }
                     None => {
                         let key = S::into_key(found);
                         if is_late {
-                            return Added::Late(record);
+                            return AddOutcome::Late(record);
                         }
                         let first = Session { window, contents: function.first(record, time) };
                         table.add(hash, key, OpenSessions::new(first));
                     }
                 }
                 timers.set(window.max_timestamp(), hash);
-                Added::Kept
+                AddOutcome::Kept
             },
         )
     }

@@ -4,7 +4,7 @@ use tidemill_model::key::Key;
 
 use super::WindowFunction;
 use crate::engine::state_shape::StateKind;
-use crate::engine::window::{Contents, Sharing};
+use crate::engine::window::{Contents, PaneSharing};
 use crate::function::{Collector, ProcessWindowFunction, WindowContext};
 use crate::record::{Data, Timestamp};
 use crate::runtime::sink::Subtask;
@@ -18,7 +18,7 @@ impl<K: Key, T: Data, F: ProcessWindowFunction<K, T>> WindowFunction<K, T> for P
     type Contents = Vec<T>;
     type Out = F::Out;
     const KIND: StateKind = StateKind::List;
-    const SHARING: Sharing = Sharing::Panes;
+    const SHARING: PaneSharing = PaneSharing::Panes;
 
     fn open(&mut self, subtask: Subtask) -> Result<(), UserError> {
         self.0.open(subtask)

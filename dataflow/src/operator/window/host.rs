@@ -15,7 +15,7 @@ use crate::user_error::UserError;
 const RESULTS: usize = 256;
 
 /// The function, runtime and output that all keys of a subtask share.
-pub(super) struct Works<K, T, F: WindowFunction<K, T>>
+pub(super) struct WindowResources<K, T, F: WindowFunction<K, T>>
 where
     K: Key,
 {
@@ -28,7 +28,7 @@ where
     pub(super) error: Option<UserError>,
 }
 
-impl<K: Key, T, F: WindowFunction<K, T>> Works<K, T, F> {
+impl<K: Key, T, F: WindowFunction<K, T>> WindowResources<K, T, F> {
     /// Calls the function for a window, unless it has failed. The results wait for [`send_results`](Self::send_results).
     #[inline(always)]
     pub(super) fn fire(&mut self, key: &K, window: TimeWindow, contents: Contents<'_, F::Contents>) {
@@ -71,7 +71,7 @@ pub(super) struct KeyHost<'a, K: Key, T, F: WindowFunction<K, T>> {
     pub(super) key: &'a K,
     /// The event time of the record that is added.
     pub(super) time: Timestamp,
-    pub(super) works: &'a mut Works<K, T, F>,
+    pub(super) works: &'a mut WindowResources<K, T, F>,
 }
 
 impl<K: Key, T, F: WindowFunction<K, T>> TimerSink for KeyHost<'_, K, T, F> {

@@ -16,7 +16,7 @@ use tidemill_model::key::Key;
 use self::operator::WindowOperator;
 use self::state::WindowState;
 use crate::engine::state_shape::StateKind;
-use crate::engine::window::{Contents, Sharing, Windowing};
+use crate::engine::window::{Contents, PaneSharing, Windowing};
 use crate::flow::OperatorIndex;
 use crate::function::{Collector, OutputTag, WindowContext};
 use crate::key_selector::KeySelector;
@@ -46,16 +46,16 @@ pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
     const KIND: StateKind;
 
     /// Whether overlapping windows may share contents.
-    const SHARING: Sharing;
+    const SHARING: PaneSharing;
 
     /// Whether contents can be merged. Sessions require merging.
     const MERGES: bool = true;
 
     /// Whether firing leaves the contents unchanged, so that they can be kept by pane.
-    const BY_PANE: bool = matches!(Self::SHARING, Sharing::Panes);
+    const BY_PANE: bool = matches!(Self::SHARING, PaneSharing::Panes);
 
     /// Returns whether this function's overlapping windows may share contents.
-    fn sharing(&self) -> Sharing {
+    fn sharing(&self) -> PaneSharing {
         Self::SHARING
     }
 

@@ -5,11 +5,11 @@ use std::borrow::Borrow;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::key::{Key, KeyHash};
 
-use super::host::{KeyHost, Works};
+use super::host::{KeyHost, WindowResources};
 use super::state::{DISCARDED, Path, RECORDS_KEPT, WindowState, arm, typed};
 use super::{SessionGap, Window, WindowFunction};
 use crate::engine::snapshot::StateId;
-use crate::engine::window::{Added, KeyWindows, Now, TimeDomain, Windowing};
+use crate::engine::window::{AddOutcome, CurrentTimes, KeyWindows, TimeDomain, Windowing};
 use crate::function::{Collector, OutputTag};
 use crate::key_selector::KeySelector;
 use crate::operator::process::user_failure;
@@ -33,7 +33,7 @@ pub(super) struct WindowOperator<T, S: KeySelector<T>, G, F: WindowFunction<S::K
     /// Whether the final watermark waits for the end of input.
     withholds_end: bool,
     pub(super) operator: OperatorName,
-    pub(super) works: Works<S::Key, T, F>,
+    pub(super) works: WindowResources<S::Key, T, F>,
     pub(super) next: N,
 }
 
@@ -65,7 +65,7 @@ where
             hashes: Vec::new(),
             withholds_end: false,
             operator,
-            works: Works { function, runtime, out: Collector::default(), fired: false, error: None },
+            works: WindowResources { function, runtime, out: Collector::default(), fired: false, error: None },
             next,
         })
     }
@@ -101,7 +101,7 @@ where
         let selector = &mut self.selector;
         let gap = &mut self.gap;
         let works = &mut self.works;
-        let now = Now { watermark: works.runtime.watermark, processing_time: clock };
+        let now = CurrentTimes { watermark: works.runtime.watermark, processing_time: clock };
         let group = self.table.group(hash);
         let windowing = &self.windowing;
         let added = blame(&self.operator, || {
@@ -130,19 +130,19 @@ where
 
     /// Handles a record that no window has taken.
     #[inline(always)]
-    pub(super) fn on_added(&mut self, added: Added<T>, time: Timestamp) -> Result<(), Stopped> {
+    pub(super) fn on_added(&mut self, added: AddOutcome<T>, time: Timestamp) -> Result<(), Stopped> {
         match added {
-            Added::Kept | Added::NoWindow(_) => Ok(()),
-            Added::Late(record) => self.on_late(record, time),
-            Added::NoTimestamp(_) => Err(self.refuse_untimed()),
-            Added::BadGap(_) => Err(self.refuse(
+            AddOutcome::Kept | AddOutcome::NoWindow(_) => Ok(()),
+            AddOutcome::Late(record) => self.on_late(record, time),
+            AddOutcome::NoTimestamp(_) => Err(self.refuse_untimed()),
+            AddOutcome::BadGap(_) => Err(self.refuse(
                 "cannot put a record into a session: the computed gap is under a millisecond; return a longer gap",
             )),
-            Added::BadWindow(_) => Err(self.refuse(&format!(
+            AddOutcome::BadWindow(_) => Err(self.refuse(&format!(
                 "cannot put a record into a window: the computed window does not contain the record's time {time}; \
                  times are milliseconds, and a window includes its start, and excludes its end"
             ))),
-            Added::Foreign(_) => {
+            AddOutcome::Foreign(_) => {
                 Err(self
                     .refuse("cannot put a record into a window: the key's state was made by windows of another kind"))
             }
@@ -231,7 +231,7 @@ where
         let works = &mut self.works;
         let windowing = &self.windowing;
         let Some(windows) = group.get_mut(hash, |other| other == key) else { return Ok(()) };
-        let now = Now { watermark: works.runtime.watermark, processing_time: clock };
+        let now = CurrentTimes { watermark: works.runtime.watermark, processing_time: clock };
         blame(&self.operator, || {
             windowing.on_timer(windows, domain, time, now, &mut KeyHost { hash, key, time: NO_TIME, works });
         });

@@ -11,7 +11,7 @@ use super::by_session::BySession;
 use super::{Window, WindowFunction};
 use crate::engine::snapshot::{StateId, StateType};
 use crate::engine::state_shape::StateShape;
-use crate::engine::window::{KeyWindows, Now, TimeDomain, Windowing};
+use crate::engine::window::{CurrentTimes, KeyWindows, TimeDomain, Windowing};
 use crate::function::KeyedRuntime;
 use crate::record::Data;
 use crate::runtime::checkpoint::{Error, StateName};
@@ -134,7 +134,7 @@ impl<K: Key, A: Data> WindowState<K, A> {
         let other = before.as_ref().filter(|before| **before != layout);
         let begins_anew = setup.ignores_watermarks();
         let reached = runtime.stored_watermark(setup)?;
-        let now = Now { watermark: reached, processing_time: task.processing_time() };
+        let now = CurrentTimes { watermark: reached, processing_time: task.processing_time() };
         let mut ended = Vec::new();
         let gone_on = table.revise(|hash, key, windows| {
             if before.is_none() && !windowing.fits(windows) {

@@ -35,7 +35,7 @@ use crate::state::{FrozenState, FrozenValue};
 
 pub(crate) use notices::Notices;
 pub(crate) use piece::{Piece, PieceBytes};
-pub(crate) use restore::{EarlierFile, EarlierState, Origin, Restored};
+pub(crate) use restore::{EarlierFile, EarlierState, Origin, RestoredSnapshots};
 pub(crate) use savepoint::SavepointSource;
 pub(crate) use text::KeptText;
 pub(crate) use writer::{Message, SnapshotWriter};

@@ -93,7 +93,7 @@ impl Snapshot {
 /// The snapshots from which a subtask restores.
 ///
 /// Keyed state is read from all snapshots, by key group. Each non-keyed value goes to exactly one new subtask.
-pub(crate) struct Restored {
+pub(crate) struct RestoredSnapshots {
     storage: JobStorage,
     snapshots: Vec<Snapshot>,
     /// Index of the restoring subtask.
@@ -114,7 +114,7 @@ pub(crate) struct EarlierStore<'a> {
     snapshot: &'a Snapshot,
 }
 
-impl Restored {
+impl RestoredSnapshots {
     /// Reads the snapshots' indexes.
     ///
     /// # Errors

@@ -24,7 +24,7 @@ const TABLE: &str = ".sst";
 const MANIFEST: [&str; 2] = ["CURRENT", "MANIFEST-"];
 
 /// A store's files in the checkpoint storage.
-pub(super) struct Kept {
+pub(super) struct StoredFiles {
     next_state: u32,
     files: Vec<(String, StateHandle)>,
 }
@@ -34,7 +34,7 @@ pub(super) async fn keep(
     files: &StoreFiles,
     base: Option<&BTreeMap<String, Place>>,
     (file, vertex): (&CheckpointFile, ExecutionVertexId),
-) -> Result<Kept, Error> {
+) -> Result<StoredFiles, Error> {
     let wanted = |name: &&String| name.ends_with(TABLE) || MANIFEST.iter().any(|prefix| name.starts_with(prefix));
     let kept = files.names().iter().filter(wanted).map(|name| async move {
         let known = base.and_then(|base| base.get(name)).filter(|_| name.ends_with(TABLE));
@@ -45,7 +45,7 @@ pub(super) async fn keep(
         Ok::<_, Error>((name.clone(), handle))
     });
     let kept = futures::stream::iter(kept).buffered(FILES_AT_ONCE).try_collect().await?;
-    Ok(Kept { next_state: files.next_state(), files: kept })
+    Ok(StoredFiles { next_state: files.next_state(), files: kept })
 }
 
 async fn write(local: &Path, file: CheckpointFile) -> Result<StateHandle, Error> {
@@ -59,7 +59,7 @@ async fn write(local: &Path, file: CheckpointFile) -> Result<StateHandle, Error>
     Ok(StateHandle::File { path, offset: 0, length, checksum })
 }
 
-impl Kept {
+impl StoredFiles {
     /// Builds the store's index entry and appends the file handles to `handles`.
     pub(super) fn index(&self, handles: &mut Vec<StateHandle>) -> Result<StateIndex, Error> {
         let mut files = Vec::with_capacity(self.files.len());

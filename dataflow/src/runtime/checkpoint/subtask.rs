@@ -42,7 +42,7 @@ pub(super) struct Place {
 
 /// A snapshot's locations, which a later incremental snapshot may reuse.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Base {
+pub(super) struct IncrementalBase {
     groups: BTreeMap<(StateId, u32), WrittenGroup>,
     /// Staged pieces, by mark.
     pieces: BTreeMap<(StateId, u64), Place>,
@@ -52,13 +52,13 @@ pub(super) struct Base {
 
 /// The point at which a snapshot was taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Occasion {
+pub(super) enum SnapshotPoint {
     Barrier(CheckpointKind),
     /// At the end of input.
     End,
 }
 
-impl Occasion {
+impl SnapshotPoint {
     /// Returns whether state in a store is checkpointed as the store's files. Savepoints must work with any backend,
     /// and final snapshots become part of savepoints.
     fn keeps_files(self) -> bool {
@@ -76,11 +76,11 @@ impl Occasion {
 }
 
 /// A subtask's snapshot in progress.
-struct Writing<'a> {
+struct SnapshotInProgress<'a> {
     vertex: ExecutionVertexId,
-    occasion: Occasion,
+    occasion: SnapshotPoint,
     file: &'a mut CheckpointFile,
-    base: Option<&'a Base>,
+    base: Option<&'a IncrementalBase>,
     range: Range,
     states: Vec<StateIndex>,
     /// Reused key groups and pieces: index in `states`, index within that state, and location.
@@ -104,10 +104,10 @@ const NEW: u32 = 1;
 pub(super) async fn write(
     vertex: ExecutionVertexId,
     parts: &[StatePart],
-    occasion: Occasion,
-    base: Option<&Base>,
+    occasion: SnapshotPoint,
+    base: Option<&IncrementalBase>,
     file: &mut CheckpointFile,
-) -> Result<(SubtaskState, Base), Error> {
+) -> Result<(SubtaskState, IncrementalBase), Error> {
     let written = AssertUnwindSafe(write_parts(vertex, parts, occasion, base, file)).catch_unwind().await;
     written.unwrap_or_else(|panic| Err(Error::Panicked(panic_message(panic.as_ref()))))
 }
@@ -115,14 +115,14 @@ pub(super) async fn write(
 async fn write_parts(
     vertex: ExecutionVertexId,
     parts: &[StatePart],
-    occasion: Occasion,
-    base: Option<&Base>,
+    occasion: SnapshotPoint,
+    base: Option<&IncrementalBase>,
     file: &mut CheckpointFile,
-) -> Result<(SubtaskState, Base), Error> {
-    let reused = |base: &Base| parts.iter().map(|part| base.reusable(part)).sum::<usize>();
+) -> Result<(SubtaskState, IncrementalBase), Error> {
+    let reused = |base: &IncrementalBase| parts.iter().map(|part| base.reusable(part)).sum::<usize>();
     let base = base.filter(|base| occasion.form() == Form::Wire && reused(base) <= OLDER_RANGES_MAX);
     let range = Range::begin(file);
-    let mut writing = Writing {
+    let mut writing = SnapshotInProgress {
         vertex,
         occasion,
         file,
@@ -140,7 +140,7 @@ async fn write_parts(
     writing.end(parts).await
 }
 
-impl Base {
+impl IncrementalBase {
     /// Counts the ranges of older files that a snapshot of this state would reuse.
     fn reusable(&self, part: &StatePart) -> usize {
         let places: Vec<&Place> = match &part.content {
@@ -171,7 +171,7 @@ impl Base {
     }
 }
 
-impl<'a> Writing<'a> {
+impl<'a> SnapshotInProgress<'a> {
     async fn part(&mut self, part: &'a StatePart) -> Result<(), Error> {
         let form = self.occasion.form();
         let (form, content) = match &part.content {
@@ -271,7 +271,7 @@ impl<'a> Writing<'a> {
         Ok(groups)
     }
 
-    async fn end(mut self, parts: &[StatePart]) -> Result<(SubtaskState, Base), Error> {
+    async fn end(mut self, parts: &[StatePart]) -> Result<(SubtaskState, IncrementalBase), Error> {
         let new = self.range.end(self.file).await?;
         // Without new bytes, the handles of older ranges directly follow the index.
         let mut handles: Vec<StateHandle> = new.iter().cloned().collect();
@@ -291,11 +291,11 @@ impl<'a> Writing<'a> {
             }
         }
         let mut base = match self.occasion.form() {
-            Form::Wire => Base {
+            Form::Wire => IncrementalBase {
                 pieces: places_of_pieces(parts, &self.states, &handles),
                 ..base_of(&self.states, &self.versions, &handles)
             },
-            Form::Described => Base::default(),
+            Form::Described => IncrementalBase::default(),
         };
         if let Some(store) = self.store.take() {
             let files = store.files().map_err(Error::Store)?;
@@ -303,7 +303,7 @@ impl<'a> Writing<'a> {
             self.states.push(kept.index(&mut handles)?);
             base.files = kept.places();
         }
-        let finished = self.occasion == Occasion::End;
+        let finished = self.occasion == SnapshotPoint::End;
         let index = SnapshotIndex { finished, states: self.states }.encode()?;
         let index = match index.len() {
             0..=INLINE_BYTES_MAX if !self.file.is_wanted() => StateHandle::Inline(index),
@@ -320,7 +320,11 @@ impl<'a> Writing<'a> {
 }
 
 /// Collects the locations that a later snapshot may refer to.
-fn base_of(states: &[StateIndex], versions: &BTreeMap<(StateId, u32), u64>, handles: &[StateHandle]) -> Base {
+fn base_of(
+    states: &[StateIndex],
+    versions: &BTreeMap<(StateId, u32), u64>,
+    handles: &[StateHandle],
+) -> IncrementalBase {
     let mut base = BTreeMap::new();
     for state in states {
         let ContentIndex::Keyed(groups) = &state.content else { continue };
@@ -330,7 +334,7 @@ fn base_of(states: &[StateIndex], versions: &BTreeMap<(StateId, u32), u64>, hand
             base.insert(key, WrittenGroup { version, keys: *keys, place: place_of(location, handles) });
         }
     }
-    Base { groups: base, ..Base::default() }
+    IncrementalBase { groups: base, ..IncrementalBase::default() }
 }
 
 fn places_of_pieces(

@@ -18,9 +18,9 @@ use tidemill_storage::JobStorage;
 
 use super::file::CheckpointFile;
 use super::local::LocalCopies;
-use super::subtask::{self, Base, Occasion};
+use super::subtask::{self, IncrementalBase, SnapshotPoint};
 use super::{Checkpointing, Error, KeptText, StatePart, waiting_runtime};
-use crate::engine::awaited::Awaited;
+use crate::engine::awaited::AwaitedCheckpoints;
 use crate::runtime::spawn::{TaskKind, spawn_awaited};
 
 /// Capacity of the channel, and of the look-ahead queue, for commands. Queued messages hold frozen state.
@@ -105,7 +105,7 @@ impl SnapshotWriter {
 }
 
 /// A checkpoint that is being written.
-struct Pending {
+struct OpenCheckpoint {
     file: CheckpointFile,
     /// The checkpoint's kind and local participants. `None` until the trigger arrives; a barrier from another process
     /// may arrive first.
@@ -123,10 +123,10 @@ struct Writer {
     process: String,
     events: Sender<ExecutorEvent>,
     /// Triggered checkpoints that may still complete.
-    awaited: Awaited,
+    awaited: AwaitedCheckpoints,
     /// Id of the last aborted checkpoint, shared so that a copy in progress can stop.
     aborted: Arc<AtomicU64>,
-    pending: BTreeMap<CheckpointId, Pending>,
+    pending: BTreeMap<CheckpointId, OpenCheckpoint>,
     /// Latest completed checkpoint. Older checkpoints are closed.
     completed: CheckpointId,
     /// Closed checkpoints newer than `completed`. Late snapshots for them are ignored.
@@ -137,9 +137,9 @@ struct Writer {
     ended: BTreeSet<ExecutionAttemptId>,
     /// The base for each attempt's next snapshot. Invariant: it comes from the attempt's latest notified checkpoint,
     /// because the files of older checkpoints are deleted.
-    bases: BTreeMap<ExecutionAttemptId, Base>,
+    bases: BTreeMap<ExecutionAttemptId, IncrementalBase>,
     /// Candidate bases from checkpoints not yet known to be complete.
-    written: BTreeMap<CheckpointId, BTreeMap<ExecutionAttemptId, Base>>,
+    written: BTreeMap<CheckpointId, BTreeMap<ExecutionAttemptId, IncrementalBase>>,
 }
 
 /// Lowers this thread's priority, because record processing is more urgent than snapshots.
@@ -156,7 +156,7 @@ impl Writer {
     fn new(checkpointing: Checkpointing, process: String, events: Sender<ExecutorEvent>) -> Self {
         Self {
             copies: LocalCopies::new(checkpointing.storage.local_copy().cloned(), process.clone()),
-            awaited: Awaited::new(checkpointing.settings.concurrent_max),
+            awaited: AwaitedCheckpoints::new(checkpointing.settings.concurrent_max),
             aborted: Arc::default(),
             checkpointing,
             process,
@@ -249,7 +249,7 @@ impl Writer {
     }
 
     /// Gets or creates a pending checkpoint. Returns `None` if it is closed.
-    fn pending(&mut self, checkpoint: CheckpointId) -> Option<&mut Pending> {
+    fn pending(&mut self, checkpoint: CheckpointId) -> Option<&mut OpenCheckpoint> {
         if checkpoint <= self.completed || self.closed.contains(&checkpoint) {
             return None;
         }
@@ -257,7 +257,7 @@ impl Writer {
         let storage = &self.checkpointing.storage;
         let process = &self.process;
         let shown = self.bases.is_empty();
-        Some(self.pending.entry(checkpoint).or_insert_with(|| Pending {
+        Some(self.pending.entry(checkpoint).or_insert_with(|| OpenCheckpoint {
             file: CheckpointFile::new(storage.clone(), checkpoint, process).showing(shown),
             wanted: None,
             early: Vec::new(),
@@ -289,14 +289,14 @@ impl Writer {
         {
             return self.decline(checkpoint, attempt, &error);
         }
-        self.write(attempt, checkpoint, Occasion::Barrier(kind), &parts).await;
+        self.write(attempt, checkpoint, SnapshotPoint::Barrier(kind), &parts).await;
     }
 
     async fn write(
         &mut self,
         attempt: ExecutionAttemptId,
         checkpoint: CheckpointId,
-        occasion: Occasion,
+        occasion: SnapshotPoint,
         parts: &[StatePart],
     ) {
         let base = self.bases.get(&attempt).cloned();
@@ -316,7 +316,7 @@ impl Writer {
     async fn acknowledge_first(&mut self, attempt: ExecutionAttemptId) {
         for checkpoint in self.pending.keys().copied().collect::<Vec<_>>() {
             self.write_early(attempt, checkpoint).await;
-            let with_it = |pending: &&mut Pending| pending.states.contains_key(&attempt);
+            let with_it = |pending: &&mut OpenCheckpoint| pending.states.contains_key(&attempt);
             let Some(pending) = self.pending.get_mut(&checkpoint).filter(with_it) else { continue };
             let next = pending.file.next();
             let file = std::mem::replace(&mut pending.file, next);
@@ -347,7 +347,8 @@ impl Writer {
     /// Closes the file once all local participants are done, then acknowledges. Acknowledged state is therefore
     /// durable.
     async fn finish_if_whole(&mut self, checkpoint: CheckpointId) {
-        let Some(Pending { wanted: Some((_, expected)), states, acknowledged, .. }) = self.pending.get(&checkpoint)
+        let Some(OpenCheckpoint { wanted: Some((_, expected)), states, acknowledged, .. }) =
+            self.pending.get(&checkpoint)
         else {
             return;
         };
@@ -357,7 +358,7 @@ impl Writer {
         if states.len() + acknowledged.len() + self.ended.len() < expected.len() || !expected.iter().all(done) {
             return;
         }
-        let Some(Pending { file, states, .. }) = self.pending.remove(&checkpoint) else { return };
+        let Some(OpenCheckpoint { file, states, .. }) = self.pending.remove(&checkpoint) else { return };
         self.closed.insert(checkpoint);
         self.close(checkpoint, file, states).await;
     }

@@ -15,9 +15,9 @@ use tidemill_model::id::SubtaskIndex;
 use tidemill_model::job::RuntimeMode;
 
 use self::channel::InputChannel;
-use self::element::{Element, Lost, Taken, Turn};
+use self::element::{ChannelItem, ChannelLoss, Element, ReadPurpose};
 pub(crate) use self::intake::{ChainIntake, Intake};
-use self::overtaking::Overtaking;
+use self::overtaking::UnalignedSnapshot;
 use crate::engine::alignment::{Alignment, Arrival};
 use crate::engine::pieces::Pieces;
 use crate::engine::read_order::{Offer, ReadOrder};
@@ -27,7 +27,7 @@ use crate::record::{Control, END_OF_TIME};
 use crate::runtime::any_batch::{AnyBatch, StreamElement};
 use crate::runtime::clock::Stopwatch;
 use crate::runtime::figures::Activity;
-use crate::runtime::network::doorbell::{Doorbell, Rest};
+use crate::runtime::network::doorbell::{Doorbell, WakeCondition};
 use crate::runtime::network::wiring::ReceivingHalf;
 use crate::runtime::network::{ChannelId, WireElement};
 use crate::runtime::progress::WatermarkReport;
@@ -50,7 +50,7 @@ pub struct InputGate {
     record_type: &'static str,
     alignment: Alignment,
     /// The unaligned snapshot in progress, if any.
-    overtaking: Option<Overtaking>,
+    overtaking: Option<UnalignedSnapshot>,
     /// Splits batches so that a slow task can take an unaligned snapshot mid-batch. `None` without unaligned
     /// checkpoints.
     pieces: Option<Pieces>,
@@ -111,7 +111,7 @@ impl InputGate {
     }
 
     /// Takes an available element without blocking.
-    fn try_take(&mut self, turn: Turn) -> Option<(usize, Taken)> {
+    fn try_take(&mut self, turn: ReadPurpose) -> Option<(usize, ChannelItem)> {
         let Self { channels, alignment, order, .. } = self;
         // `go_on_overtaking` must see each ring of an in-flight channel, so it collects them by itself.
         if self.overtaking.is_none() {
@@ -137,10 +137,10 @@ impl InputGate {
     /// operator is due or an unaligned snapshot is in progress.
     ///
     /// A wide gate first pauses, so that one wake-up serves many producers.
-    fn take(&mut self, turn: Turn) -> Result<Option<(usize, Taken)>, Stopped> {
+    fn take(&mut self, turn: ReadPurpose) -> Result<Option<(usize, ChannelItem)>, Stopped> {
         loop {
             let pause = Width(self.channels.len()).gate_pause().filter(|_| self.is_fed);
-            let (rest, due) = (pause.map_or(Rest::Sleep, |_| Rest::Pause), self.context.until_due());
+            let (rest, due) = (pause.map_or(WakeCondition::Sleep, |_| WakeCondition::Pause), self.context.until_due());
             let wait = |woken: &_| self.context.wait_for_signal(woken, due.into_iter().chain(pause).min());
             let woken = self.context.meter().during(Activity::Idle, || self.bell.rest(rest, wait)).transpose()?;
             self.is_fed = false;
@@ -155,7 +155,7 @@ impl InputGate {
     }
 
     /// Takes the next element, blocking if necessary.
-    fn next(&mut self, turn: Turn) -> Result<Option<(usize, Taken)>, Stopped> {
+    fn next(&mut self, turn: ReadPurpose) -> Result<Option<(usize, ChannelItem)>, Stopped> {
         match self.try_take(turn) {
             Some(taken) => Ok(Some(taken)),
             None => self.take(turn),
@@ -164,7 +164,7 @@ impl InputGate {
 
     /// Starts recording in-flight data after an unaligned snapshot: queued and arriving elements that precede the
     /// barriers.
-    fn begin_overtaking(&mut self, overtaking: Overtaking) {
+    fn begin_overtaking(&mut self, overtaking: UnalignedSnapshot) {
         let Self { channels, alignment, context, .. } = self;
         let overtaking = self.overtaking.insert(overtaking);
         for (index, channel) in channels.iter_mut().enumerate() {
@@ -196,7 +196,7 @@ impl InputGate {
         Ok(())
     }
 
-    fn arrived(&mut self, index: usize, taken: Taken) -> Result<(), Stopped> {
+    fn arrived(&mut self, index: usize, taken: ChannelItem) -> Result<(), Stopped> {
         let element = taken.map_err(|lost| self.lost(lost))?;
         let channel = &mut self.channels[index];
         let waits = self.overtaking.as_mut().is_none_or(|overtaking| {
@@ -212,12 +212,12 @@ impl InputGate {
     }
 
     #[cold]
-    fn lost(&self, lost: Lost) -> Stopped {
+    fn lost(&self, lost: ChannelLoss) -> Stopped {
         let context = &self.context;
         match lost {
-            Lost::Abandoned => context.abandoned(),
-            Lost::Connection(lost) => context.fail(context.connection_failure(&lost)),
-            Lost::Closed => {
+            ChannelLoss::Abandoned => context.abandoned(),
+            ChannelLoss::Connection(lost) => context.fail(context.connection_failure(&lost)),
+            ChannelLoss::Closed => {
                 let message = "the data connection was closed before the end of input".to_owned();
                 context.fail(context.failure(FailureKind::ConnectionLost, None, message))
             }
@@ -229,7 +229,7 @@ impl InputGate {
 /// awaited barrier.
 fn keeps_waiting(
     alignment: &mut Alignment,
-    overtaking: &mut Overtaking,
+    overtaking: &mut UnalignedSnapshot,
     context: &TaskContext,
     (index, channel): (usize, ChannelId),
     element: &Element,
@@ -279,7 +279,7 @@ impl InputTask {
     pub(crate) fn drain(&mut self) -> Result<usize, Stopped> {
         let mut batches = 0;
         while !self.ended() {
-            let Some((channel, taken)) = self.gate.next(Turn::Come)? else { continue };
+            let Some((channel, taken)) = self.gate.next(ReadPurpose::Come)? else { continue };
             match taken.map_err(|lost| self.gate.lost(lost))?.control() {
                 Some(control) => drop(self.gate.alignment.step(channel, control)),
                 None => batches += 1,
@@ -291,7 +291,7 @@ impl InputTask {
     /// Pushes an available element and returns whether there was one. A batch counts against the channel's capacity
     /// until it is [released](Self::release).
     pub(crate) fn try_step_early(&mut self) -> Result<bool, Stopped> {
-        match self.gate.try_take(Turn::Early) {
+        match self.gate.try_take(ReadPurpose::Early) {
             Some((channel, taken)) => self.element(channel, taken).map(|()| true),
             None => Ok(false),
         }
@@ -299,7 +299,7 @@ impl InputTask {
 
     /// Blocks for an element and pushes it like `try_step_early`. Returns early when an operator is due.
     pub(crate) fn step_early(&mut self) -> Result<(), Stopped> {
-        match self.gate.next(Turn::Early)? {
+        match self.gate.next(ReadPurpose::Early)? {
             Some((channel, taken)) => self.element(channel, taken),
             None => Ok(()),
         }
@@ -310,7 +310,7 @@ impl InputTask {
         self.gate.channels.iter().for_each(|channel| channel.half.release());
     }
 
-    fn element(&mut self, channel: usize, taken: Taken) -> Result<(), Stopped> {
+    fn element(&mut self, channel: usize, taken: ChannelItem) -> Result<(), Stopped> {
         match taken {
             Ok(Element::Local(StreamElement::Batch(batch))) => self.batch(channel, batch, None),
             Ok(Element::Encoded(WireElement::Batch(bytes))) => {
@@ -419,7 +419,7 @@ impl Task for InputTask {
             if self.gate.overtaking.is_some() {
                 self.gate.go_on_overtaking()?;
             }
-            let taken = match self.gate.try_take(Turn::Come) {
+            let taken = match self.gate.try_take(ReadPurpose::Come) {
                 Some(taken) => Some(taken),
                 None => {
                     if self.gate.unmerged > 0 {
@@ -427,7 +427,7 @@ impl Task for InputTask {
                         self.forward(merged)?;
                     }
                     self.next.flush()?;
-                    self.gate.take(Turn::Come)?
+                    self.gate.take(ReadPurpose::Come)?
                 }
             };
             // Advance time first: the element arrived after any deadline that expired during the wait.

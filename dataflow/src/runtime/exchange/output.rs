@@ -7,7 +7,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 
 use crate::codec::{Carrier, Purpose, carrier};
 use crate::engine::channel_set::ChannelSet;
-use crate::engine::flight::Flight;
+use crate::engine::flight::ThroughputEstimate;
 use crate::engine::width::BatchBytes;
 use crate::id::OutputPort;
 use crate::push::Stopped;
@@ -171,7 +171,7 @@ struct OutputChannel<T> {
     /// The record encoding; `None` until the first batch is sent.
     carrier: Option<Carrier>,
     half: SendingHalf,
-    flight: Flight,
+    flight: ThroughputEstimate,
     size: SizeEstimate,
     /// Time since the channel was opened.
     watch: Stopwatch,
@@ -181,7 +181,7 @@ impl<T> OutputChannel<T> {
     fn new(id: ChannelId, half: SendingHalf, limit: BatchBytes, timed: bool) -> Self {
         // Records that own heap memory are sized from the first record. For other records, the type gives the size.
         let fit = if std::mem::needs_drop::<T>() { 1 } else { learned_capacity::<T>(limit, 0) };
-        let flight = Flight::new(half.room());
+        let flight = ThroughputEstimate::new(half.room());
         Self {
             id,
             batch: Vec::new().into(),

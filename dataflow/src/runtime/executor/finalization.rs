@@ -10,7 +10,7 @@ use tidemill_model::id::{AttemptNumber, ExecutionVertexId};
 
 use super::{Executor, checkpoint_failure};
 use crate::engine::snapshot::StateId;
-use crate::runtime::checkpoint::Restored;
+use crate::runtime::checkpoint::RestoredSnapshots;
 use crate::runtime::sink::{FILES, FileOutput, commit_failure_kind, staged};
 use crate::user_error::{UserError, panic_message};
 
@@ -77,14 +77,14 @@ impl Executor {
     }
 
     /// Opens the snapshots of the subtasks that run an operator.
-    fn snapshots_of(&self, uid: &str, last: &RestoreFrom) -> Result<Vec<Restored>, Failure> {
+    fn snapshots_of(&self, uid: &str, last: &RestoreFrom) -> Result<Vec<RestoredSnapshots>, Failure> {
         let Some(checkpointing) = self.checkpointing.as_ref().map_err(Failure::clone)? else { return Ok(Vec::new()) };
         let runs = |subtask: &ExecutionVertexId| {
             let vertex = self.flow.graph().vertex(subtask.vertex);
             vertex.is_some_and(|vertex| vertex.operators.iter().any(|operator| operator.uid == uid))
         };
         let states = last.states.iter().filter(|(subtask, _)| runs(subtask));
-        let snapshots = states.map(|(_, state)| Restored::of_one(state.clone(), &checkpointing.storage));
+        let snapshots = states.map(|(_, state)| RestoredSnapshots::of_one(state.clone(), &checkpointing.storage));
         snapshots.collect::<Result<_, _>>().map_err(|error| checkpoint_failure(&error))
     }
 
@@ -121,8 +121,8 @@ impl Executor {
             };
             let Some(sink) = vertex.operators.last() else { continue };
             let id = StateId { operator: sink.uid.clone(), name: FILES.to_owned() };
-            let restored =
-                Restored::of_one(state.clone(), &checkpointing.storage).map_err(|error| checkpoint_failure(&error))?;
+            let restored = RestoredSnapshots::of_one(state.clone(), &checkpointing.storage)
+                .map_err(|error| checkpoint_failure(&error))?;
             output.commit_last(self.job, &id, &restored)?;
         }
         Ok(())

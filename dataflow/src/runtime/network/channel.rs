@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crossbeam_channel::Receiver;
 
-use super::doorbell::Button;
+use super::doorbell::ChannelRinger;
 use super::link::Link;
 use super::{ChannelId, ConnectionLost, WireElement};
 
@@ -78,7 +78,7 @@ impl RemoteReceiver {
     }
 
     /// Rings `button` for each later element, and when the channel closes.
-    pub(crate) fn attach(&self, button: Button) {
+    pub(crate) fn attach(&self, button: ChannelRinger) {
         self.link.attach(self.channel, button);
     }
 

@@ -9,7 +9,7 @@ use crate::engine::channel_set::{ChannelSet, WORD};
 
 /// Which rings wake the gate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Rest {
+pub(crate) enum WakeCondition {
     /// Those of a channel that is nearly full.
     Pause = 1,
     /// All.
@@ -19,7 +19,7 @@ pub(crate) enum Rest {
 const AWAKE: u8 = 0;
 
 #[derive(Debug)]
-struct Shared {
+struct BellState {
     rung: Box<[AtomicU64]>,
     rest: AtomicU8,
     wake: Sender<()>,
@@ -28,14 +28,14 @@ struct Shared {
 /// The gate's side.
 #[derive(Debug)]
 pub(crate) struct Doorbell {
-    shared: Arc<Shared>,
+    shared: Arc<BellState>,
     woken: Receiver<()>,
 }
 
 /// One channel's side. It also rings when it is dropped, so that the gate notices a closed channel.
 #[derive(Debug)]
-pub(crate) struct Button {
-    shared: Arc<Shared>,
+pub(crate) struct ChannelRinger {
+    shared: Arc<BellState>,
     channel: usize,
 }
 
@@ -43,11 +43,11 @@ impl Doorbell {
     pub(crate) fn new(channels: usize) -> Self {
         let (wake, woken) = bounded(1);
         let rung = (0..channels.div_ceil(WORD)).map(|_| AtomicU64::new(0)).collect();
-        Self { shared: Arc::new(Shared { rung, rest: AtomicU8::new(AWAKE), wake }), woken }
+        Self { shared: Arc::new(BellState { rung, rest: AtomicU8::new(AWAKE), wake }), woken }
     }
 
-    pub(crate) fn button(&self, channel: usize) -> Button {
-        Button { shared: Arc::clone(&self.shared), channel }
+    pub(crate) fn button(&self, channel: usize) -> ChannelRinger {
+        ChannelRinger { shared: Arc::clone(&self.shared), channel }
     }
 
     /// Adds the channels that have rung since the last call.
@@ -58,7 +58,7 @@ impl Doorbell {
     }
 
     /// Calls `wait` with a queue that a ring fills. Returns `None` at once if a ring has not been collected.
-    pub(crate) fn rest<R>(&self, rest: Rest, wait: impl FnOnce(&Receiver<()>) -> R) -> Option<R> {
+    pub(crate) fn rest<R>(&self, rest: WakeCondition, wait: impl FnOnce(&Receiver<()>) -> R) -> Option<R> {
         // A ring sets its bit and then reads the state, and this does the reverse. So one side sees the other.
         self.shared.rest.store(rest as u8, SeqCst);
         let result = self.shared.rung.iter().all(|rung| rung.load(SeqCst) == 0).then(|| wait(&self.woken));
@@ -67,12 +67,12 @@ impl Doorbell {
     }
 }
 
-impl Button {
+impl ChannelRinger {
     /// Call it after the element is in the channel.
     pub(crate) fn ring(&self, is_nearly_full: bool) {
-        let Shared { rung, rest, wake } = &*self.shared;
+        let BellState { rung, rest, wake } = &*self.shared;
         rung[self.channel / WORD].fetch_or(1 << (self.channel % WORD), SeqCst);
-        let least = if is_nearly_full { Rest::Pause } else { Rest::Sleep };
+        let least = if is_nearly_full { WakeCondition::Pause } else { WakeCondition::Sleep };
         if rest.load(SeqCst) >= least as u8 && rest.swap(AWAKE, SeqCst) != AWAKE {
             // Fails only if a wake-up is pending or the gate is gone.
             let _ = wake.try_send(());
@@ -80,7 +80,7 @@ impl Button {
     }
 }
 
-impl Drop for Button {
+impl Drop for ChannelRinger {
     fn drop(&mut self) {
         self.ring(false);
     }
@@ -99,9 +99,9 @@ mod tests {
             bell.rest(rest, |woken| (button.ring(is_full), woken.try_recv().is_ok()).1)
         };
         assert_eq!(
-            [wakes(Rest::Pause, false), wakes(Rest::Pause, true), wakes(Rest::Sleep, false)],
+            [wakes(WakeCondition::Pause, false), wakes(WakeCondition::Pause, true), wakes(WakeCondition::Sleep, false)],
             [false, true, true].map(Some)
         );
-        assert_eq!(bell.rest(Rest::Sleep, |_| ()), None, "the last ring was not collected");
+        assert_eq!(bell.rest(WakeCondition::Sleep, |_| ()), None, "the last ring was not collected");
     }
 }

@@ -2,7 +2,7 @@
 
 use crossbeam_channel::{Sender, TrySendError};
 
-use super::doorbell::Button;
+use super::doorbell::ChannelRinger;
 use super::{ChannelId, ConnectionLost, WireElement};
 use crate::engine::credit::{CREDITS_PER_FRAME, InboundAccount, OutboundAccount};
 
@@ -29,7 +29,7 @@ pub(super) enum Consumer {
     Awaited(Vec<Received>),
     /// The channel is open. Its queue has room for all credits and an error.
     /// The queue is dropped first, so that the button's last ring follows the close.
-    Present(Sender<Received>, Option<Button>),
+    Present(Sender<Received>, Option<ChannelRinger>),
 }
 
 impl Consumer {

@@ -9,7 +9,7 @@ use crossbeam_channel::{Receiver, bounded};
 use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::TaskManagerId;
 
-use super::doorbell::Button;
+use super::doorbell::ChannelRinger;
 use super::ends::{Consumer, Inbound, Outbound, Received};
 use super::{ChannelId, ConnectionLost, WireElement};
 use crate::engine::credit::{self, CREDITS_PER_CHANNEL, InboundAccount, OutboundAccount};
@@ -151,7 +151,7 @@ impl Link {
     }
 
     /// Gives an open channel from the peer its button.
-    pub(super) fn attach(&self, channel: ChannelId, button: Button) {
+    pub(super) fn attach(&self, channel: ChannelId, button: ChannelRinger) {
         if let Some(Inbound { consumer: Consumer::Present(_, place), .. }) = self.lock().inbound.get_mut(&channel) {
             *place = Some(button);
         }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, TrySendError, bounded};
 
-use super::doorbell::Button;
+use super::doorbell::ChannelRinger;
 use crate::engine::width::Width;
 use crate::runtime::any_batch::{AnyBatch, StreamElement};
 
@@ -30,11 +30,11 @@ impl Producer {
 }
 
 #[derive(Default)]
-struct Shared {
+struct ChannelState {
     queue: Mutex<Queue>,
     /// Set before the first element.
     producer: OnceLock<Arc<Producer>>,
-    button: OnceLock<Button>,
+    button: OnceLock<ChannelRinger>,
 }
 
 #[derive(Default)]
@@ -62,7 +62,7 @@ impl Queue {
 
 /// A channel before its ends are opened.
 #[derive(Clone, Default)]
-pub(crate) struct LocalChannel(Arc<Shared>);
+pub(crate) struct LocalChannel(Arc<ChannelState>);
 
 impl LocalChannel {
     pub(crate) fn sender(self, producer: &Arc<Producer>) -> LocalSender {
@@ -70,14 +70,14 @@ impl LocalChannel {
         LocalSender { shared: self.0, producer: Arc::clone(producer) }
     }
 
-    pub(crate) fn receiver(self, button: Button) -> LocalReceiver {
+    pub(crate) fn receiver(self, button: ChannelRinger) -> LocalReceiver {
         self.0.button.get_or_init(|| button);
         LocalReceiver(self.0)
     }
 }
 
 pub(crate) struct LocalSender {
-    shared: Arc<Shared>,
+    shared: Arc<ChannelState>,
     producer: Arc<Producer>,
 }
 
@@ -136,7 +136,7 @@ impl Drop for LocalSender {
     }
 }
 
-pub(crate) struct LocalReceiver(Arc<Shared>);
+pub(crate) struct LocalReceiver(Arc<ChannelState>);
 
 impl LocalReceiver {
     /// Takes an element, which counts against the capacity until it is [released](Self::release).

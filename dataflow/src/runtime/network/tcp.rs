@@ -18,7 +18,7 @@ use super::{ChannelId, ConnectionLost, Network, RemoteReceiver, RemoteSender};
 use crate::engine::frame::Frame;
 use crate::engine::topology::Topology;
 use crate::runtime::clock::Stopwatch;
-use crate::runtime::spawn::{AtPanic, TaskKind, spawn};
+use crate::runtime::spawn::{PanicHook, TaskKind, spawn};
 
 /// Time for which a dialler waits for a peer that takes its connections, but does not answer their handshakes.
 const DIAL_LIMIT: Duration = Duration::from_secs(30);
@@ -212,7 +212,7 @@ fn serve_accepted(link: &Arc<Link>, generation: Generation, stream: &TcpStream) 
 
 /// Reads and writes until the connection ends. With `awaiting`, the first frame must confirm the connection.
 fn serve(link: &Arc<Link>, stream: &TcpStream, mut awaiting: Option<Generation>) {
-    let _owner = AtPanic(|| link.lose("its reader has panicked".to_owned()));
+    let _owner = PanicHook(|| link.lose("its reader has panicked".to_owned()));
     if awaiting.is_none()
         && let Err(error) = start_writer(link, stream)
     {
@@ -238,7 +238,7 @@ fn start_writer(link: &Arc<Link>, stream: &TcpStream) -> io::Result<()> {
     let writing = Arc::clone(link);
     let name = format!("exchange {} writer", link.peer().name);
     spawn(TaskKind::Connection, &name, move || {
-        let _owner = AtPanic(|| writing.lose("its writer has panicked".to_owned()));
+        let _owner = PanicHook(|| writing.lose("its writer has panicked".to_owned()));
         if let Err(error) = write_frames(&stream, &writing) {
             error.end(&writing);
         }

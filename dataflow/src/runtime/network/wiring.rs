@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tidemill_model::execution::Schedule;
 use tidemill_model::id::{ExecutionVertexId, TaskManagerId};
 
-use crate::runtime::network::doorbell::Button;
+use crate::runtime::network::doorbell::ChannelRinger;
 use crate::runtime::network::local_channel::{LocalChannel, LocalReceiver, LocalSender, Producer};
 use crate::runtime::network::{ChannelId, ConnectionLost, Network, RemoteReceiver, RemoteSender};
 
@@ -65,7 +65,7 @@ impl Wiring {
         &self,
         channel: ChannelId,
         producer: ExecutionVertexId,
-        button: Button,
+        button: ChannelRinger,
     ) -> Result<ReceivingHalf, ConnectionLost> {
         let Some(peer) = self.peer(producer) else {
             return Ok(ReceivingHalf::Local(self.local(channel).receiver(button)));

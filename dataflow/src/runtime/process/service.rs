@@ -90,19 +90,19 @@ pub(super) fn serve(role: ExecutorRole, flow: Arc<Flow>) -> Result<(), Error> {
 pub(super) struct Service {
     start: ExecutorLaunch,
     flow: Arc<Flow>,
-    deployed: Mutex<Option<Deployed>>,
+    deployed: Mutex<Option<Deployment>>,
     /// Set by the first deployment. Kept outside `deployed`, because tasks may finish while `deploy` holds that lock.
     progress: OnceLock<ProgressWatch>,
-    door: Mutex<Door>,
+    door: Mutex<ConnectionTarget>,
 }
 
-struct Deployed {
+struct Deployment {
     attempt: AttemptNumber,
     executor: Executor,
 }
 
 /// Destination of accepted data connections.
-enum Door {
+enum ConnectionTarget {
     /// Connections held until the first deployment.
     Waiting(Vec<(Handshake, TcpStream)>),
     Open(Arc<TcpNetwork>),
@@ -112,7 +112,7 @@ impl Service {
     pub(super) fn new(start: ExecutorLaunch, flow: Arc<Flow>) -> Self {
         let deployed = Mutex::new(None);
         let progress = OnceLock::new();
-        Self { start, flow, deployed, progress, door: Mutex::new(Door::Waiting(Vec::new())) }
+        Self { start, flow, deployed, progress, door: Mutex::new(ConnectionTarget::Waiting(Vec::new())) }
     }
 
     /// Starts tasks. The first deployment fixes this process's attempt number.
@@ -141,14 +141,14 @@ impl Service {
         attempt: AttemptNumber,
         deployment: &JobDeployment,
         events: &Sender<ExecutorEvent>,
-    ) -> Deployed {
+    ) -> Deployment {
         let ExecutorLaunch { spec, cluster, task_manager, folder, memory_bytes, peer_timeout, .. } = &self.start;
         let identity = Identity { cluster: *cluster, job: spec.id, attempt, task_manager: *task_manager };
         let network = Arc::new(
             TcpNetwork::new(identity, self.flow.graph(), &deployment.schedule).with_peer_timeout(*peer_timeout),
         );
-        let before = std::mem::replace(&mut *self.door(), Door::Open(Arc::clone(&network)));
-        if let Door::Waiting(waiting) = before {
+        let before = std::mem::replace(&mut *self.door(), ConnectionTarget::Open(Arc::clone(&network)));
+        if let ConnectionTarget::Waiting(waiting) = before {
             waiting.into_iter().for_each(|(handshake, stream)| network.accept(handshake, stream));
         }
         let executor = Executor::new(spec.id, Arc::clone(&self.flow), *task_manager, network, events.clone())
@@ -157,7 +157,7 @@ impl Service {
             .with_savepoint(spec.settings.savepoint.as_ref())
             .with_state(spec.settings.state_backend, folder, *memory_bytes);
         self.progress.get_or_init(|| executor.watch());
-        Deployed { attempt, executor }
+        Deployment { attempt, executor }
     }
 
     /// Finalizes the job's output. Also works in a process without a deployment.
@@ -176,21 +176,21 @@ impl Service {
     /// Passes a data connection to the network, or holds it until the first deployment.
     pub(super) fn accept(&self, handshake: Handshake, stream: TcpStream) {
         let network = match &mut *self.door() {
-            Door::Waiting(waiting) if waiting.len() < WAITING_CONNECTIONS => {
+            ConnectionTarget::Waiting(waiting) if waiting.len() < WAITING_CONNECTIONS => {
                 waiting.push((handshake, stream));
                 return;
             }
-            Door::Waiting(_) => return,
-            Door::Open(network) => Arc::clone(network),
+            ConnectionTarget::Waiting(_) => return,
+            ConnectionTarget::Open(network) => Arc::clone(network),
         };
         network.accept(handshake, stream);
     }
 
-    fn deployed(&self) -> MutexGuard<'_, Option<Deployed>> {
+    fn deployed(&self) -> MutexGuard<'_, Option<Deployment>> {
         self.deployed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn door(&self) -> MutexGuard<'_, Door> {
+    fn door(&self) -> MutexGuard<'_, ConnectionTarget> {
         self.door.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -36,7 +36,7 @@ impl<F> BatchingSink<F> {
     }
 }
 
-struct Lane<F, I> {
+struct RequestLane<F, I> {
     items: Vec<I>,
     bytes: usize,
     /// The size of the request in flight, if any.
@@ -48,7 +48,7 @@ struct Lane<F, I> {
     request: Option<AbortHandle>,
 }
 
-impl<F, I> Drop for Lane<F, I> {
+impl<F, I> Drop for RequestLane<F, I> {
     fn drop(&mut self) {
         self.request.iter().for_each(AbortHandle::abort);
     }
@@ -62,7 +62,7 @@ pub struct BatchWriter<T, F: BatchSink<T>> {
     function: F,
     unused: Arc<F>,
     options: BatchOptions,
-    lanes: Vec<Lane<F, F::Item>>,
+    lanes: Vec<RequestLane<F, F::Item>>,
     /// The lane that takes items without a key, until it sends its batch.
     filling: usize,
     outcomes: (Sender<Outcome<F>>, Receiver<Outcome<F>>),
@@ -74,7 +74,7 @@ impl<T: Data, F: BatchSink<T>> Sink<T> for BatchingSink<F> {
     type Writer = BatchWriter<T, F>;
 
     fn open(&self, setup: &TaskSetup) -> Result<Self::Writer, Failure> {
-        let lane = |_| Lane {
+        let lane = |_| RequestLane {
             items: Vec::new(),
             bytes: 0,
             requested_bytes: 0,

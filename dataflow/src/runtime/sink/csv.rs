@@ -24,7 +24,7 @@ pub struct CsvFormat {
 impl<T: Serialize> Format<T> for CsvFormat {
     #[inline]
     fn write(&mut self, record: &T, text: &mut Vec<u8>) -> Result<(), String> {
-        let mut fields = Fields(Plain { text, delimiter: self.field_delimiter.as_bytes(), is_first: true });
+        let mut fields = Fields(UnquotedFields { text, delimiter: self.field_delimiter.as_bytes(), is_first: true });
         record.serialize(&mut fields).map_err(|Error(message)| message)?;
         text.extend_from_slice(self.row_delimiter.as_bytes());
         Ok(())
@@ -32,13 +32,13 @@ impl<T: Serialize> Format<T> for CsvFormat {
 }
 
 /// Writes one record's fields without quoting.
-struct Plain<'a> {
+struct UnquotedFields<'a> {
     text: &'a mut Vec<u8>,
     delimiter: &'a [u8],
     is_first: bool,
 }
 
-impl Row for Plain<'_> {
+impl Row for UnquotedFields<'_> {
     #[inline]
     fn text(&mut self, text: &[u8]) -> Result<(), Error> {
         if !self.is_first {

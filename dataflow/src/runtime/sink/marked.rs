@@ -21,7 +21,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 
 use self::backlog::Backlog;
 pub use self::contract::{Gathering, MarkedSink, SinkStart};
-use self::courier::{Courier, Progress};
+use self::courier::{DeliveryThread, Progress};
 pub(super) use self::recovery::UNWRITTEN;
 use self::recovery::{WriterState, writers};
 use super::Sink;
@@ -121,10 +121,10 @@ impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkSink<F> {
         }
         let stored = WriterState { writer, marks: Vec::new(), written: 0, destination, bookmark: writing.bookmark() };
         let write = Box::new(move |staged: &[u8], mark| writing.write(staged, mark).map(|()| writing.bookmark()));
-        let staging = Staging {
+        let staging = StagingState {
             staged: Vec::new(),
             backlog: Backlog::new(setup.local_folder().to_owned()),
-            courier: Courier::start(write, context.waker()).map_err(failed)?,
+            courier: DeliveryThread::start(write, context.waker()).map_err(failed)?,
             gathering: self.function.gathering(),
             written_at_seal: 0,
             stored,
@@ -144,14 +144,14 @@ fn failure(context: &TaskContext, operator: &str, error: &UserError) -> Failure 
 /// The user's sink in one subtask.
 pub struct MarkWriter<F> {
     function: F,
-    staging: Staging,
+    staging: StagingState,
 }
 
 /// The part of a subtask's work that is independent of the record type.
-struct Staging {
+struct StagingState {
     staged: Vec<u8>,
     backlog: Backlog,
-    courier: Courier,
+    courier: DeliveryThread,
     gathering: Gathering,
     /// The destination's mark when the previous piece was sealed.
     written_at_seal: u64,
@@ -162,7 +162,7 @@ struct Staging {
     context: TaskContext,
 }
 
-impl Staging {
+impl StagingState {
     #[cold]
     fn fail(&self, kind: FailureKind, message: String) -> Stopped {
         self.context.fail(self.context.failure(kind, Some(&self.operator), message))

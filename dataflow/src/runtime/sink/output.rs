@@ -6,11 +6,11 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::JobId;
 
 use super::owner::Claim;
-use super::rolling::{Occasion, PartsState};
+use super::rolling::{PartsState, PublishPoint};
 use super::staged::written_through;
 use crate::engine::snapshot::StateId;
 use crate::plan::FileOutput;
-use crate::runtime::checkpoint::Restored;
+use crate::runtime::checkpoint::RestoredSnapshots;
 
 impl FileOutput {
     /// Returns the staged output's target, or the rolling output's folder.
@@ -55,7 +55,7 @@ impl FileOutput {
     }
 
     /// Commits the prepared parts in a subtask's final snapshot.
-    pub(crate) fn commit_last(&self, job: JobId, state: &StateId, restored: &Restored) -> Result<(), Failure> {
+    pub(crate) fn commit_last(&self, job: JobId, state: &StateId, restored: &RestoredSnapshots) -> Result<(), Failure> {
         let Self::Rolling(output) = self else { return Ok(()) };
         let failure = |kind, message| Failure { kind, vertex: None, operator: None, message };
         let values = restored
@@ -66,7 +66,7 @@ impl FileOutput {
                 failure(FailureKind::InvalidInput, format!("cannot publish {}: {error}", output.folder.display()))
             })?;
             for prepared in parts.prepared.into_committed() {
-                let published = output.publish(job, &prepared, Occasion::End);
+                let published = output.publish(job, &prepared, PublishPoint::End);
                 published.map_err(|error| failure(error.kind(), error.to_string()))?;
             }
         }

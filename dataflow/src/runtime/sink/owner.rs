@@ -19,7 +19,7 @@ use super::staged::Error;
 const SYSTEM: &str = "/proc/sys/kernel/random/boot_id";
 
 /// An output location that may hold hidden files of several jobs.
-pub(super) trait Hidden {
+pub(super) trait StagingLocation {
     /// Returns the folder that holds the hidden files.
     fn folder(&self) -> &Path;
 
@@ -44,12 +44,12 @@ pub struct Claim {
 impl Claim {
     /// Removes the leftovers of exited processes, then claims the output. Returns `None` on failure; hidden files then
     /// remain if this process is killed.
-    pub(super) fn new(hidden: &impl Hidden, job: JobId) -> Option<Self> {
+    pub(super) fn new(hidden: &impl StagingLocation, job: JobId) -> Option<Self> {
         let claimed = Self::take(hidden, job);
         claimed.inspect_err(|error| tracing::debug!(job_id = %job, %error, "cannot claim an output")).ok()
     }
 
-    fn take(hidden: &impl Hidden, job: JobId) -> io::Result<Self> {
+    fn take(hidden: &impl StagingLocation, job: JobId) -> io::Result<Self> {
         let system = fs::read_to_string(SYSTEM)?;
         fs::create_dir_all(hidden.folder())?;
         for (owner, left) in hidden.owners() {

@@ -28,7 +28,7 @@ use crate::engine::transactions::Transactions;
 use crate::plan::RollingOutput;
 use crate::record::Timestamp;
 
-pub(crate) use prepared::{Occasion, PreparedPart};
+pub(crate) use prepared::{PreparedPart, PublishPoint};
 pub(crate) use state::PartsState;
 
 impl RollingOutput {
@@ -76,7 +76,7 @@ fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Erro
 }
 
 /// The policy for publishing complete parts.
-enum Publishing {
+enum PublishPolicy {
     /// Publish each part as soon as it is complete.
     AtOnce,
     /// Publish when a checkpoint completes. `mark` is the content of the folder's mark.
@@ -104,7 +104,7 @@ pub(super) struct RollingParts {
     /// The number of the next part.
     number: u64,
     open: Option<OpenPart>,
-    publishing: Publishing,
+    publishing: PublishPolicy,
 }
 
 impl RollingParts {
@@ -130,7 +130,7 @@ impl RollingParts {
         // Publish before creating anything, in case this machine has a different folder at this path.
         let number = restored.iter().map(|parts| parts.next_number).max().unwrap_or_default();
         for parts in restored.into_iter().flat_map(|restored| restored.prepared.into_committed()) {
-            output.publish(job, &parts, Occasion::Running)?;
+            output.publish(job, &parts, PublishPoint::Running)?;
         }
         let mut parts = Self::begin(output, (job, attempt, subtask))?;
         parts.remove_older(job, attempt)?;
@@ -138,7 +138,7 @@ impl RollingParts {
         let mark = output.mark(job, &format!("{}-{attempt}", subtask.0))?;
         let since_barrier = Vec::new();
         let prepared = Transactions::default();
-        parts.publishing = Publishing::WithCheckpoints { since_barrier, prepared, mark };
+        parts.publishing = PublishPolicy::WithCheckpoints { since_barrier, prepared, mark };
         Ok(parts)
     }
 
@@ -149,7 +149,7 @@ impl RollingParts {
         create_folder(&output.folder).map_err(io_error("create folder", &output.folder))?;
         let prefix = format!("part-{}-", subtask.0);
         let suffix = format!("{}{attempt}", output.infix(job));
-        let publishing = Publishing::AtOnce;
+        let publishing = PublishPolicy::AtOnce;
         let output = output.clone();
         let heading = Vec::new();
         Ok(Self { output, job, prefix, suffix, heading, number: 0, open: None, publishing })
@@ -222,7 +222,7 @@ impl RollingParts {
     pub(super) fn roll(&mut self) -> Result<(), Error> {
         let Some(part) = self.open.take() else { return Ok(()) };
         sync_file(&part.file, &part.path).map_err(io_error("sync", &part.path))?;
-        if let Publishing::WithCheckpoints { since_barrier, mark, .. } = &mut self.publishing {
+        if let PublishPolicy::WithCheckpoints { since_barrier, mark, .. } = &mut self.publishing {
             let hidden = part.path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
             let folder = self.output.folder.clone();
             let name = format!("{}{}", self.prefix, self.number);
@@ -247,7 +247,7 @@ impl RollingParts {
     pub(super) fn prepare(&mut self, checkpoint: Option<u64>) -> Result<(), Error> {
         FailPoint::SinkPrecommitPre.hit();
         self.roll()?;
-        if let Publishing::WithCheckpoints { since_barrier, prepared, .. } = &mut self.publishing
+        if let PublishPolicy::WithCheckpoints { since_barrier, prepared, .. } = &mut self.publishing
             && !since_barrier.is_empty()
         {
             let parts = std::mem::take(since_barrier);
@@ -262,15 +262,15 @@ impl RollingParts {
 
     /// Publishes the parts covered by a completed checkpoint.
     pub(super) fn commit(&mut self, checkpoint: u64) -> Result<(), Error> {
-        let Publishing::WithCheckpoints { prepared, .. } = &mut self.publishing else { return Ok(()) };
+        let PublishPolicy::WithCheckpoints { prepared, .. } = &mut self.publishing else { return Ok(()) };
         let committed = prepared.take_committed(checkpoint);
-        committed.iter().try_for_each(|parts| self.output.publish(self.job, parts, Occasion::Running))
+        committed.iter().try_for_each(|parts| self.output.publish(self.job, parts, PublishPoint::Running))
     }
 
     /// Discards the parts prepared for an aborted checkpoint. This is a deliberate bug for mutation tests: the next
     /// checkpoint must commit them.
     pub(super) fn forget(&mut self, aborted: u64) {
-        if let Publishing::WithCheckpoints { prepared, .. } = &mut self.publishing {
+        if let PublishPolicy::WithCheckpoints { prepared, .. } = &mut self.publishing {
             prepared.forget(aborted);
         }
     }
@@ -278,8 +278,8 @@ impl RollingParts {
     /// Returns the state to checkpoint, or `None` if parts are published immediately.
     pub(super) fn state(&self) -> Option<PartsState> {
         match &self.publishing {
-            Publishing::AtOnce => None,
-            Publishing::WithCheckpoints { prepared, .. } => {
+            PublishPolicy::AtOnce => None,
+            PublishPolicy::WithCheckpoints { prepared, .. } => {
                 Some(PartsState { prepared: prepared.clone(), next_number: self.number })
             }
         }

@@ -14,7 +14,7 @@ use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
 use crate::push::{Push, Stopped, blame, showing};
 use crate::record::{Control, Data, Timestamp};
-use crate::runtime::checkpoint::{self, Restored};
+use crate::runtime::checkpoint::{self, RestoredSnapshots};
 use crate::runtime::task::{TaskContext, TaskSetup};
 use crate::user_error::{UserError, failure_kind};
 
@@ -98,7 +98,7 @@ pub trait TransactionalSink<T>: Clone + Send + Sync + 'static {
 }
 
 /// Commits what the sink with this uid has left in a subtask's final snapshot.
-pub(crate) type Committer = Arc<dyn Fn(&str, &Restored) -> Result<(), UserError> + Send + Sync>;
+pub(crate) type Committer = Arc<dyn Fn(&str, &RestoredSnapshots) -> Result<(), UserError> + Send + Sync>;
 
 /// Classifies an error that comes from a user's sink, or from reading the sink's snapshot.
 pub(crate) fn commit_failure_kind(error: &UserError) -> FailureKind {

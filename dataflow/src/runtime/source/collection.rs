@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tidemill_model::execution::Failure;
 
 use super::sequence::share;
-use super::{Begin, PlainReader, PlainSource, Reading};
+use super::{PlainReader, PlainSource, Reading, StartPosition};
 use crate::engine::share::{Run, Share};
 use crate::push::{Push, Stopped};
 use crate::record::{Data, NO_TIME, batch_capacity};
@@ -43,7 +43,7 @@ impl<T: Data> PlainSource for CollectionSource<T> {
     type Out = T;
     type Reader = CollectionReader<T>;
 
-    fn open(&self, context: &TaskContext, begin: Begin<Share>) -> Result<CollectionReader<T>, Failure> {
+    fn open(&self, context: &TaskContext, begin: StartPosition<Share>) -> Result<CollectionReader<T>, Failure> {
         let records = self.records.lock().unwrap_or_else(PoisonError::into_inner);
         let share = share(0..u64::try_from(records.len()).unwrap_or(u64::MAX), begin, context)?;
         let mut left = share.clone();

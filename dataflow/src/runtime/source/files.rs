@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use self::plan::Plan;
 use super::folder::UploadNotices;
-use super::lines::Manner;
+use super::lines::LineOptions;
 use super::listing::{ListError, list};
 use super::named_files::{FoundFile, NamedFiles};
 use super::watching::{Novelty, change_refusal};
@@ -79,7 +79,7 @@ impl FileSplits {
         &self,
         readers: u32,
         restored: Option<FilesSeen>,
-        manner: Manner,
+        manner: LineOptions,
     ) -> Result<FileEnumerator, UserError> {
         let mut seen = restored.unwrap_or_default();
         let input: BTreeSet<PathBuf> = self.paths.iter().filter(|_| self.watch.is_none()).cloned().collect();
@@ -110,7 +110,7 @@ impl FileSplits {
 pub struct FileEnumerator {
     splits: FileSplits,
     readers: u32,
-    manner: Manner,
+    manner: LineOptions,
     seen: FilesSeen,
     /// Remaining splits of a bounded input. `None` before the first scan.
     plan: Option<Plan>,
@@ -208,13 +208,13 @@ mod tests {
     use super::*;
 
     fn watched(folder: PathBuf, interval: Duration) -> FileEnumerator {
-        let manner = Manner { encoding: None, bytes_max: 100, quoting: None };
+        let manner = LineOptions { encoding: None, bytes_max: 100, quoting: None };
         FileSplits { watch: Some(interval), ..FileSplits::once(folder) }.enumerator(2, None, manner).unwrap()
     }
 
     #[test]
     fn a_snapshot_fits_only_its_own_input() {
-        let manner = Manner { encoding: None, bytes_max: 100, quoting: None };
+        let manner = LineOptions { encoding: None, bytes_max: 100, quoting: None };
         let seen = FileSplits::once("old".into()).enumerator(1, None, manner).unwrap().state();
         let seen: Vec<FilesSeen> = crate::record::decode(&crate::record::encode(&vec![seen]).unwrap()).unwrap();
         let refusal =

@@ -2,7 +2,7 @@
 
 use tidemill_model::execution::Failure;
 
-use super::{Begin, PlainReader, PlainSource, Reading, SequenceSource};
+use super::{PlainReader, PlainSource, Reading, SequenceSource, StartPosition};
 use crate::engine::share::Share;
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
@@ -36,7 +36,7 @@ impl<T: Data, F: FnMut(u64) -> T + Clone + Send + Sync + 'static> PlainSource fo
     type Out = T;
     type Reader = Generator<<SequenceSource as PlainSource>::Reader, F>;
 
-    fn open(&self, context: &TaskContext, begin: Begin<Share>) -> Result<Self::Reader, Failure> {
+    fn open(&self, context: &TaskContext, begin: StartPosition<Share>) -> Result<Self::Reader, Failure> {
         let function = self.function.clone();
         let operator = context.operator_name(self.operator);
         Ok(Generator { numbers: self.numbers.open(context, begin)?, function, operator })
@@ -56,18 +56,18 @@ impl<T, R: PlainReader<u64>, F: FnMut(u64) -> T> PlainReader<T> for Generator<R,
 
     fn read<N: Push<T>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, Stopped> {
         let Self { numbers, function, operator } = self;
-        numbers.read(&mut Generated { function, operator, next }, context)
+        numbers.read(&mut GeneratorAdapter { function, operator, next }, context)
     }
 }
 
 /// Maps each number to a record and pushes it downstream.
-struct Generated<'a, F, N> {
+struct GeneratorAdapter<'a, F, N> {
     function: &'a mut F,
     operator: &'a OperatorName,
     next: &'a mut N,
 }
 
-impl<T, F: FnMut(u64) -> T, N: Push<T>> Push<u64> for Generated<'_, F, N> {
+impl<T, F: FnMut(u64) -> T, N: Push<T>> Push<u64> for GeneratorAdapter<'_, F, N> {
     #[inline(always)]
     fn push(&mut self, number: u64, time: Timestamp) -> Result<(), Stopped> {
         let function = &mut self.function;

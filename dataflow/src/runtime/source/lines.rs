@@ -24,7 +24,7 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// Options for splitting text into lines.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Manner {
+pub(super) struct LineOptions {
     pub(super) encoding: Option<&'static Encoding>,
     /// Maximum line length.
     pub(super) bytes_max: u64,
@@ -37,7 +37,7 @@ const COUNTED_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
 /// Returns the 1-based number of the line at `position`. Returns `None` if counting would take too long or fails.
 #[cold]
-pub(super) fn line_number(path: &Path, position: u64, manner: Manner) -> Option<u64> {
+pub(super) fn line_number(path: &Path, position: u64, manner: LineOptions) -> Option<u64> {
     if position > COUNTED_BYTES_MAX {
         return None;
     }
@@ -48,7 +48,7 @@ pub(super) fn line_number(path: &Path, position: u64, manner: Manner) -> Option<
 
 /// A line or multi-line record, with its location.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Found<'a> {
+pub(super) struct LocatedLine<'a> {
     /// The content, without the line ending.
     pub(super) text: &'a [u8],
     /// Byte offset of the line's start in the text.
@@ -60,9 +60,9 @@ pub(super) struct Found<'a> {
 /// The result of reading the next line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Line<'a> {
-    Complete(Found<'a>),
+    Complete(LocatedLine<'a>),
     /// The start of an overlong line. The rest is skipped.
-    TooLong(Found<'a>),
+    TooLong(LocatedLine<'a>),
     /// No complete line is available yet.
     Awaited,
     /// No further line begins in the range.
@@ -88,7 +88,7 @@ pub(super) struct Lines {
     has_old_line_ends: Option<bool>,
     /// Whether the rest of an overlong line must still be skipped.
     in_long_line: bool,
-    manner: Manner,
+    manner: LineOptions,
     /// Length of a skipped byte order mark, which counts toward the first line.
     mark: usize,
     /// The last record's byte count, line count and byte order mark length, for `back`.
@@ -96,7 +96,7 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    pub(super) fn open(path: &Path, range: Range<u64>, manner: Manner) -> io::Result<Self> {
+    pub(super) fn open(path: &Path, range: Range<u64>, manner: LineOptions) -> io::Result<Self> {
         // Start one byte early. Unless that byte ends a line, the line in progress belongs to the previous range.
         let from = range.start.saturating_sub(1);
         let input = if range.is_empty() {
@@ -109,12 +109,12 @@ impl Lines {
     }
 
     /// Reads all lines of bytes that may be compressed or encoded.
-    pub(super) fn of_bytes(bytes: impl Read + Send + 'static, manner: Manner) -> io::Result<Self> {
+    pub(super) fn of_bytes(bytes: impl Read + Send + 'static, manner: LineOptions) -> io::Result<Self> {
         let text = input::decode(bytes, manner.encoding.filter(|encoding| *encoding != encoding_rs::UTF_8))?;
         Self::of_input(Input { text, position: 0, is_stream: true, has_old_line_ends: None }, 0..u64::MAX, manner)
     }
 
-    fn of_input(input: Input, range: Range<u64>, manner: Manner) -> io::Result<Self> {
+    fn of_input(input: Input, range: Range<u64>, manner: LineOptions) -> io::Result<Self> {
         let Input { text, position, is_stream, has_old_line_ends } = input;
         let mut lines = Self {
             text,
@@ -214,7 +214,7 @@ impl Lines {
         let lines = if length == line { 1 } else { 1 + memchr_iter(b'\n', text).count() };
         self.last = (behind, u64::try_from(lines).unwrap_or(1), mark);
         self.number = number.map(|number| number + self.last.1);
-        Ok(Line::Complete(Found { text: text.strip_suffix(b"\r").unwrap_or(text), position, number }))
+        Ok(Line::Complete(LocatedLine { text: text.strip_suffix(b"\r").unwrap_or(text), position, number }))
     }
 
     /// Rewinds so that the next call returns the last line again.
@@ -266,7 +266,7 @@ impl Lines {
         self.last = (bytes_max, 1, mark);
         self.in_long_line = true;
         self.number = number.map(|number| number + 1);
-        Ok(Line::TooLong(Found { text: &self.buffer[begin..begin + bytes_max], position, number }))
+        Ok(Line::TooLong(LocatedLine { text: &self.buffer[begin..begin + bytes_max], position, number }))
     }
 
     /// Skips past the next line end. Returns false if the text ends first.

@@ -65,13 +65,13 @@ pub trait PlainSource: Clone + Send + Sync + 'static {
     fn open(
         &self,
         context: &TaskContext,
-        begin: Begin<<Self::Reader as PlainReader<Self::Out>>::Position>,
+        begin: StartPosition<<Self::Reader as PlainReader<Self::Out>>::Position>,
     ) -> Result<Self::Reader, Failure>;
 }
 
 /// The start position of a plain source's subtask.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Begin<P> {
+pub enum StartPosition<P> {
     /// The first record.
     New,
     /// This subtask's restored position.

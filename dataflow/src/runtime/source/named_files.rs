@@ -72,7 +72,7 @@ impl WatchedFile for FoundFile {
 
 /// An already discovered file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Seen {
+struct DiscoveredFile {
     /// `None` if restored from an earlier release's format, which stores only the path.
     mark: Option<Mark>,
     /// Seconds since the epoch.
@@ -86,7 +86,7 @@ struct Seen {
 #[serde(from = "Vec<String>", into = "Vec<String>")]
 pub(super) struct NamedFiles {
     /// A watched folder's files, by path.
-    watched: BTreeMap<PathBuf, Seen>,
+    watched: BTreeMap<PathBuf, DiscoveredFile>,
     /// Start of a bounded input's next split. `None` before the first split and after the last.
     pub(super) next: Option<Place>,
     /// The paths that name a bounded input. Empty when watching, and in snapshots of 4fdad5b.
@@ -114,7 +114,7 @@ impl NamedFiles {
             seen.present = false;
             now.saturating_sub(seen.last_seen) < MEMORY.as_secs()
         });
-        let present = |mark| Seen { mark: Some(mark), last_seen: now, present: true };
+        let present = |mark| DiscoveredFile { mark: Some(mark), last_seen: now, present: true };
         self.watched.extend(found.iter().map(|file| (file.path.clone(), present(file.mark))));
     }
 }
@@ -125,7 +125,7 @@ const SEPARATOR: char = '\0';
 
 impl From<NamedFiles> for Vec<String> {
     fn from(files: NamedFiles) -> Self {
-        let text = |(path, seen): (PathBuf, Seen)| {
+        let text = |(path, seen): (PathBuf, DiscoveredFile)| {
             let path = any_path::to_text(&path);
             let Some(Mark { inode, created, length, modified }) = seen.mark else { return path };
             let last_seen = seen.last_seen;
@@ -156,10 +156,10 @@ impl From<Vec<String>> for NamedFiles {
                 }
                 (Some((_, path)), Some(&[inode, created, length, modified, last_seen, present])) => {
                     let mark = Some(Mark { inode, created, length, modified });
-                    (path.to_owned(), Seen { mark, last_seen, present: present == 1 })
+                    (path.to_owned(), DiscoveredFile { mark, last_seen, present: present == 1 })
                 }
                 // A bare path: the file was present at the checkpoint.
-                _ => (text, Seen { mark: None, last_seen: u64::MAX, present: true }),
+                _ => (text, DiscoveredFile { mark: None, last_seen: u64::MAX, present: true }),
             };
             files.watched.extend(any_path::from_text(path).map(|path| (path, seen)));
         }

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use tidemill_model::execution::Failure;
 
-use super::{Begin, PlainReader, PlainSource, Reading};
+use super::{PlainReader, PlainSource, Reading, StartPosition};
 use crate::push::{Push, Stopped};
 use crate::record::{Control, END_OF_TIME};
 use crate::runtime::task::{TakeTurns, Task, TaskContext, TaskSetup};
@@ -26,10 +26,10 @@ impl<S: PlainSource> FromSource<S> {
         let context = setup.context();
         let state = context.first_uid().state(POSITION);
         let begin = match setup.other_parallelism(&state) {
-            None => setup.restored_values(&state)?.pop().map(Begin::Resumed),
-            Some(_) => Some(setup.union_values(&state)?).filter(|all| !all.is_empty()).map(Begin::Rescaled),
+            None => setup.restored_values(&state)?.pop().map(StartPosition::Resumed),
+            Some(_) => Some(setup.union_values(&state)?).filter(|all| !all.is_empty()).map(StartPosition::Rescaled),
         };
-        let reader = self.source.open(context, begin.unwrap_or(Begin::New))?;
+        let reader = self.source.open(context, begin.unwrap_or(StartPosition::New))?;
         let context = context.clone();
         Ok(Box::new(SourceTask { reader, next, context, records: PhantomData }))
     }

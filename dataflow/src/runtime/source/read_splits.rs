@@ -16,7 +16,7 @@ use tidemill_model::job::RuntimeMode;
 pub(crate) use self::confirm::{Confirmer, confirmer};
 use self::event_time::{LATEST_TIME, MIXED, SPLIT_WATERMARKS};
 use self::open_split::OpenSplit;
-use self::waiting::Waiting;
+use self::waiting::WaitingSplits;
 use super::enumerate::count_unread;
 use super::split_output::{End, Output, Target};
 use super::upgrade::Scope;
@@ -93,7 +93,7 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
         }))
     }
 
-    fn restored_splits(&self, setup: &TaskSetup) -> Result<Waiting<S::Split>, Failure> {
+    fn restored_splits(&self, setup: &TaskSetup) -> Result<WaitingSplits<S::Split>, Failure> {
         let context = setup.context();
         let state = |name| context.first_uid().state(name);
         let is_rescaled = setup.other_parallelism(&state(SPLITS)).is_some();
@@ -110,7 +110,7 @@ impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
             watermarks = watermarks.into_iter().skip(first).step_by(step).collect();
         }
         let was_mixed = setup.restored_values(&state(MIXED))?.contains(&true);
-        Ok(Waiting::new(splits, watermarks, is_rescaled || was_mixed))
+        Ok(WaitingSplits::new(splits, watermarks, is_rescaled || was_mixed))
     }
 
     pub(crate) fn check_position(&self, setup: &TaskSetup) -> Result<(), Failure> {
@@ -134,7 +134,7 @@ struct SplitTask<S: Source, W: Times<S::Out>, N> {
     times: W,
     operator: OperatorName,
     input: InputTask,
-    waiting: Rc<RefCell<Waiting<S::Split>>>,
+    waiting: Rc<RefCell<WaitingSplits<S::Split>>>,
     /// Open splits in round-robin order. The front split is read next.
     open: VecDeque<OpenSplit<S::Reader, W::Split>>,
     /// `None` unless the source confirms its positions.

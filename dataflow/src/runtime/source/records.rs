@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 
 use super::files::{FileEnumerator, FilesSeen};
-use super::lines::{Found, LINE_BYTES_MAX, Line, Lines, Manner, line_number};
+use super::lines::{LINE_BYTES_MAX, Line, LineOptions, Lines, LocatedLine, line_number};
 use super::text::{BYTES_PER_READ, PAUSE};
 use super::{Boundedness, FileSplit, FileSplits, Reading, Source, SourceOutput, SplitReader};
 use crate::format::{BadLine, BadRecord, Learned, LineDecoder, LineFormat};
@@ -42,8 +42,8 @@ impl<T, F> RecordSource<T, F> {
 }
 
 impl<T, F: LineFormat<T>> RecordSource<T, F> {
-    fn manner(&self) -> Manner {
-        Manner { encoding: self.files.encoding(), bytes_max: self.bytes_max, quoting: self.format.quoting() }
+    fn manner(&self) -> LineOptions {
+        LineOptions { encoding: self.files.encoding(), bytes_max: self.bytes_max, quoting: self.format.quoting() }
     }
 }
 
@@ -99,15 +99,15 @@ pub struct RecordReader<T, D> {
     learns: bool,
     decoder: D,
     bad: BadRecords,
-    manner: Manner,
+    manner: LineOptions,
     records: PhantomData<fn() -> T>,
 }
 
 /// Applies the `BadRecords` policy to a line.
 #[cold]
 fn refuse<T, O: SourceOutput<T>>(
-    (split, manner): (&FileSplit, Manner),
-    line: Found<'_>,
+    (split, manner): (&FileSplit, LineOptions),
+    line: LocatedLine<'_>,
     reason: BadLine,
     bad: &BadRecords,
     out: &mut O,
@@ -123,7 +123,7 @@ fn refuse<T, O: SourceOutput<T>>(
     Ok(())
 }
 
-fn bad_record(split: &FileSplit, line: Found<'_>, number: Option<u64>, reason: BadLine) -> BadRecord {
+fn bad_record(split: &FileSplit, line: LocatedLine<'_>, number: Option<u64>, reason: BadLine) -> BadRecord {
     BadRecord::new(split.path.display().to_string(), (line.position, number), reason, line.text)
 }
 

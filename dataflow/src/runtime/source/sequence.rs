@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use tidemill_model::execution::{Failure, FailureKind};
 
-use super::{Begin, PlainReader, PlainSource, Reading};
+use super::{PlainReader, PlainSource, Reading, StartPosition};
 use crate::engine::pace::Pace;
 use crate::engine::share::Share;
 use crate::push::{Push, Stopped};
@@ -39,13 +39,13 @@ impl SequenceSource {
 ///
 /// # Errors
 /// After rescaling, the positions of some earlier subtasks are missing.
-pub(super) fn share(range: Range<u64>, begin: Begin<Share>, context: &TaskContext) -> Result<Share, Failure> {
+pub(super) fn share(range: Range<u64>, begin: StartPosition<Share>, context: &TaskContext) -> Result<Share, Failure> {
     let subtask = context.subtask().0;
     let parallelism = context.parallelism();
     match begin {
-        Begin::New => Ok(Share::new(range, subtask, parallelism)),
-        Begin::Resumed(share) => Ok(share.until(range.end)),
-        Begin::Rescaled(former) => {
+        StartPosition::New => Ok(Share::new(range, subtask, parallelism)),
+        StartPosition::Resumed(share) => Ok(share.until(range.end)),
+        StartPosition::Rescaled(former) => {
             let known = former.len();
             Share::of_former(former, range.end, subtask, parallelism).ok_or_else(|| {
             let message = format!(
@@ -72,7 +72,7 @@ impl PlainSource for SequenceSource {
     type Out = u64;
     type Reader = SequenceReader;
 
-    fn open(&self, context: &TaskContext, begin: Begin<Share>) -> Result<SequenceReader, Failure> {
+    fn open(&self, context: &TaskContext, begin: StartPosition<Share>) -> Result<SequenceReader, Failure> {
         let range = self.start..self.end.unwrap_or(u64::MAX);
         Ok(SequenceReader {
             share: share(range, begin, context)?,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tidemill_model::execution::{Failure, FailureKind};
 
-use super::{Begin, LINE_BYTES_MAX, PlainReader, PlainSource, Reading};
+use super::{LINE_BYTES_MAX, PlainReader, PlainSource, Reading, StartPosition};
 use crate::id::OperatorIndex;
 use crate::operator_name::OperatorName;
 use crate::push::{Push, Stopped};
@@ -79,7 +79,7 @@ impl PlainSource for SocketTextSource {
     type Out = String;
     type Reader = SocketReader;
 
-    fn open(&self, context: &TaskContext, _begin: Begin<()>) -> Result<SocketReader, Failure> {
+    fn open(&self, context: &TaskContext, _begin: StartPosition<()>) -> Result<SocketReader, Failure> {
         Ok(SocketReader {
             source: self.clone(),
             operator: context.operator_name(self.operator),

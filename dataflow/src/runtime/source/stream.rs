@@ -4,7 +4,7 @@ use std::io::Read;
 
 use encoding_rs::Encoding;
 
-use super::lines::{Found, LINE_BYTES_MAX, Line, Lines, Manner};
+use super::lines::{LINE_BYTES_MAX, Line, LineOptions, Lines, LocatedLine};
 use super::records::too_long;
 use crate::format::{BadLine, BadRecord, Decode, DecodeError, Learned, LineDecoder, LineFormat};
 use crate::user_error::{UserError, permanent};
@@ -34,7 +34,7 @@ impl TextInput {
     /// # Errors
     /// The bytes cannot be read, or are no text.
     pub fn messages<T>(self, mut format: impl Decode<T>) -> Result<RecordStream<T>, UserError> {
-        let manner = Manner { encoding: self.encoding, bytes_max: LINE_BYTES_MAX, quoting: None };
+        let manner = LineOptions { encoding: self.encoding, bytes_max: LINE_BYTES_MAX, quoting: None };
         let decode = move |line: &[u8]| match (!line.is_empty()).then(|| format.decode(line)) {
             None => Ok(Ok(None)),
             Some(Ok(record)) => Ok(Ok(record)),
@@ -56,7 +56,7 @@ impl TextInput {
         bytes_max: Option<u64>,
     ) -> Result<RecordStream<T>, UserError> {
         let bytes_max = bytes_max.unwrap_or(LINE_BYTES_MAX).clamp(1, LINE_BYTES_MAX);
-        let manner = Manner { encoding: self.encoding, bytes_max, quoting: format.quoting() };
+        let manner = LineOptions { encoding: self.encoding, bytes_max, quoting: format.quoting() };
         let (mut lines, mut decoder) = (Lines::of_bytes(self.bytes, manner)?, format.decoder());
         while format.learns() {
             let (line, text) = match lines.next_line()? {
@@ -114,6 +114,6 @@ impl<T> Iterator for RecordStream<T> {
 }
 
 #[cold]
-fn bad_record(name: &str, line: Found<'_>, reason: BadLine) -> BadRecord {
+fn bad_record(name: &str, line: LocatedLine<'_>, reason: BadLine) -> BadRecord {
     BadRecord::new(name.to_owned(), (line.position, line.number), reason, line.text)
 }

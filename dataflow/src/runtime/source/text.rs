@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidemill_model::mutant::{self, Mutant};
 
 use super::files::{FileEnumerator, FilesSeen};
-use super::lines::{LINE_BYTES_MAX, Line, Lines, Manner};
+use super::lines::{LINE_BYTES_MAX, Line, LineOptions, Lines};
 use super::{Boundedness, FileSplit, FileSplits, Reading, Source, SourceOutput, SplitReader};
 use crate::runtime::counter::Counters;
 use crate::user_error::UserError;
@@ -36,8 +36,8 @@ impl TextSource {
         Self { files, counters }
     }
 
-    fn manner(&self) -> Manner {
-        Manner { encoding: self.files.encoding(), bytes_max: LINE_BYTES_MAX, quoting: None }
+    fn manner(&self) -> LineOptions {
+        LineOptions { encoding: self.files.encoding(), bytes_max: LINE_BYTES_MAX, quoting: None }
     }
 }
 

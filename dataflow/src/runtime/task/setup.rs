@@ -21,9 +21,9 @@ use crate::engine::width::{BatchBytes, Width};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::push::Stopped;
 use crate::record::{self, Control, Data};
-use crate::runtime::checkpoint::{EarlierState, Origin, Restored};
+use crate::runtime::checkpoint::{EarlierState, Origin, RestoredSnapshots};
 use crate::runtime::network::ChannelId;
-use crate::runtime::network::doorbell::Button;
+use crate::runtime::network::doorbell::ChannelRinger;
 use crate::runtime::network::local_channel::Producer;
 use crate::runtime::network::wiring::{ReceivingHalf, SendingHalf, Wiring};
 use crate::state::{KeyedTable, StateBackend};
@@ -37,7 +37,7 @@ pub struct TaskSetup {
     backend: StateBackend,
     local_folder: PathBuf,
     /// `None`: the subtask starts without state.
-    restored: Option<Restored>,
+    restored: Option<RestoredSnapshots>,
 }
 
 /// The executor's inputs to a [`TaskSetup`].
@@ -108,7 +108,7 @@ impl TaskSetup {
             setup.open_snapshot(source)?;
         }
         setup.open_store(&state)?;
-        context.start(&setup.backend, setup.restored.as_ref().is_some_and(Restored::finished));
+        context.start(&setup.backend, setup.restored.as_ref().is_some_and(RestoredSnapshots::finished));
         Ok(setup)
     }
 
@@ -116,8 +116,8 @@ impl TaskSetup {
         FailPoint::RestorePre.hit();
         let context = &self.context;
         let place = (context.subtask().0, context.parallelism());
-        let restored =
-            Restored::open(earlier, &storage, place, origin).map_err(|error| context.restore_failure(&error))?;
+        let restored = RestoredSnapshots::open(earlier, &storage, place, origin)
+            .map_err(|error| context.restore_failure(&error))?;
         self.check_in_flight(&restored).map_err(|error| context.restore_failure(&error))?;
         self.restored = Some(restored);
         if origin == Origin::Checkpoint {
@@ -161,7 +161,7 @@ impl TaskSetup {
     }
 
     /// Opens the receiving half of an input channel.
-    pub(crate) fn receiver(&self, channel: ChannelId, button: Button) -> Result<ReceivingHalf, Failure> {
+    pub(crate) fn receiver(&self, channel: ChannelId, button: ChannelRinger) -> Result<ReceivingHalf, Failure> {
         let producer =
             ExecutionVertexId { vertex: self.context.plan().edge(channel.edge).source, subtask: channel.from };
         self.wiring.receiver(channel, producer, button).map_err(|lost| self.context.connection_failure(&lost))

@@ -3,7 +3,7 @@
 use tidemill_model::key::KeyHash;
 
 use crate::state::FrozenState;
-use crate::state::handed_over::HandedOver;
+use crate::state::handed_over::DirtyEntries;
 use crate::user_error::UserError;
 
 /// The entries of one state on disk, by the hashes of their keys.
@@ -37,7 +37,7 @@ pub(crate) trait Disk<K, V>: 'static {
     fn check(&mut self) -> Result<(), UserError>;
 
     /// Returns a snapshot of all committed entries plus `changed`.
-    fn freeze(&mut self, changed: HandedOver<K, V>) -> Box<dyn FrozenState>;
+    fn freeze(&mut self, changed: DirtyEntries<K, V>) -> Box<dyn FrozenState>;
 
     /// Ensures that all handed-over entries are written. May block for a long time.
     fn settle(&mut self);

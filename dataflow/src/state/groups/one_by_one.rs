@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidemill_model::key::KeyHash;
 
-use super::{Group, Groups, Holding};
+use super::{Group, Groups, TableOwnership};
 use crate::state::table::Table;
 
 /// The table removed from a group.
@@ -45,15 +45,15 @@ impl<K, V> Groups<K, V> {
     /// Returns the only group's table; `None` if there are several groups or a snapshot shares the table.
     #[inline]
     pub(in crate::state) fn only_table(&mut self) -> Option<&mut Table<K, V>> {
-        if let [Group { table: Holding::Own(table), .. }] = &mut self.groups[..] { Some(table) } else { None }
+        if let [Group { table: TableOwnership::Own(table), .. }] = &mut self.groups[..] { Some(table) } else { None }
     }
 
     /// Estimates a group's number of keys.
     pub(in crate::state) fn keys_in(&self, index: usize) -> usize {
         match &self.groups[index].table {
-            Holding::Own(table) => table.len(),
-            Holding::Shared(table) => table.len(),
-            Holding::Changed(changed) => changed.before.len() + changed.now.len(),
+            TableOwnership::Own(table) => table.len(),
+            TableOwnership::Shared(table) => table.len(),
+            TableOwnership::Changed(changed) => changed.before.len() + changed.now.len(),
         }
     }
 }
@@ -62,29 +62,29 @@ impl<K: Clone, V: Clone> Groups<K, V> {
     /// Returns a group's table for reading, after merging its overlay.
     pub(in crate::state) fn look(&mut self, index: usize) -> &Table<K, V> {
         let group: &mut Group<K, V> = &mut self.groups[index];
-        if let Holding::Changed(_) = group.table {
+        if let TableOwnership::Changed(_) = group.table {
             group.whole();
         }
         match &group.table {
-            Holding::Own(table) => table,
-            Holding::Shared(table) => table,
-            Holding::Changed(changed) => &changed.before,
+            TableOwnership::Own(table) => table,
+            TableOwnership::Shared(table) => table,
+            TableOwnership::Changed(changed) => &changed.before,
         }
     }
 
     /// Empties a group.
     pub(in crate::state) fn take(&mut self, index: usize) -> Content<K, V> {
         let group = &mut self.groups[index];
-        if !matches!(group.table, Holding::Own(_)) {
+        if !matches!(group.table, TableOwnership::Own(_)) {
             group.version += 1;
         }
         match group.take() {
-            Holding::Own(table) => Content::Own(table),
-            Holding::Shared(table) => match Arc::try_unwrap(table) {
+            TableOwnership::Own(table) => Content::Own(table),
+            TableOwnership::Shared(table) => match Arc::try_unwrap(table) {
                 Ok(table) => Content::Own(table),
                 Err(table) => Content::Shared(table),
             },
-            Holding::Changed(changed) => Content::Own(changed.whole()),
+            TableOwnership::Changed(changed) => Content::Own(changed.whole()),
         }
     }
 }

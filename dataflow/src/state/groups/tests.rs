@@ -39,13 +39,13 @@ fn contents(frozen: &FrozenTable<u64, u64>) -> BTreeMap<u64, u64> {
 }
 
 /// A snapshot and its expected contents.
-struct Taken {
+struct SnapshotSample {
     frozen: FrozenTable<u64, u64>,
     oracle: BTreeMap<u64, u64>,
 }
 
 /// Asserts that a group with the same version in both snapshots has the same contents.
-fn check_versions(one: &Taken, other: &Taken) {
+fn check_versions(one: &SnapshotSample, other: &SnapshotSample) {
     let of = |oracle: &BTreeMap<u64, u64>, group: KeyGroup| -> Vec<(u64, u64)> {
         let own = oracle.iter().filter(|(key, _)| KeyGroup::of(key.key_hash(), MAX_PARALLELISM) == group);
         own.map(|(key, value)| (*key, *value)).collect()
@@ -60,7 +60,7 @@ fn snapshot_ignores_later_changes() {
     let keys: Vec<u64> = keys().take(6_000).collect();
     let mut groups = groups();
     let mut oracle = BTreeMap::new();
-    let mut taken: Vec<Taken> = Vec::new();
+    let mut taken: Vec<SnapshotSample> = Vec::new();
     let mut cursor = (0, 0);
     for step in 0..60_000u64 {
         let random = (step + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 20;
@@ -86,19 +86,19 @@ fn snapshot_ignores_later_changes() {
         if step % 4_001 == 0 {
             // Take two snapshots, like concurrent checkpoints.
             for _ in 0..2 {
-                taken.push(Taken { frozen: groups.share(), oracle: oracle.clone() });
+                taken.push(SnapshotSample { frozen: groups.share(), oracle: oracle.clone() });
             }
         }
         // Complete snapshots in random order.
         if step % 2_999 == 0 && taken.len() > 4 {
-            let Taken { frozen, oracle } = taken.remove(usize::try_from(random % 4).unwrap());
+            let SnapshotSample { frozen, oracle } = taken.remove(usize::try_from(random % 4).unwrap());
             assert_eq!(contents(&frozen), oracle);
         }
     }
     for pair in taken.windows(2) {
         check_versions(&pair[0], &pair[1]);
     }
-    for Taken { frozen, oracle } in &taken {
+    for SnapshotSample { frozen, oracle } in &taken {
         assert_eq!(contents(frozen), *oracle);
     }
     let mut drained = BTreeMap::new();
@@ -115,8 +115,8 @@ fn snapshot_ignores_later_changes() {
 /// Returns the number of hashes in each group's overlay; `None`: no overlay.
 fn beside(groups: &Groups<u64, u64>) -> Vec<Option<usize>> {
     let beside = |group: &Group<u64, u64>| match &group.table {
-        Holding::Own(_) | Holding::Shared(_) => None,
-        Holding::Changed(changed) => Some(changed.hashes.len()),
+        TableOwnership::Own(_) | TableOwnership::Shared(_) => None,
+        TableOwnership::Changed(changed) => Some(changed.hashes.len()),
     };
     groups.groups.iter().map(beside).collect()
 }

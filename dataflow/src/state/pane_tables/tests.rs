@@ -5,7 +5,7 @@ use std::convert::Infallible;
 
 use super::*;
 use crate::engine::snapshot::Form;
-use crate::engine::window::{Assigner, KeyWindows, Sharing, Windowing};
+use crate::engine::window::{Assigner, KeyWindows, PaneSharing, Windowing};
 use crate::state::sections;
 
 /// A window's emitted sums by key.
@@ -27,7 +27,7 @@ impl PaneHost<u64, u64> for Sums {
 
 fn tables(size: i64, slide: i64, lateness: i64) -> PaneTables<u64, u64> {
     let assigner = Assigner::sliding(size, slide, 0).unwrap();
-    let windowing = Windowing::<u64>::new(assigner, None, lateness, Sharing::Panes).unwrap();
+    let windowing = Windowing::<u64>::new(assigner, None, lateness, PaneSharing::Panes).unwrap();
     PaneTables::new(windowing.panes().unwrap(), KeyGroupRange(0..128), 128)
 }
 

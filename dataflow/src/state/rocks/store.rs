@@ -92,7 +92,7 @@ impl Drop for StoreFolder {
 }
 
 /// A database and its folder, shared by the subtask and the snapshot writer.
-pub(super) struct Opened {
+pub(super) struct OpenDatabase {
     pub(super) db: DB,
     /// Declared after `db`, so that the database closes before its folder is deleted.
     folder: StoreFolder,
@@ -100,7 +100,7 @@ pub(super) struct Opened {
 
 /// A subtask's store, used only on the subtask's thread.
 pub(crate) struct RocksStore {
-    pub(super) opened: Arc<Opened>,
+    pub(super) opened: Arc<OpenDatabase>,
     pub(super) range: KeyGroupRange,
     pub(super) max_parallelism: u32,
     memory: Rc<CacheMemory>,
@@ -127,7 +127,7 @@ impl RocksStore {
         let options = options(memory_bytes);
         let db = DB::open_cf_with_opts(&options, folder.database(), [(FAMILY, options.clone())]);
         Ok(Rc::new(Self {
-            opened: Arc::new(Opened { db: db.map_err(database("open"))?, folder }),
+            opened: Arc::new(OpenDatabase { db: db.map_err(database("open"))?, folder }),
             range,
             max_parallelism,
             memory: CacheMemory::new(cache_bytes(memory_bytes)),
@@ -261,7 +261,7 @@ pub(super) fn write(db: &DB, batch: &mut WriteBatch) -> Result<(), Error> {
     db.write_opt(std::mem::take(batch), &unlogged()).map_err(database("write"))
 }
 
-impl Opened {
+impl OpenDatabase {
     fn link_files(&self, number: u64, next_state: u32) -> Result<StoreFiles, Error> {
         let folder = self.folder.checkpoint(number);
         let checkpoint = Checkpoint::new(&self.db).and_then(|checkpoint| checkpoint.create_checkpoint(&folder));

@@ -17,7 +17,7 @@ use crate::engine::snapshot::Form;
 use crate::record::{self, Data, not_encoded};
 use crate::state::cache::Disk;
 use crate::state::frozen::encode_entries;
-use crate::state::handed_over::HandedOver;
+use crate::state::handed_over::DirtyEntries;
 use crate::state::kept::carrier_of;
 use crate::state::{FrozenState, StoredState};
 use crate::user_error::UserError;
@@ -132,7 +132,7 @@ impl<K: Key, V: Data> Disk<K, V> for RocksTable<K, V> {
         self.error.take().map_or(Ok(()), Err)
     }
 
-    fn freeze(&mut self, changed: HandedOver<K, V>) -> Box<dyn FrozenState> {
+    fn freeze(&mut self, changed: DirtyEntries<K, V>) -> Box<dyn FrozenState> {
         // The snapshot writer may not have requested the previous barrier's files yet.
         if let Err(error) = self.store.settle_passed() {
             self.failed(error);
@@ -185,7 +185,7 @@ fn put<K: Key, V: Data>(
 }
 
 /// Writes a state's dirty entries as of a barrier.
-fn write_back<K: Key, V: Data>(db: &DB, number: u32, changed: HandedOver<K, V>) -> Result<(), UserError> {
+fn write_back<K: Key, V: Data>(db: &DB, number: u32, changed: DirtyEntries<K, V>) -> Result<(), UserError> {
     let mut batch = WriteBatch::default();
     let mut carrier = None;
     changed.try_for_each(|hash, entries| {

@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::Context;
 use tidemill::job_client::SavepointError;
 
-use super::{Going, Run, Runner, STUCK, has_started};
+use super::{Run, RunContinuation, Runner, STUCK, has_started};
 use crate::cluster::runs;
 use crate::program::disturbance::Disturbance;
-use crate::program::outcome::{End, Fired, Outcome};
+use crate::program::outcome::{End, FiredFault, Outcome};
 use crate::program::output::Tail;
 use crate::record::Proof;
 use crate::{clock, nemesis};
@@ -50,7 +50,7 @@ impl Runner<'_> {
     }
 
     /// Waits for the moment of the next fault. `count` faults share the job's length; `None` waits as little as possible.
-    fn pace(&mut self, run: &mut Run, first: &Outcome, count: Option<usize>) -> anyhow::Result<Going> {
+    fn pace(&mut self, run: &mut Run, first: &Outcome, count: Option<usize>) -> anyhow::Result<RunContinuation> {
         let share = count.map_or(0.0, |count| (0.5 + self.chance.unit()) / (3 * count) as f64);
         #[expect(clippy::cast_possible_truncation, reason = "a share of a count")]
         let checkpoints = (first.checkpoints.unwrap_or(0) as f64 * share) as u64;
@@ -70,7 +70,7 @@ impl Runner<'_> {
     }
 
     /// Waits until the job runs and, unless it is a batch job, has completed further checkpoints.
-    fn recover(&mut self, run: &mut Run, checkpoints: u64) -> anyhow::Result<Going> {
+    fn recover(&mut self, run: &mut Run, checkpoints: u64) -> anyhow::Result<RunContinuation> {
         let mut before = None;
         self.follow(run, |_, details| {
             let completed = details.checkpoints_completed;
@@ -80,7 +80,7 @@ impl Runner<'_> {
     }
 
     /// Fires a fault and records it, unless the job ends first.
-    fn fire(&mut self, run: &mut Run, fault: Disturbance) -> anyhow::Result<Going> {
+    fn fire(&mut self, run: &mut Run, fault: Disturbance) -> anyhow::Result<RunContinuation> {
         let from = clock::seconds(run.began, clock::now());
         let (fired, going) = match fault.entry() {
             None => self.rescale(run)?,
@@ -100,13 +100,13 @@ impl Runner<'_> {
             println!("  {from:5.1} s  fault {}: {fault} {target}", run.outcome.fired.len() + 1);
             let to = clock::seconds(run.began, clock::now());
             let parallelism = (fault == Disturbance::Rescale).then_some(run.parallelism);
-            run.outcome.fired.push(Fired { fault, from, to, target, evidence, parallelism });
+            run.outcome.fired.push(FiredFault { fault, from, to, target, evidence, parallelism });
         }
         Ok(going)
     }
 
     /// Returns the change and the savepoint, unless the job ends first.
-    fn rescale(&mut self, run: &mut Run) -> anyhow::Result<(Option<(String, String)>, Going)> {
+    fn rescale(&mut self, run: &mut Run) -> anyhow::Result<(Option<(String, String)>, RunContinuation)> {
         let (old, usual) = (run.parallelism, self.arguments.parallelism);
         let others: Vec<u32> = (usual.max(2) - 1..=usual + 1).filter(|other| *other != old).collect();
         let new = self.chance.pick(&others).copied().context("choose another parallelism")?;

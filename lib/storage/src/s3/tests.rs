@@ -57,7 +57,7 @@ impl Server {
             ("AWS_PAGER", "cat".to_owned()),
         ];
         let variables = variables.map(|(name, value)| (name.to_owned(), value));
-        let store = open_as(variables.into_iter(), bucket, Patience::Short).unwrap();
+        let store = open_as(variables.into_iter(), bucket, RetryBudget::Short).unwrap();
         let store = Store::Bucket(Bucket::new(store, Path::from("folder")));
         CheckpointStorage::of_store(store, &format!("s3://{bucket}/folder"))
     }
@@ -139,7 +139,7 @@ async fn a_proxy_that_the_environment_names_gets_the_requests() {
         ("AWS_SECRET_ACCESS_KEY", "secret".to_owned()),
     ];
     let variables = variables.map(|(name, value)| (name.to_owned(), value));
-    let store = open_as(variables.into_iter(), "states", Patience::Short).unwrap();
+    let store = open_as(variables.into_iter(), "states", RetryBudget::Short).unwrap();
     let asked = std::thread::spawn(move || {
         let (stream, _) = proxy.accept().unwrap();
         BufReader::new(stream).lines().next().unwrap().unwrap()

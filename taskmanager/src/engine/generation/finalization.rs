@@ -17,7 +17,7 @@ pub(super) enum HostedFinalization {
 }
 
 /// Result of a request to finalize.
-pub(crate) enum FinalizationWish {
+pub(crate) enum FinalizationOutcome {
     /// The finalization is running, or the agent has resent its outcome.
     Settled,
     NeedsExecutor,
@@ -25,24 +25,24 @@ pub(crate) enum FinalizationWish {
 
 impl Generation {
     /// Handles the leader's request to publish or discard staged output.
-    pub(crate) fn finalize(&mut self, wanted: Finalization, outbox: &mut Outbox) -> FinalizationWish {
+    pub(crate) fn finalize(&mut self, wanted: Finalization, outbox: &mut Outbox) -> FinalizationOutcome {
         match &self.finalization {
             Some(HostedFinalization::Wanted(known) | HostedFinalization::Sent(known)) if *known == wanted => {
-                return FinalizationWish::Settled;
+                return FinalizationOutcome::Settled;
             }
             // A repeated request retries a recoverable failure.
             Some(HostedFinalization::Done(known, outcome))
                 if *known == wanted && outcome.failure.as_ref().is_none_or(|failure| !failure.kind.recoverable()) =>
             {
                 outbox.tell(TaskManagerMessage::Finalized(outcome.clone()));
-                return FinalizationWish::Settled;
+                return FinalizationOutcome::Settled;
             }
             Some(HostedFinalization::Wanted(_) | HostedFinalization::Sent(_) | HostedFinalization::Done(..)) | None => {
             }
         }
         self.finalization = Some(HostedFinalization::Wanted(wanted));
         self.flush(outbox);
-        FinalizationWish::NeedsExecutor
+        FinalizationOutcome::NeedsExecutor
     }
 
     /// Records the executor's result; `None` means success.

@@ -11,7 +11,7 @@ use tidemill::cli::local_cluster::ProcessName;
 use tidemill_benchmarks::control::figures::Figures;
 use tidemill_demo::observe::now;
 use tidemill_model::id::{JobId, TaskManagerName};
-use tidemill_tests::cluster::{Submitted, TestCluster, until};
+use tidemill_tests::cluster::{SubmittedProgram, TestCluster, until};
 
 /// Runs a stateful job on two of three task managers and repeatedly kills one with SIGKILL. Prints the time until every
 /// new subtask produces output. Then takes savepoints and starts jobs from them.
@@ -92,7 +92,7 @@ impl Bench {
     }
 
     /// Starts the job. Returns the folder in which each executor creates a file on its first output.
-    async fn submit(&mut self, more: &[&str]) -> Result<(Submitted, PathBuf)> {
+    async fn submit(&mut self, more: &[&str]) -> Result<(SubmittedProgram, PathBuf)> {
         self.jobs += 1;
         let output = self.cluster.path(&format!("output-{}", self.jobs));
         std::fs::create_dir(&output)?;

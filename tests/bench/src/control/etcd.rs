@@ -16,7 +16,7 @@ use tidemill_tests::cluster::until;
 
 /// The required fields of etcd's `PutRequest`.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Put {
+struct PutRequest {
     #[prost(bytes = "vec", tag = "1")]
     key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
@@ -25,7 +25,7 @@ struct Put {
 
 /// An ignored response or an empty request.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Nothing {}
+struct EmptyResponse {}
 
 /// etcd's `ResponseHeader`.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -98,7 +98,7 @@ impl Etcd {
 async fn leader(clients: &[String]) -> Option<String> {
     for address in clients {
         let Ok(mut client) = Client::of(address) else { continue };
-        let status: Result<Status, _> = client.call("/etcdserverpb.Maintenance/Status", Nothing {}).await;
+        let status: Result<Status, _> = client.call("/etcdserverpb.Maintenance/Status", EmptyResponse {}).await;
         if let Ok(Status { header: Some(header), leader }) = status
             && leader != 0
             && leader == header.member
@@ -126,7 +126,7 @@ impl Client {
 
     /// Puts a value. Returns once a majority has persisted it.
     pub(super) async fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), tonic::Status> {
-        let _: Nothing = self.call("/etcdserverpb.KV/Put", Put { key, value }).await?;
+        let _: EmptyResponse = self.call("/etcdserverpb.KV/Put", PutRequest { key, value }).await?;
         Ok(())
     }
 

@@ -22,13 +22,13 @@ const DISTURBANCES_MAX: usize = 20;
 
 /// The repetitions of one load.
 #[derive(Default)]
-struct Measured {
+struct LoadMeasurements {
     per_second: Figures,
     latency_p50: Figures,
     latency_p99: Figures,
 }
 
-impl Measured {
+impl LoadMeasurements {
     fn add(&mut self, latencies: &[Duration], took: Duration) {
         let mut figures = Figures::default();
         latencies.iter().for_each(|latency| figures.add(latency.as_secs_f64() * 1e3));
@@ -54,8 +54,8 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     println!("one submission has {size} bytes");
     let mut summary = Vec::new();
     for (clients, calls) in LOADS {
-        let mut ours = Measured::default();
-        let mut theirs = Measured::default();
+        let mut ours = LoadMeasurements::default();
+        let mut theirs = LoadMeasurements::default();
         let mut disturbances = 0;
         while ours.per_second.count() < bench.repetitions {
             if let Err(error) = repetition(&cluster.addresses(), artifact, clients, calls, &mut ours).await {
@@ -88,7 +88,7 @@ async fn repetition(
     artifact: BlobId,
     clients: usize,
     calls: usize,
-    measured: &mut Measured,
+    measured: &mut LoadMeasurements,
 ) -> Result<()> {
     let leader = &addresses[jobs::leader(addresses).await?.0];
     let (latencies, took) = submit(leader, artifact, clients, calls).await?;

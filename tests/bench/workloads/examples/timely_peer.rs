@@ -27,13 +27,13 @@ struct Timely {
 }
 
 /// An operator with the events that wait for their epoch to be complete.
-struct Hosted<O: Operator> {
+struct HostedOperator<O: Operator> {
     operator: O,
     waiting: BTreeMap<u64, Vec<O::Event>>,
     results: Results,
 }
 
-impl<O: Operator> Hosted<O> {
+impl<O: Operator> HostedOperator<O> {
     fn add(&mut self, epoch: u64, events: &mut Vec<O::Event>) {
         match O::ORDER {
             Some(_) => self.waiting.entry(epoch).or_default().append(events),
@@ -61,7 +61,8 @@ impl Driver for Timely {
         operator: O,
     ) -> Digest {
         let workers = timely::execute(timely::Config::process(self.workers), move |worker| {
-            let hosted = Hosted { operator: operator.clone(), waiting: BTreeMap::new(), results: Results::default() };
+            let hosted =
+                HostedOperator { operator: operator.clone(), waiting: BTreeMap::new(), results: Results::default() };
             let hosted = Rc::new(RefCell::new(hosted));
             let mut input = InputHandle::<u64, Batches<O::Event>>::new();
             let probe = ProbeHandle::new();

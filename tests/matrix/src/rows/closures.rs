@@ -15,9 +15,9 @@ const COUNT: u64 = 2_000;
 
 /// Holds all events until the end of input.
 #[derive(Clone, Default)]
-struct AtTheEnd(SubtaskList<Event>);
+struct BufferUntilEnd(SubtaskList<Event>);
 
-impl ProcessFunction<Event> for AtTheEnd {
+impl ProcessFunction<Event> for BufferUntilEnd {
     type Out = Event;
 
     fn open_state(&mut self, states: &mut SubtaskStates<'_>) -> Result<(), UserError> {
@@ -122,7 +122,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "a list that is emitted at the end",
         run: |job| {
-            let events = job.events("events").process(AtTheEnd::default()).uid("list");
+            let events = job.events("events").process(BufferUntilEnd::default()).uid("list");
             job.write(events.key_by(|event| event.key).window(Windows::tumbling(ms(500))).count().uid("counts"))
         },
         expected: |_| lines(regular(500, 500, 0).iter().map(|window| (window.key, window.events.len()))),

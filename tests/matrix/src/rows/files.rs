@@ -9,7 +9,7 @@ use tidemill::{BadRecord, CsvOptions, Files, JsonOptions, OutputTag};
 use crate::events::{Event, events};
 use crate::reference::{lines, ms};
 use crate::row::{ROW, Row};
-use crate::setting::Course;
+use crate::setting::ExecutionScenario;
 
 const FILES: usize = 8;
 
@@ -69,7 +69,7 @@ pub(super) const ROWS: &[Row] = &[
         },
         expected: |_| written(csv),
         endless: true,
-        except: &[(Course::Batch, "it never ends")],
+        except: &[(ExecutionScenario::Batch, "it never ends")],
         ..ROW
     },
     Row {
@@ -85,7 +85,7 @@ pub(super) const ROWS: &[Row] = &[
         },
         expected: |_| lines(events().repeat(REPEATED)),
         endless: true,
-        except: &[(Course::Batch, "it never ends")],
+        except: &[(ExecutionScenario::Batch, "it never ends")],
         ..ROW
     },
     Row {

@@ -2,7 +2,7 @@
 
 use tidemill::{Either, OutputTag, Trigger, WatermarkStrategy, Windows};
 
-use crate::events::{Behind, Event, events};
+use crate::events::{Event, LaggingWatermarks, events};
 use crate::reference::{Window, by_key, lines, ms, regular, sessions};
 use crate::row::{ROW, Row};
 
@@ -86,7 +86,7 @@ pub(super) const ROWS: &[Row] = &[
         run: |job| {
             // Watermarks allow no disorder, so many events are late. Scheduling decides which.
             let timed = |name: &str| {
-                let strategy = WatermarkStrategy::new(|event: &Event| event.time, Behind::by(0));
+                let strategy = WatermarkStrategy::new(|event: &Event| event.time, LaggingWatermarks::by(0));
                 let timed = job.events(name).assign_timestamps_and_watermarks(strategy);
                 timed.uid(&format!("{name}-times")).key_by(|event| event.key)
             };

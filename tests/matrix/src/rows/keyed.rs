@@ -121,7 +121,9 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "keyed process, large collections",
         tries: &["KeyedStream::process"],
-        run: |job| job.write(job.events("events").key_by(|event| event.key).process(Hoard::default()).uid("hoard")),
+        run: |job| {
+            job.write(job.events("events").key_by(|event| event.key).process(PagedCollections::default()).uid("hoard"))
+        },
         expected: |_| {
             lines(by_key().into_iter().map(|(key, events)| {
                 let values: Vec<u64> = events.iter().map(|event| event.value).collect();
@@ -182,9 +184,9 @@ pub(super) fn mean(events: &[Event]) -> u64 {
 }
 
 /// The key and its states: latest value, all values, count per value, maximum and mean.
-type Known = (u64, Option<u64>, Vec<u64>, BTreeMap<u64, u64>, Option<u64>, Option<u64>);
+type KeyStates = (u64, Option<u64>, Vec<u64>, BTreeMap<u64, u64>, Option<u64>, Option<u64>);
 
-fn known(events: &[Event]) -> Known {
+fn known(events: &[Event]) -> KeyStates {
     let values = events.iter().map(|event| event.value);
     let mut counts = BTreeMap::new();
     values.clone().for_each(|value| *counts.entry(value).or_insert(0) += 1);
@@ -202,7 +204,7 @@ struct States {
 }
 
 impl KeyedProcessFunction<u64, Event> for States {
-    type Out = Known;
+    type Out = KeyStates;
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
         let expires = TimeToLive::new(Duration::from_secs(3600));
@@ -218,7 +220,7 @@ impl KeyedProcessFunction<u64, Event> for States {
         &mut self,
         event: Event,
         context: &mut KeyedContext<'_, u64>,
-        out: &mut Collector<Known>,
+        out: &mut Collector<KeyStates>,
     ) -> Result<(), UserError> {
         self.latest.set(context, event.value);
         self.all.add(context, event.value);
@@ -288,12 +290,12 @@ impl KeyedProcessFunction<u64, Event> for Intervals {
 
 /// Retains each value in a list and a map, padded so that RocksDB stores them in pages. Emits both at the end.
 #[derive(Clone, Default)]
-struct Hoard {
+struct PagedCollections {
     list: ListState<(u64, String)>,
     map: MapState<usize, (u64, String)>,
 }
 
-impl KeyedProcessFunction<u64, Event> for Hoard {
+impl KeyedProcessFunction<u64, Event> for PagedCollections {
     type Out = (u64, Vec<u64>, Vec<u64>);
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {

@@ -65,7 +65,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "process with a state of its own",
         tries: &["DataStream::process"],
-        run: |job| job.write(job.events("events").process(AtTheEnd::default()).uid("process")),
+        run: |job| job.write(job.events("events").process(BufferUntilEnd::default()).uid("process")),
         expected: |_| lines(events().iter().map(|event| event.number)),
         ..ROW
     },
@@ -134,12 +134,12 @@ impl ProcessFunction<Event> for OddAside {
 
 /// Buffers all event numbers and emits them at the end of input.
 #[derive(Clone, Default)]
-struct AtTheEnd {
+struct BufferUntilEnd {
     subtask: Option<Subtask>,
     numbers: Vec<u64>,
 }
 
-impl ProcessFunction<Event> for AtTheEnd {
+impl ProcessFunction<Event> for BufferUntilEnd {
     type Out = u64;
 
     fn open(&mut self, subtask: Subtask) -> Result<(), UserError> {

@@ -14,7 +14,7 @@ use crate::events::{Event, events};
 use crate::job::{LAST, OUTPUT};
 use crate::reference::{halves, lines, ms};
 use crate::row::{Guarantee, ROW, Row};
-use crate::setting::Course;
+use crate::setting::ExecutionScenario;
 
 /// Guarantee of non-transactional sinks.
 const REPEATS: Guarantee = Guarantee::Repeats("what came after the checkpoint is written again");
@@ -181,8 +181,10 @@ pub(super) const ROWS: &[Row] = &[
         },
         // Counters restart at zero in a job restored from a savepoint.
         expected: |setting| match setting.course {
-            Course::Batch | Course::Streaming | Course::Failure => lines([events().len()]),
-            Course::Savepoint => lines([halves(setting)[1].len()]),
+            ExecutionScenario::Batch | ExecutionScenario::Streaming | ExecutionScenario::Failure => {
+                lines([events().len()])
+            }
+            ExecutionScenario::Savepoint => lines([halves(setting)[1].len()]),
         },
         ..ROW
     },

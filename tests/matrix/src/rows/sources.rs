@@ -11,7 +11,7 @@ use tidemill::{SocketOptions, WatermarkStrategy, Windows};
 use crate::events::{DISORDER_MS, Event, Events, events};
 use crate::reference::{by_key, lines, ms, regular};
 use crate::row::{Guarantee, ROW, Row};
-use crate::setting::Course;
+use crate::setting::ExecutionScenario;
 
 /// Record count for sources that cannot pause, large enough to last until the interruption.
 const COUNT: u64 = 2_000;
@@ -58,7 +58,9 @@ pub(super) const ROWS: &[Row] = &[
         prepare: |folder, setting| {
             let server = TcpListener::bind("127.0.0.1:0")?;
             fs::write(folder.join(PORT), server.local_addr()?.port().to_string())?;
-            thread::spawn(move || serve(&server, matches!(setting.course, Course::Failure | Course::Savepoint)));
+            thread::spawn(move || {
+                serve(&server, matches!(setting.course, ExecutionScenario::Failure | ExecutionScenario::Savepoint))
+            });
             Ok(())
         },
         run: |job| {
@@ -69,7 +71,7 @@ pub(super) const ROWS: &[Row] = &[
         },
         expected: |_| lines((0..COUNT).map(|number| number.to_string())),
         guarantee: Guarantee::Loses("a socket cannot be read again"),
-        except: &[(Course::Batch, "a socket may never end")],
+        except: &[(ExecutionScenario::Batch, "a socket may never end")],
         ..ROW
     },
     Row {

@@ -7,7 +7,7 @@ use tidemill::{
 };
 
 use super::windows::{AGES, Contents};
-use crate::events::{Behind, Event, events};
+use crate::events::{Event, LaggingWatermarks, events};
 use crate::reference::{Window, by_key, counted, lines, ms, regular};
 use crate::row::{ROW, Row};
 
@@ -55,7 +55,7 @@ pub(super) const ROWS: &[Row] = &[
             };
             let counted = fired("count", Trigger::count(4));
             let far = fired("delta", Trigger::delta(THRESHOLD as f64, |event: &Event| event.value as f64));
-            let odd = fired("custom", Trigger::custom(AtOdd));
+            let odd = fired("custom", Trigger::custom(OddValueTrigger));
             job.write(counted.union(far).union(odd).union(fired("never", Trigger::never())))
         },
         expected: |_| {
@@ -156,7 +156,7 @@ pub(super) const ROWS: &[Row] = &[
         tries: &["WindowedStream::allowed_lateness", "WindowedStream::late_output"],
         run: |job| {
             // Watermarks allow no disorder, so many events are late. Scheduling decides which.
-            let strategy = WatermarkStrategy::new(|event: &Event| event.time, Behind::by(0));
+            let strategy = WatermarkStrategy::new(|event: &Event| event.time, LaggingWatermarks::by(0));
             let timed = job.events("events").assign_timestamps_and_watermarks(strategy).uid("times");
             let late = OutputTag::new("late");
             let windowed = timed.key_by(|event| event.key).window(Windows::tumbling(ms(100))).late_output(&late);
@@ -189,9 +189,9 @@ impl ProcessWindowFunction<u64, Event> for Numbers {
 }
 
 /// Fires with each odd value.
-struct AtOdd;
+struct OddValueTrigger;
 
-impl CustomTrigger<Event> for AtOdd {
+impl CustomTrigger<Event> for OddValueTrigger {
     fn on_element(&self, event: &Event, _: i64, _: TimeWindow, _: &mut TriggerContext<'_>) -> TriggerResult {
         if event.value % 2 == 1 { TriggerResult::Fire } else { TriggerResult::Continue }
     }

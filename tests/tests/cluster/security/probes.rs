@@ -5,7 +5,7 @@ use prost::Message;
 use tidemill_model::id::JobId;
 use tidemill_proto::pb::join_client::JoinClient;
 use tidemill_proto::{convert, pb};
-use tidemill_security::{Channels, Expected, Guard, PrivateKey, Tls, Token};
+use tidemill_security::{Channels, ExpectedMember, Guard, PrivateKey, Tls, Token};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::client::Grpc;
 use tonic::{Code, Request};
@@ -81,8 +81,11 @@ impl Probe {
 
     /// Sends bytes, and returns all that arrives until the server ends the connection.
     pub(crate) async fn exchange(&self, server: &str, address: &str, bytes: &[u8]) -> Result<String> {
-        let expected =
-            if server.starts_with('c') { Expected::Coordinator } else { Expected::TaskManager(server.into()) };
+        let expected = if server.starts_with('c') {
+            ExpectedMember::Coordinator
+        } else {
+            ExpectedMember::TaskManager(server.into())
+        };
         let mut stream = self.guard.connect(address, &expected).await?;
         let mut answer: Vec<u8> = Vec::new();
         let talk = async {

@@ -14,7 +14,7 @@ use tidemill_types::{Conversion, Error};
 use super::values::Column;
 
 /// A column's values, if they are of a kind that needs no conversion.
-enum Plain<'a> {
+enum PlainValues<'a> {
     Text(&'a StringArray),
     I32(&'a [i32]),
     I64(&'a [i64]),
@@ -24,7 +24,7 @@ enum Plain<'a> {
     Other,
 }
 
-impl<'a> Plain<'a> {
+impl<'a> PlainValues<'a> {
     fn of(array: &'a dyn Array) -> Self {
         (array.as_string_opt().map(Self::Text))
             .or_else(|| array.as_primitive_opt::<Int32Type>().map(|array| Self::I32(array.values())))
@@ -39,7 +39,7 @@ impl<'a> Plain<'a> {
 struct Field<'a> {
     /// The name under which the struct takes the column.
     name: &'static str,
-    plain: Plain<'a>,
+    plain: PlainValues<'a>,
     nulls: Option<&'a NullBuffer>,
     column: &'a Column,
     array: &'a dyn Array,
@@ -60,7 +60,7 @@ impl<'a> QuickRows<'a> {
     ) -> Self {
         let fields = names.iter().zip(&columns.parts).zip(arrays).map(|((name, column), array)| Field {
             name,
-            plain: Plain::of(array),
+            plain: PlainValues::of(array),
             nulls: array.nulls(),
             column,
             array: array.as_ref(),
@@ -77,17 +77,17 @@ impl<'a> QuickRows<'a> {
 
 /// The sign that the general way must take over. It needs no message.
 #[derive(Debug)]
-struct Declined;
+struct NeedsGeneralPath;
 
-impl std::fmt::Display for Declined {
+impl std::fmt::Display for NeedsGeneralPath {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("the row needs the general way")
     }
 }
 
-impl std::error::Error for Declined {}
+impl std::error::Error for NeedsGeneralPath {}
 
-impl serde::de::Error for Declined {
+impl serde::de::Error for NeedsGeneralPath {
     fn custom<T: std::fmt::Display>(_: T) -> Self {
         Self
     }
@@ -100,10 +100,10 @@ struct Row<'a> {
 }
 
 impl<'de> Deserializer<'de> for Row<'_> {
-    type Error = Declined;
+    type Error = NeedsGeneralPath;
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Declined> {
-        Err(Declined)
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, NeedsGeneralPath> {
+        Err(NeedsGeneralPath)
     }
 
     #[inline]
@@ -112,7 +112,7 @@ impl<'de> Deserializer<'de> for Row<'_> {
         _: &'static str,
         _: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Declined> {
+    ) -> Result<V::Value, NeedsGeneralPath> {
         visitor.visit_map(self)
     }
 
@@ -129,36 +129,36 @@ fn asks_for<S, T>() -> bool {
 }
 
 impl<'de> MapAccess<'de> for Row<'_> {
-    type Error = Declined;
+    type Error = NeedsGeneralPath;
 
     #[inline(always)]
-    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Declined> {
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, NeedsGeneralPath> {
         self.rest.first().map(|field| seed.deserialize(field.name.into_deserializer())).transpose()
     }
 
     #[inline(always)]
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Declined> {
-        let (field, row) = (self.rest.split_off_first().ok_or(Declined)?, self.row);
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, NeedsGeneralPath> {
+        let (field, row) = (self.rest.split_off_first().ok_or(NeedsGeneralPath)?, self.row);
         let is_integer = asks_for::<S, i32>() || asks_for::<S, i64>() || asks_for::<S, u32>() || asks_for::<S, u64>();
         if field.nulls.is_none_or(|nulls| nulls.is_valid(row)) {
             match field.plain {
-                Plain::Text(all) if asks_for::<S, String>() || asks_for::<S, SmolStr>() => {
+                PlainValues::Text(all) if asks_for::<S, String>() || asks_for::<S, SmolStr>() => {
                     return seed.deserialize(all.value(row).into_deserializer());
                 }
-                Plain::I32(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
-                Plain::I64(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
-                Plain::U32(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
-                Plain::U64(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
-                Plain::F64(all) if asks_for::<S, f64>() => return seed.deserialize(all[row].into_deserializer()),
-                Plain::Text(_)
-                | Plain::I32(_)
-                | Plain::I64(_)
-                | Plain::U32(_)
-                | Plain::U64(_)
-                | Plain::F64(_)
-                | Plain::Other => {}
+                PlainValues::I32(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
+                PlainValues::I64(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
+                PlainValues::U32(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
+                PlainValues::U64(all) if is_integer => return seed.deserialize(all[row].into_deserializer()),
+                PlainValues::F64(all) if asks_for::<S, f64>() => return seed.deserialize(all[row].into_deserializer()),
+                PlainValues::Text(_)
+                | PlainValues::I32(_)
+                | PlainValues::I64(_)
+                | PlainValues::U32(_)
+                | PlainValues::U64(_)
+                | PlainValues::F64(_)
+                | PlainValues::Other => {}
             }
         }
-        self.conversion.read(seed, field.column.value(field.array, row)).map_err(|_: Error| Declined)
+        self.conversion.read(seed, field.column.value(field.array, row)).map_err(|_: Error| NeedsGeneralPath)
     }
 }

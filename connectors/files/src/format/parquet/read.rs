@@ -28,12 +28,12 @@ const BATCH: (u64, u64) = (1024, 8 * 1024 * 1024);
 
 /// A file with some ranges in memory, so that a column costs one request at most.
 #[derive(Clone)]
-struct Fetched {
+struct PrefetchedFile {
     file: InputFile,
     ranges: Vec<(u64, Bytes)>,
 }
 
-impl Fetched {
+impl PrefetchedFile {
     fn new(file: &InputFile, mut wanted: Vec<Range<u64>>) -> Result<Self, UserError> {
         wanted.sort_by_key(|range| range.start);
         wanted.dedup_by(|next, range| {
@@ -53,13 +53,13 @@ impl Fetched {
     }
 }
 
-impl Length for Fetched {
+impl Length for PrefetchedFile {
     fn len(&self) -> u64 {
         self.file.found.size
     }
 }
 
-impl ChunkReader for Fetched {
+impl ChunkReader for PrefetchedFile {
     type T = Box<dyn Read>;
 
     fn get_read(&self, start: u64) -> Result<Self::T, ParquetError> {
@@ -79,7 +79,7 @@ impl ChunkReader for Fetched {
 
 pub(super) fn footer(file: &InputFile) -> Result<ArrowReaderMetadata, UserError> {
     let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
-    Ok(ArrowReaderMetadata::load(&Fetched::new(file, Vec::new())?, options)?)
+    Ok(ArrowReaderMetadata::load(&PrefetchedFile::new(file, Vec::new())?, options)?)
 }
 
 /// Returns the names and aliases of the record's fields; `None` if it is no plain struct.
@@ -119,7 +119,8 @@ pub(super) fn row_group<T: Data>(
             .ok()?;
         Some(start..start.checked_add(chunk.compressed_size().try_into().ok()?)?)
     };
-    let fetched = Fetched::new(file, chunks().map(range).collect::<Option<_>>().ok_or("the footer is damaged")?)?;
+    let fetched =
+        PrefetchedFile::new(file, chunks().map(range).collect::<Option<_>>().ok_or("the footer is damaged")?)?;
     // A dictionary makes a column much smaller than its values.
     let size = |chunk: &ColumnChunkMetaData| {
         chunk.uncompressed_size().max(chunk.unencoded_byte_array_data_bytes().unwrap_or(0))

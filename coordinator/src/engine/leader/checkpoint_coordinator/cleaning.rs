@@ -8,7 +8,7 @@ use tidemill_model::savepoint::description;
 use tidemill_model::time::Instant;
 
 use super::sweep::{Sweep, leftovers};
-use super::{CheckpointCoordinator, Wish};
+use super::{CheckpointCoordinator, CheckpointRequest};
 use crate::engine::replicated::{Checkpoints, CommandBody, Garbage};
 
 /// Maximum number of files per delete request.
@@ -20,7 +20,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(super) struct Cleaning {
+pub(super) struct CleanupState {
     step: Step,
     /// Number of consecutive failed steps.
     failures: u32,
@@ -47,7 +47,7 @@ enum Step {
     PausedUntil(Instant),
 }
 
-impl Cleaning {
+impl CleanupState {
     fn is_free(&self, now: Instant) -> bool {
         match self.step {
             Step::Idle => true,
@@ -127,7 +127,12 @@ impl CheckpointCoordinator {
     /// A task bases its next snapshot on the newest completed checkpoint that it knows. A file is therefore deleted
     /// only after all attempts have confirmed the checkpoint that made it garbage. All pending checkpoints must have
     /// been triggered after that confirmation.
-    pub(in crate::engine::leader) fn clean(&mut self, now: Instant, replicated: &Checkpoints, wishes: &mut Vec<Wish>) {
+    pub(in crate::engine::leader) fn clean(
+        &mut self,
+        now: Instant,
+        replicated: &Checkpoints,
+        wishes: &mut Vec<CheckpointRequest>,
+    ) {
         self.cleaning.look_at_retained(replicated);
         if self.inherited.is_some() || !self.cleaning.is_free(now) {
             return;
@@ -146,11 +151,11 @@ impl CheckpointCoordinator {
             if !self.copies.are_over(now) || !self.cleaning.describing.is_empty() {
                 return;
             }
-            Wish::Delete(Garbage::Folder)
+            CheckpointRequest::Delete(Garbage::Folder)
         } else if !paths.is_empty() {
-            Wish::Delete(Garbage::Files(paths))
+            CheckpointRequest::Delete(Garbage::Files(paths))
         } else if self.cleaning.can_look(now, replicated) {
-            Wish::ListFiles
+            CheckpointRequest::ListFiles
         } else {
             return;
         };
@@ -164,7 +169,7 @@ impl CheckpointCoordinator {
         now: Instant,
         replicated: &Checkpoints,
         paths: Vec<String>,
-        wishes: &mut Vec<Wish>,
+        wishes: &mut Vec<CheckpointRequest>,
     ) {
         if self.cleaning.sweep != Sweep::JobActive {
             let leftovers = leftovers(replicated, paths).into_iter();
@@ -187,7 +192,7 @@ impl CheckpointCoordinator {
         if useless.is_empty() {
             self.cleaning.done();
         } else {
-            wishes.push(Wish::Delete(Garbage::Files(useless)));
+            wishes.push(CheckpointRequest::Delete(Garbage::Files(useless)));
         }
     }
 
@@ -197,7 +202,7 @@ impl CheckpointCoordinator {
         now: Instant,
         replicated: &Checkpoints,
         garbage: Garbage,
-        wishes: &mut Vec<Wish>,
+        wishes: &mut Vec<CheckpointRequest>,
     ) {
         let late_writes = self.late_writes;
         if garbage == Garbage::Folder && late_writes > Duration::ZERO && !self.cleaning.emptied {
@@ -217,7 +222,9 @@ impl CheckpointCoordinator {
             }
         };
         match listed {
-            Some(garbage) => wishes.push(Wish::Propose(CommandBody::RecordGarbageDeleted { job: self.job, garbage })),
+            Some(garbage) => {
+                wishes.push(CheckpointRequest::Propose(CommandBody::RecordGarbageDeleted { job: self.job, garbage }))
+            }
             None => self.cleaning.done(),
         }
     }

@@ -18,7 +18,7 @@ const INHERITED: Duration = Duration::from_secs(8);
 
 /// A client's lease on a savepoint that it is copying.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Kept {
+pub struct SavepointLease {
     /// Unique id of the copy operation.
     pub copy: Uuid,
     pub checkpoint: CheckpointId,
@@ -43,7 +43,11 @@ impl Copies {
         Self { under_way: BTreeMap::new(), unknown_until: may_be.then(|| now + INHERITED) }
     }
 
-    pub(in crate::engine::leader) fn keep(&mut self, now: Instant, Kept { copy, checkpoint, time }: Kept) {
+    pub(in crate::engine::leader) fn keep(
+        &mut self,
+        now: Instant,
+        SavepointLease { copy, checkpoint, time }: SavepointLease,
+    ) {
         self.under_way.retain(|_, (_, until)| *until > now);
         if time.is_zero() {
             self.under_way.remove(&copy);

@@ -8,25 +8,25 @@ use tidemill_model::id::{CheckpointId, ExecutionVertexId};
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::time::Instant;
 
-use super::pending::Whole;
-use super::{CheckpointCoordinator, Participants, Wish};
+use super::pending::AcknowledgedCheckpoint;
+use super::{CheckpointCoordinator, CheckpointRequest, Participants};
 use crate::engine::replicated::{Checkpoints, CommandBody};
 
 impl CheckpointCoordinator {
     /// Requests the metadata write for each fully acknowledged checkpoint.
-    pub(super) fn complete(&mut self, participants: &Participants, wishes: &mut Vec<Wish>) {
+    pub(super) fn complete(&mut self, participants: &Participants, wishes: &mut Vec<CheckpointRequest>) {
         for (&id, pending) in &mut self.pending {
             if pending.proposed || !pending.is_complete(participants) {
                 continue;
             }
             pending.proposed = true;
             if mutant::active(Mutant::NotifiesBeforeCommit) {
-                wishes.push(Wish::Notify(id, participants.running.values().copied().collect()));
+                wishes.push(CheckpointRequest::Notify(id, participants.running.values().copied().collect()));
             }
             let states = pending.states(participants);
-            pending.whole = Some(Whole { attempts: participants.attempts(), states: states.clone() });
+            pending.whole = Some(AcknowledgedCheckpoint { attempts: participants.attempts(), states: states.clone() });
             self.cleaning.describes(id);
-            wishes.push(Wish::Describe(id, states));
+            wishes.push(CheckpointRequest::Describe(id, states));
         }
     }
 
@@ -36,16 +36,16 @@ impl CheckpointCoordinator {
         now: Instant,
         id: CheckpointId,
         outcome: Result<(), String>,
-        wishes: &mut Vec<Wish>,
+        wishes: &mut Vec<CheckpointRequest>,
     ) {
         self.cleaning.described(id);
         let Some(pending) = self.pending.get_mut(&id) else { return self.cleaning.undescribe(id) };
         // `None`: a duplicate answer, requested by a job master that has since panicked.
-        let Some(Whole { attempts, states }) = pending.whole.take() else { return };
+        let Some(AcknowledgedCheckpoint { attempts, states }) = pending.whole.take() else { return };
         let duration = now.since(pending.triggered);
         let kind = pending.kind;
         match outcome {
-            Ok(()) => wishes.push(Wish::Propose(CommandBody::CompleteCheckpoint {
+            Ok(()) => wishes.push(CheckpointRequest::Propose(CommandBody::CompleteCheckpoint {
                 job: self.job,
                 id,
                 attempts,
@@ -62,11 +62,11 @@ impl CheckpointCoordinator {
         &mut self,
         replicated: &Checkpoints,
         states: impl FnOnce() -> BTreeMap<ExecutionVertexId, SubtaskState>,
-        wishes: &mut Vec<Wish>,
+        wishes: &mut Vec<CheckpointRequest>,
     ) -> Option<CheckpointId> {
         let id = self.next_id(replicated, wishes)?;
         self.cleaning.describes(id);
-        wishes.push(Wish::Describe(id, states()));
+        wishes.push(CheckpointRequest::Describe(id, states()));
         Some(id)
     }
 

@@ -6,7 +6,7 @@ use tidemill_model::checkpoint::AbortReason;
 use tidemill_model::time::Instant;
 
 use super::pending::PendingCheckpoint;
-use super::{CheckpointCoordinator, Wish};
+use super::{CheckpointCoordinator, CheckpointRequest};
 
 /// Minimum time without progress before a job counts as stalled. Progress arrives only with heartbeats.
 const NEWS: Duration = Duration::from_secs(1);
@@ -19,7 +19,7 @@ impl CheckpointCoordinator {
 
     /// Aborts checkpoints that have timed out. This counts as a failure only for a stalled job, which a restart may
     /// help. A slow job would lose its progress since the last checkpoint and remain slow.
-    pub(in crate::engine::leader) fn expire(&mut self, now: Instant, wishes: &mut Vec<Wish>) {
+    pub(in crate::engine::leader) fn expire(&mut self, now: Instant, wishes: &mut Vec<CheckpointRequest>) {
         let timeout = self.settings.timeout;
         let late = |pending: &PendingCheckpoint| !pending.proposed && now.since(pending.triggered) >= timeout;
         let expired = self.pending.iter().filter(|(_, pending)| late(pending));

@@ -12,7 +12,7 @@ use super::Participants;
 
 /// Attempts and states of a fully acknowledged checkpoint.
 #[derive(Debug)]
-pub(super) struct Whole {
+pub(super) struct AcknowledgedCheckpoint {
     pub(super) attempts: BTreeMap<ExecutionVertexId, AttemptNumber>,
     pub(super) states: BTreeMap<ExecutionVertexId, SubtaskState>,
 }
@@ -26,7 +26,7 @@ pub(super) struct PendingCheckpoint {
     /// The completion has been proposed, or will be once the metadata is written.
     pub(super) proposed: bool,
     /// The checkpoint's content while its metadata is being written; otherwise `None`.
-    pub(super) whole: Option<Whole>,
+    pub(super) whole: Option<AcknowledgedCheckpoint>,
     /// Attempts that must take a snapshot. Attempts that finished before the trigger contribute their final snapshots.
     expected: BTreeMap<ExecutionVertexId, ExecutionAttemptId>,
     acknowledged: BTreeMap<ExecutionVertexId, SubtaskState>,

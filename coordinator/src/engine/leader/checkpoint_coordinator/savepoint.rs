@@ -4,7 +4,7 @@ use tidemill_model::checkpoint::CheckpointKind;
 
 /// State of a savepoint request. It does not survive a leader change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum SavepointWish {
+pub(super) enum SavepointRequestState {
     /// No savepoint is requested, or it has already been triggered.
     #[default]
     None,
@@ -15,7 +15,7 @@ pub(super) enum SavepointWish {
     AfterCheckpoint,
 }
 
-impl SavepointWish {
+impl SavepointRequestState {
     /// Returns the kind of the checkpoint being triggered, consuming a due request.
     pub(super) fn fulfil(&mut self) -> CheckpointKind {
         match self {

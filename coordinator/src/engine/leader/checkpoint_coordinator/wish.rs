@@ -9,7 +9,7 @@ use crate::engine::replicated::{CommandBody, Garbage};
 
 /// An action that the checkpoint coordinator requests from the job master.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::engine::leader) enum Wish {
+pub(in crate::engine::leader) enum CheckpointRequest {
     /// Propose a command to Raft.
     Propose(CommandBody),
     /// Request a snapshot from every live attempt.

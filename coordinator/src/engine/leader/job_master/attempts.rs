@@ -10,7 +10,7 @@ use tidemill_model::job::JobStatus;
 use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::protocol::TaskManagerCommand;
 
-use super::failover::Failing;
+use super::failover::UnhandledFailures;
 use super::{JobMaster, JobMasterAction};
 use crate::engine::replicated::{CommandBody, JobState};
 
@@ -22,7 +22,7 @@ pub(super) struct Attempts {
     stopping: BTreeMap<ExecutionAttemptId, TaskManagerId>,
     /// Attempts that the master told to drain. Invariant: empty unless the job drains.
     drained: BTreeSet<ExecutionAttemptId>,
-    failing: Failing,
+    failing: UnhandledFailures,
 }
 
 impl Attempts {
@@ -106,7 +106,7 @@ impl Attempts {
         !self.failing.is_none()
     }
 
-    pub(super) fn failing(&mut self) -> &mut Failing {
+    pub(super) fn failing(&mut self) -> &mut UnhandledFailures {
         &mut self.failing
     }
 }

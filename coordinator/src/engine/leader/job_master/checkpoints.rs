@@ -10,7 +10,9 @@ use tidemill_model::protocol::TaskManagerCommand;
 use tidemill_model::time::Instant;
 
 use super::{CheckpointNote, JobMaster, JobMasterAction, StorageAnswer};
-use crate::engine::leader::checkpoint_coordinator::{CheckpointActivity, Kept, Participants, Wish};
+use crate::engine::leader::checkpoint_coordinator::{
+    CheckpointActivity, CheckpointRequest, Participants, SavepointLease,
+};
 use crate::engine::replicated::{CommandBody, Response};
 
 impl JobMaster {
@@ -83,7 +85,7 @@ impl JobMaster {
         let Some(checkpoints) = &mut self.checkpoints else { return };
         let mut wishes = Vec::new();
         checkpoints.expire(now, &mut wishes);
-        if wishes.iter().any(|wish| matches!(wish, Wish::Fail(_))) {
+        if wishes.iter().any(|wish| matches!(wish, CheckpointRequest::Fail(_))) {
             return self.fulfil(wishes, actions);
         }
         let participants = self.participants(now);
@@ -207,34 +209,34 @@ impl JobMaster {
         Some(participants)
     }
 
-    fn fulfil(&mut self, wishes: Vec<Wish>, actions: &mut Vec<JobMasterAction>) {
+    fn fulfil(&mut self, wishes: Vec<CheckpointRequest>, actions: &mut Vec<JobMasterAction>) {
         let job = self.job.spec.id;
         for wish in wishes {
             match wish {
-                Wish::Propose(body) => actions.push(JobMasterAction::Propose(body)),
-                Wish::Trigger(id, kind) => {
+                CheckpointRequest::Propose(body) => actions.push(JobMasterAction::Propose(body)),
+                CheckpointRequest::Trigger(id, kind) => {
                     actions.push(JobMasterAction::Note(CheckpointNote::Triggered(id)));
                     self.tell_attempts(CheckpointAction::Trigger(kind), id, |_| true, actions);
                 }
-                Wish::Notify(id, whom) => {
+                CheckpointRequest::Notify(id, whom) => {
                     tracing::info!(job_id = %job, checkpoint_id = %id, "checkpoint completed");
                     let action = CheckpointAction::NotifyComplete;
                     self.tell_attempts(action, id, |attempt| whom.contains(attempt), actions);
                 }
-                Wish::Abort(id, reason) => {
+                CheckpointRequest::Abort(id, reason) => {
                     tracing::info!(job_id = %job, checkpoint_id = %id, %reason, "checkpoint aborted");
                     actions.push(JobMasterAction::Note(CheckpointNote::Aborted(id, reason)));
                     self.tell_attempts(CheckpointAction::Abort, id, |_| true, actions);
                 }
-                Wish::Describe(checkpoint, states) => {
+                CheckpointRequest::Describe(checkpoint, states) => {
                     let schedule = self.job.schedule.as_ref();
                     let look_for = |schedule| self.folders.look_for(job, schedule, checkpoint, &states);
                     let marks = schedule.map(look_for).unwrap_or_default();
                     actions.push(JobMasterAction::Describe { checkpoint, states, marks });
                 }
-                Wish::Delete(garbage) => actions.push(JobMasterAction::DeleteFiles(garbage)),
-                Wish::ListFiles => actions.push(JobMasterAction::ListFiles),
-                Wish::Fail(message) => self.checkpoints_failed(&message),
+                CheckpointRequest::Delete(garbage) => actions.push(JobMasterAction::DeleteFiles(garbage)),
+                CheckpointRequest::ListFiles => actions.push(JobMasterAction::ListFiles),
+                CheckpointRequest::Fail(message) => self.checkpoints_failed(&message),
             }
         }
     }
@@ -250,7 +252,7 @@ impl JobMaster {
         }
     }
 
-    pub(super) fn savepoint_kept(&mut self, now: Instant, kept: Kept) {
+    pub(super) fn savepoint_kept(&mut self, now: Instant, kept: SavepointLease) {
         if let Some(checkpoints) = &mut self.checkpoints {
             checkpoints.copies.keep(now, kept);
         }

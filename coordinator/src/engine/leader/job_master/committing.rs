@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// Commit progress under this leader. The next leader starts over, which can only delay giving up.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Committing {
+pub(super) struct CommitProgress {
     /// `None`: this leader has not started the commit.
     began: Option<Instant>,
     tries_failed: u32,
@@ -64,7 +64,7 @@ impl JobMaster {
         task_manager: TaskManagerId,
         failure: &Failure,
     ) -> Option<Failure> {
-        // Failure times use the replicated clock, offset from the time at which the job entered `Committing`.
+        // Failure times use the replicated clock, offset from the time at which the job entered `CommitProgress`.
         let began = self.job.history.last().map_or(Timestamp::default(), |entry| entry.at);
         let stamp = began + now.since(self.committing.began.unwrap_or(now));
         let failures = self.committing.failures.get_or_insert_with(|| self.job.failures.clone());
@@ -97,7 +97,7 @@ impl JobMaster {
 
     /// Returns the failure cause for a job cancelled during its commit. Returns `None` while a try may still succeed.
     fn cancelled_commit(&self, now: Instant) -> Option<Failure> {
-        let Committing { unwanted, began, last_failure, .. } = &self.committing;
+        let CommitProgress { unwanted, began, last_failure, .. } = &self.committing;
         if !unwanted || self.teardown.is_finalizing() {
             return None;
         }

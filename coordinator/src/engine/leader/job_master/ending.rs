@@ -15,14 +15,14 @@ use crate::engine::replicated::{CommandBody, Ending};
 /// Progress of a job's end, from finalization to release.
 #[derive(Debug, Default)]
 pub(super) struct Teardown {
-    finalizing: Finalizing,
-    released: Released,
+    finalizing: FinalizationProgress,
+    released: ReleasedResources,
     /// A task manager reported attempts after the job's end. The attempts may have written to the storage.
     straggled: bool,
 }
 
 impl Teardown {
-    pub(super) fn finalizing(&mut self) -> &mut Finalizing {
+    pub(super) fn finalizing(&mut self) -> &mut FinalizationProgress {
         &mut self.finalizing
     }
 
@@ -31,7 +31,7 @@ impl Teardown {
     }
 
     pub(super) fn reset_finalizing(&mut self) {
-        self.finalizing = Finalizing::default();
+        self.finalizing = FinalizationProgress::default();
     }
 
     pub(super) fn note_straggler(&mut self) {
@@ -41,7 +41,7 @@ impl Teardown {
 
 /// Progress of publishing or removing staged output.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Finalizing {
+pub(super) struct FinalizationProgress {
     /// Task manager running the finalization, if any.
     running_on: Option<TaskManagerId>,
     /// Number of failed finalizations per task manager.
@@ -55,7 +55,7 @@ pub(super) struct Finalizing {
 
 /// Resources that an ended job has released.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Released {
+enum ReleasedResources {
     #[default]
     Nothing,
     /// Slots and executors. Checkpoint files may remain.
@@ -64,7 +64,7 @@ enum Released {
     Everything,
 }
 
-impl Finalizing {
+impl FinalizationProgress {
     pub(super) fn lost(&mut self, task_manager: TaskManagerId) {
         if self.running_on == Some(task_manager) {
             self.running_on = None;
@@ -89,7 +89,7 @@ impl JobMaster {
             JobStatus::Failing(_) | JobStatus::Failed(_) if self.job.is_unpublished() => None,
             JobStatus::Cancelling | JobStatus::Failing(_) => Some(FinalizationKind::Abort),
             // Removes output that was staged while `EndJob` was being replicated.
-            JobStatus::Canceled | JobStatus::Failed(_) if self.teardown.released == Released::Nothing => {
+            JobStatus::Canceled | JobStatus::Failed(_) if self.teardown.released == ReleasedResources::Nothing => {
                 Some(FinalizationKind::Abort)
             }
             JobStatus::Created
@@ -266,11 +266,11 @@ impl JobMaster {
     /// Releases the job on every task manager and frees its slots (`nothing-left`).
     pub(super) fn release(&mut self, now: Instant, actions: &mut Vec<JobMasterAction>) {
         let job = self.job.spec.id;
-        if self.teardown.released == Released::Nothing {
+        if self.teardown.released == ReleasedResources::Nothing {
             if self.removes_late(actions) {
                 return;
             }
-            self.teardown.released = Released::TaskManagers;
+            self.teardown.released = ReleasedResources::TaskManagers;
             for &task_manager in self.hosts.registered() {
                 actions.push(JobMasterAction::Send { task_manager, command: TaskManagerCommand::Release { job } });
             }
@@ -282,7 +282,9 @@ impl JobMaster {
         if std::mem::take(&mut self.teardown.straggled) && self.job.cleans_up_after_stragglers() {
             return self.decide(CommandBody::RecordStraggler { job }, actions);
         }
-        if std::mem::replace(&mut self.teardown.released, Released::Everything) != Released::Everything {
+        if std::mem::replace(&mut self.teardown.released, ReleasedResources::Everything)
+            != ReleasedResources::Everything
+        {
             actions.push(JobMasterAction::Ended);
         }
     }

@@ -11,7 +11,7 @@ use tidemill_model::slot::SlotId;
 use tidemill_model::time::Timestamp;
 
 use super::folders::Marks;
-use crate::engine::leader::checkpoint_coordinator::Kept;
+use crate::engine::leader::checkpoint_coordinator::SavepointLease;
 use crate::engine::leader::message::JobReport;
 use crate::engine::leader::resource_manager::ResourceManagerEvent;
 use crate::engine::leader::slot_pool::SlotRequestId;
@@ -91,7 +91,7 @@ pub enum JobMasterEvent {
         newer_than: Option<CheckpointId>,
     },
     /// A client is copying a savepoint, or has finished copying it.
-    SavepointKept(Kept),
+    SavepointKept(SavepointLease),
     /// A client has cancelled the job while its output was being published.
     CommitUnwanted,
     StorageAnswered(StorageAnswer),

@@ -13,9 +13,9 @@ use crate::engine::leader::resource_manager::ResourceManagerEvent;
 
 /// Unhandled failures of scheduled attempts, in observation order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Failing(Vec<(ExecutionVertexId, Failure)>);
+pub(super) struct UnhandledFailures(Vec<(ExecutionVertexId, Failure)>);
 
-impl Failing {
+impl UnhandledFailures {
     pub(super) fn note(&mut self, vertex: ExecutionVertexId, failure: Failure) {
         self.0.push((vertex, failure));
     }

@@ -13,7 +13,7 @@ struct Builder;
 
 fn open(dir: &TempDir) -> (LogStore, StateMachine) {
     let storage = Storage::create(dir.path(), ClusterId(Uuid::nil()), NodeId(1)).expect("a fresh folder");
-    let witness = Witness { node: NodeId(1), events: EventLog::off(), audit: AuditTrail::default() };
+    let witness = CommandRecorder { node: NodeId(1), events: EventLog::off(), audit: AuditTrail::default() };
     let machine = StateMachine::load(storage.clone(), SharedState::default(), witness).expect("nothing to load");
     (LogStore::new(storage), machine)
 }

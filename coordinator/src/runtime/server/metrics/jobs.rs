@@ -31,12 +31,12 @@ struct Checkpoints {
     interval: Duration,
     completed: u64,
     failed: u64,
-    newest: Option<Newest>,
+    newest: Option<NewestCheckpoint>,
     /// Time since the newest checkpoint, or else since the first schedule; `None` before that.
     age: Option<Duration>,
 }
 
-struct Newest {
+struct NewestCheckpoint {
     took: Duration,
     size_bytes: u64,
     age: Duration,
@@ -51,7 +51,7 @@ impl Job {
             return None;
         }
         let checkpoints = state.spec.settings.checkpointing.as_ref().filter(|_| !ended).map(|settings| {
-            let newest = state.checkpoints.completed.values().next_back().map(|newest| Newest {
+            let newest = state.checkpoints.completed.values().next_back().map(|newest| NewestCheckpoint {
                 took: newest.completed.since(newest.triggered),
                 size_bytes: newest.size_bytes(),
                 age: leader.age(newest.completed),

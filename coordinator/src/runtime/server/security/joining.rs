@@ -10,7 +10,7 @@ use tidemill_proto::pb::join_client::JoinClient;
 use tidemill_security::{Channels, Guard, Tls, Token, files};
 use tonic::Status;
 
-use super::key_store::{Complaint, TICK, shares_authority};
+use super::key_store::{FailureWarning, TICK, shares_authority};
 use crate::runtime::server::Node;
 use crate::runtime::server::refusal::{failed, internal};
 
@@ -21,7 +21,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until the coordinator stops.
 pub(crate) async fn join(node: Arc<Node>) {
-    let mut complaint = Complaint::default();
+    let mut complaint = FailureWarning::default();
     loop {
         let failure = node.join_once().await.err();
         let pause = if failure.is_some() { RETRY_PAUSE } else { TICK };

@@ -15,7 +15,7 @@ use tidemill_security::{
 
 use crate::engine::replicated::SecurityState;
 use crate::runtime::clock::until_next;
-use crate::runtime::raft::Concern;
+use crate::runtime::raft::HealthAlarm;
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::server::{CoordinatorSettings, Node};
 
@@ -32,11 +32,11 @@ pub(crate) struct KeyStore {
     lifetime: Duration,
     /// Serializes changes, so that readers of `held` never wait for the disk.
     changing: Mutex<()>,
-    held: Mutex<Held>,
+    held: Mutex<LoadedKeys>,
 }
 
 #[derive(Default)]
-struct Held {
+struct LoadedKeys {
     keyring: Option<Arc<Keyring>>,
     /// Unix time at which the certificate was issued.
     issued: Duration,
@@ -136,11 +136,11 @@ impl KeyStore {
         if keyring.keys.closed {
             self.guard.close();
         }
-        *self.held() = Held { keyring: Some(keyring), issued };
+        *self.held() = LoadedKeys { keyring: Some(keyring), issued };
         Ok(())
     }
 
-    fn held(&self) -> MutexGuard<'_, Held> {
+    fn held(&self) -> MutexGuard<'_, LoadedKeys> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -163,9 +163,9 @@ impl Node {
 
 /// Warns once about a lasting failure of a background task.
 #[derive(Default)]
-pub(super) struct Complaint(Option<String>);
+pub(super) struct FailureWarning(Option<String>);
 
-impl Complaint {
+impl FailureWarning {
     pub(super) fn note(&mut self, action: &str, failure: Option<String>) {
         if let Some(reason) = failure.as_ref().filter(|_| failure != self.0) {
             tracing::warn!("cannot {action}: {reason}");
@@ -176,13 +176,13 @@ impl Complaint {
 
 /// Follows the replicated keys and renews the certificate, until the coordinator stops.
 pub(crate) async fn follow_keys(node: Arc<Node>) {
-    let mut complaint = Complaint::default();
+    let mut complaint = FailureWarning::default();
     while node.rest(TICK).await {
         let settings = node.keys().guard.settings();
         if let Some(replica) =
             node.replica().filter(|_| settings.own_certificate.is_some() || settings.browser_certificate.is_some())
         {
-            replica.log.note_concern(Concern::Certificate, node.keys().guard.expiry_alarm());
+            replica.log.note_concern(HealthAlarm::Certificate, node.keys().guard.expiry_alarm());
         }
         let followed = node.replicated_keys().map_or(Ok(()), |keys| node.keys().follow(keys));
         complaint

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::*;
 
 fn tumbling_or_sliding(size: i64, slide: i64, offset: i64) -> Windowing<i64> {
-    Windowing::new(Assigner::sliding(size, slide, offset).unwrap(), None, 0, Sharing::Panes).unwrap()
+    Windowing::new(Assigner::sliding(size, slide, offset).unwrap(), None, 0, PaneSharing::Panes).unwrap()
 }
 
 impl Driver {
@@ -81,7 +81,7 @@ fn open_windows_end_inside_new_ones_or_unchanged() {
 
 #[test]
 fn unmergeable_contents_keep_their_old_windows() {
-    let windowing = |size| Windowing::new(Assigner::tumbling(size, 0).unwrap(), None, 0, Sharing::Windows).unwrap();
+    let windowing = |size| Windowing::new(Assigner::tumbling(size, 0).unwrap(), None, 0, PaneSharing::Windows).unwrap();
     let mut driver = Driver::new(windowing(10));
     driver.add(1, 5);
     driver.add(2, 15);
@@ -95,7 +95,7 @@ fn unmergeable_contents_keep_their_old_windows() {
 #[test]
 fn windows_with_added_lateness_expire() {
     let windowing =
-        |lateness| Windowing::new(Assigner::tumbling(10, 0).unwrap(), None, lateness, Sharing::Panes).unwrap();
+        |lateness| Windowing::new(Assigner::tumbling(10, 0).unwrap(), None, lateness, PaneSharing::Panes).unwrap();
     let mut driver = Driver::new(windowing(0));
     driver.add(1, 5);
     driver.change(windowing(100));

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use super::*;
 
 /// Fires a fixed event-time delay after each positive record. Zero purges immediately.
-struct After(i64);
+struct DelayTrigger(i64);
 
-impl Trigger<i64> for After {
+impl Trigger<i64> for DelayTrigger {
     fn on_element(&self, value: &i64, time: i64, _: TimeWindow, context: &mut TriggerContext<'_>) -> TriggerResult {
         context.state.count += 1;
         match value {
@@ -41,7 +41,7 @@ impl Trigger<i64> for After {
 }
 
 fn driver(assigner: Assigner) -> Driver {
-    Driver::of(assigner, Some(AnyTrigger::Custom(Arc::new(After(3)))), 0)
+    Driver::of(assigner, Some(AnyTrigger::Custom(Arc::new(DelayTrigger(3)))), 0)
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn a_trigger_that_cannot_merge_is_refused_for_sessions() {
         }
     }
     let windowing =
-        |assigner| Windowing::new(assigner, Some(AnyTrigger::Custom(Arc::new(Plain)).purging()), 0, Sharing::Panes);
+        |assigner| Windowing::new(assigner, Some(AnyTrigger::Custom(Arc::new(Plain)).purging()), 0, PaneSharing::Panes);
     assert_eq!(
         windowing(Assigner::dynamic_session()).unwrap_err(),
         Error::TriggerCannotMerge { trigger: "user-defined" }
@@ -149,9 +149,9 @@ fn a_trigger_that_cannot_merge_is_refused_for_sessions() {
 }
 
 /// Registers a timer every ten milliseconds, indefinitely.
-struct Again;
+struct RepeatingTrigger;
 
-impl Trigger<i64> for Again {
+impl Trigger<i64> for RepeatingTrigger {
     fn on_element(&self, _: &i64, time: i64, _: TimeWindow, context: &mut TriggerContext<'_>) -> TriggerResult {
         context.register(TimeDomain::Event, time + 10);
         TriggerResult::Continue
@@ -167,7 +167,7 @@ impl Trigger<i64> for Again {
 #[test]
 fn end_of_time_fires_only_existing_trigger_timers() {
     let Driver { windowing, mut keys, now, mut effects } =
-        Driver::of(Assigner::global(), Some(AnyTrigger::Custom(Arc::new(Again))), 0);
+        Driver::of(Assigner::global(), Some(AnyTrigger::Custom(Arc::new(RepeatingTrigger))), 0);
     windowing.add(&mut keys, 1, 0, now, &mut effects);
     windowing.add(&mut keys, 2, 1, now, &mut effects);
     windowing.on_timer(&mut keys, TimeDomain::Event, i64::MAX, now, &mut effects);

@@ -25,13 +25,13 @@ enum Step {
 }
 
 /// A window that fired, with the values in it, sorted.
-type Fired = (TimeWindow, Vec<i64>);
+type FiredWindow = (TimeWindow, Vec<i64>);
 
 /// Recorded engine callbacks.
 #[derive(Debug, Default)]
 struct Effects {
     timers: BTreeSet<(TimeDomain, i64)>,
-    fired: Vec<Fired>,
+    fired: Vec<FiredWindow>,
     given: usize,
     folds: usize,
     merges: usize,
@@ -73,25 +73,25 @@ impl Host<i64, Vec<i64>> for Effects {
 struct Driver {
     windowing: Windowing<i64>,
     keys: KeyWindows<Vec<i64>>,
-    now: Now,
+    now: CurrentTimes,
     effects: Effects,
 }
 
 impl Driver {
     fn new(windowing: Windowing<i64>) -> Self {
-        let now = Now { watermark: i64::MIN, processing_time: 0 };
+        let now = CurrentTimes { watermark: i64::MIN, processing_time: 0 };
         Self { windowing, keys: KeyWindows::default(), now, effects: Effects::default() }
     }
 
     fn of(assigner: Assigner, trigger: Option<AnyTrigger<i64>>, lateness: i64) -> Self {
-        Self::new(Windowing::new(assigner, trigger, lateness, Sharing::Panes).unwrap())
+        Self::new(Windowing::new(assigner, trigger, lateness, PaneSharing::Panes).unwrap())
     }
 
-    fn add(&mut self, value: i64, time: i64) -> Added<i64> {
+    fn add(&mut self, value: i64, time: i64) -> AddOutcome<i64> {
         self.add_with_gap(value, time, 0)
     }
 
-    fn add_with_gap(&mut self, value: i64, time: i64, gap: i64) -> Added<i64> {
+    fn add_with_gap(&mut self, value: i64, time: i64, gap: i64) -> AddOutcome<i64> {
         let Self { windowing, keys, now, effects } = self;
         let added = windowing.add_with_gap(keys, value, time, gap, *now, effects);
         self.tidy_up();
@@ -134,12 +134,13 @@ impl Driver {
     }
 
     /// Replays a stream. Returns the fired windows and rejected records.
-    fn play(&mut self, steps: &[Step]) -> (Vec<Fired>, Vec<Added<i64>>) {
+    fn play(&mut self, steps: &[Step]) -> (Vec<FiredWindow>, Vec<AddOutcome<i64>>) {
         let mut refused = Vec::new();
         for step in steps {
             match *step {
                 Step::Record { value, time, gap } => {
-                    refused.extend(Some(self.add_with_gap(value, time, gap)).filter(|added| *added != Added::Kept));
+                    refused
+                        .extend(Some(self.add_with_gap(value, time, gap)).filter(|added| *added != AddOutcome::Kept));
                 }
                 Step::Watermark(time) => self.watermark(time),
             }

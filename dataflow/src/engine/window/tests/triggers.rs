@@ -27,7 +27,7 @@ fn count_windows_are_chunks_of_the_stream() {
         let count = numbers.between(1, 9);
         let length = numbers.between(0, 60);
         let mut driver = Driver::new(Windowing::count(u64::try_from(count).unwrap()).unwrap());
-        (0..length).for_each(|value| assert_eq!(driver.add(value, i64::MIN), Added::Kept));
+        (0..length).for_each(|value| assert_eq!(driver.add(value, i64::MIN), AddOutcome::Kept));
         driver.watermark(i64::MAX);
         let all: Vec<_> = (0..length).collect();
         let expected: Vec<_> = all.chunks_exact(usize::try_from(count).unwrap()).map(<[i64]>::to_vec).collect();
@@ -66,8 +66,8 @@ fn sliding_count_windows_look_back_as_far_as_their_evictor_keeps() {
         let evictor = AnyEvictor::count(usize::try_from(size).unwrap(), Order::Before).unwrap();
         let mut keeper = Keeper { evictor, fired: Vec::new() };
         let mut keys = KeyWindows::default();
-        let now = Now { watermark: i64::MIN, processing_time: 0 };
-        (0..30).for_each(|value| assert_eq!(windowing.add(&mut keys, value, 0, now, &mut keeper), Added::Kept));
+        let now = CurrentTimes { watermark: i64::MIN, processing_time: 0 };
+        (0..30).for_each(|value| assert_eq!(windowing.add(&mut keys, value, 0, now, &mut keeper), AddOutcome::Kept));
         let ends = (1..=30).filter(|end| end % slide == 0);
         let expected: Vec<Vec<_>> = ends.map(|end| ((end - size).max(0)..end).collect()).collect();
         assert_eq!(keeper.fired, expected, "{size} {slide}");
@@ -77,7 +77,7 @@ fn sliding_count_windows_look_back_as_far_as_their_evictor_keeps() {
 #[test]
 fn count_trigger_fires_at_the_count_and_not_the_window_end() {
     let mut driver = with(tumbling(), AnyTrigger::Count(2), 0);
-    (0..5).for_each(|value| assert_eq!(driver.add(value, value), Added::Kept));
+    (0..5).for_each(|value| assert_eq!(driver.add(value, value), AddOutcome::Kept));
     assert_eq!(values(&mut driver), [vec![0, 1], vec![0, 1, 2, 3]]);
     driver.watermark(9);
     assert_eq!(values(&mut driver), [[0; 0]; 0]);
@@ -122,7 +122,7 @@ fn purged_count_window_deletes_its_timer() {
 fn window_sets_one_timer_and_moves_its_contents() {
     for (lateness, given) in [(0, 1), (5, 0)] {
         let mut driver = with(tumbling(), AnyTrigger::EventTime, lateness);
-        (0..10).for_each(|value| assert_eq!(driver.add(value, value), Added::Kept));
+        (0..10).for_each(|value| assert_eq!(driver.add(value, value), AddOutcome::Kept));
         assert_eq!(driver.effects.registrations, 1);
         driver.watermark(9);
         assert_eq!((driver.effects.fired.len(), driver.effects.given), (1, given));
@@ -200,7 +200,7 @@ fn ended_session_inherits_the_merged_trigger_time() {
 #[test]
 fn delta_trigger_fires_beyond_its_threshold() {
     let mut driver = with(Assigner::global(), delta(10.0).purging(), 0);
-    [0, 10, 11, 5, 1, 0, 30].into_iter().for_each(|value| assert_eq!(driver.add(value, 0), Added::Kept));
+    [0, 10, 11, 5, 1, 0, 30].into_iter().for_each(|value| assert_eq!(driver.add(value, 0), AddOutcome::Kept));
     assert_eq!(values(&mut driver), [vec![0, 10, 11], vec![0, 1, 5], vec![30]]);
     assert!(!driver.keys.is_empty());
 }
@@ -213,7 +213,7 @@ fn the_global_window_never_fires_by_itself() {
     driver.processing_time(i64::MAX);
     assert_eq!(driver.fired(), []);
     assert!(driver.effects.registrations == 0 && !driver.keys.is_empty());
-    assert_eq!(driver.add(2, 5), Added::Kept);
+    assert_eq!(driver.add(2, 5), AddOutcome::Kept);
 }
 
 #[test]
@@ -230,7 +230,7 @@ fn the_global_window_can_fire_at_the_end_of_time() {
 #[test]
 fn invalid_triggers_are_refused() {
     let refusal =
-        |assigner, trigger| Windowing::new(assigner, Some(trigger), 0, Sharing::Panes).unwrap_err().to_string();
+        |assigner, trigger| Windowing::new(assigner, Some(trigger), 0, PaneSharing::Panes).unwrap_err().to_string();
     let global = Assigner::global();
     let table = [
         (refusal(global, AnyTrigger::Count(0)), "invalid trigger count of a window: 0; use a positive value"),

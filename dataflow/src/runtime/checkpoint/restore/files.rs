@@ -3,14 +3,15 @@
 use bytes::Bytes;
 
 use super::{
-    ContentIndex, Error, FileIndex, KeptValue, Location, Origin, Restored, Snapshot, StateId, StateType, beyond,
+    ContentIndex, Error, FileIndex, KeptValue, Location, Origin, RestoredSnapshots, Snapshot, StateId, StateType,
+    beyond,
 };
 
 /// A file that an earlier subtask was writing.
 pub(crate) struct EarlierFile<'a> {
     /// The state value that names the file.
     pub(crate) value: KeptValue,
-    restored: &'a Restored,
+    restored: &'a RestoredSnapshots,
     snapshot: &'a Snapshot,
     id: &'a StateId,
     pieces: &'a [Location],
@@ -33,7 +34,7 @@ impl EarlierFile<'_> {
     }
 }
 
-impl Restored {
+impl RestoredSnapshots {
     /// Returns a state's file from each snapshot that this subtask inherits. Each file has one new owner.
     ///
     /// # Errors

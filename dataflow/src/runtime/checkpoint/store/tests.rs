@@ -9,8 +9,8 @@ use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroupRange;
 use tidemill_storage::{CheckpointStorage, JobStorage};
 
-use super::super::subtask::{self, Base, Occasion};
-use super::super::{Content, Restored, StatePart};
+use super::super::subtask::{self, IncrementalBase, SnapshotPoint};
+use super::super::{Content, RestoredSnapshots, StatePart};
 use super::*;
 use crate::engine::snapshot::StateType;
 use crate::state::rocks::tests::TestStore;
@@ -18,7 +18,7 @@ use crate::state::{KeyedTable, Section, decode_entries};
 
 const GROUPS: u32 = 16;
 const KEYS: u64 = 20_000;
-const PERIODIC: Occasion = Occasion::Barrier(CheckpointKind::Periodic);
+const PERIODIC: SnapshotPoint = SnapshotPoint::Barrier(CheckpointKind::Periodic);
 
 /// A keyed state and its checkpoint folder.
 struct Bench {
@@ -49,7 +49,12 @@ impl Bench {
     }
 
     /// Takes a snapshot. Returns it, the base for later snapshots and the number of bytes written.
-    fn snapshot(&mut self, checkpoint: u64, occasion: Occasion, base: Option<&Base>) -> (SubtaskState, Base, u64) {
+    fn snapshot(
+        &mut self,
+        checkpoint: u64,
+        occasion: SnapshotPoint,
+        base: Option<&IncrementalBase>,
+    ) -> (SubtaskState, IncrementalBase, u64) {
         let frozen = self.table.freeze();
         self.state.store.set_aside();
         let parts =
@@ -67,7 +72,7 @@ impl Bench {
 
     /// Restores a snapshot's entries from its sections, as either backend would.
     fn restored(&self, state: SubtaskState) -> BTreeMap<u64, String> {
-        let restored = Restored::of_one(state, &self.storage).unwrap();
+        let restored = RestoredSnapshots::of_one(state, &self.storage).unwrap();
         let mut entries = BTreeMap::new();
         let all = KeyGroupRange::of(SubtaskIndex(0), 1, GROUPS);
         let mut take = |section: &Section| decode_entries(section, |key, text| drop(entries.insert(key, text)));
@@ -77,7 +82,7 @@ impl Bench {
 
     /// Restores a snapshot's entries from its store files.
     fn restored_from_files(&self, state: SubtaskState) -> BTreeMap<u64, String> {
-        let restored = Restored::of_one(state, &self.storage).unwrap();
+        let restored = RestoredSnapshots::of_one(state, &self.storage).unwrap();
         let stores = restored.stores(&KeyGroupRange::of(SubtaskIndex(0), 1, GROUPS), GROUPS);
         let files = self.folder.path().join("fetched");
         restored.fetch(&stores[0], &files).unwrap();
@@ -128,7 +133,7 @@ fn savepoint_is_portable_and_the_next_checkpoint_is_full() {
     let mut bench = Bench::new();
     bench.put(0..KEYS, 1);
     let (_, base, full) = bench.snapshot(1, PERIODIC, None);
-    let (savepoint, base, written) = bench.snapshot(2, Occasion::Barrier(CheckpointKind::Savepoint), Some(&base));
+    let (savepoint, base, written) = bench.snapshot(2, SnapshotPoint::Barrier(CheckpointKind::Savepoint), Some(&base));
     assert!(written > full / 2, "all is written: {written} bytes");
     assert!(paths(&savepoint).iter().all(|path| path.starts_with("2/") && !path.ends_with(TABLE)));
     let (after, _, _) = bench.snapshot(3, PERIODIC, Some(&base));

@@ -16,9 +16,9 @@ use crossbeam_channel::bounded;
 use tidemill_model::checkpoint::{CheckpointKind, SubtaskState};
 use tidemill_model::id::{CheckpointId, ExecutionAttemptId};
 
-use super::{Message, Pending, SnapshotWriter, Writer};
+use super::{Message, OpenCheckpoint, SnapshotWriter, Writer};
 use crate::runtime::checkpoint::file::CheckpointFile;
-use crate::runtime::checkpoint::subtask::{self, Occasion};
+use crate::runtime::checkpoint::subtask::{self, SnapshotPoint};
 use crate::runtime::checkpoint::{Content, Error, FileText, KeptText, StatePart, text, waiting_runtime};
 
 impl SnapshotWriter {
@@ -78,7 +78,7 @@ impl Writer {
     /// Adds a finished subtask to a checkpoint while its files are copied, which may outlast the checkpoint timeout.
     /// A periodic checkpoint needs only the file names; a savepoint waits for the copy.
     pub(super) async fn take_part(&mut self, attempt: ExecutionAttemptId, checkpoint: CheckpointId) {
-        let Some(Pending { wanted: Some((CheckpointKind::Periodic, expected)), states, acknowledged, .. }) =
+        let Some(OpenCheckpoint { wanted: Some((CheckpointKind::Periodic, expected)), states, acknowledged, .. }) =
             self.pending.get(&checkpoint)
         else {
             return;
@@ -91,7 +91,7 @@ impl Writer {
             return;
         }
         let parts = self.at_end.remove(&attempt).unwrap_or_default();
-        self.write(attempt, checkpoint, Occasion::End, &parts).await;
+        self.write(attempt, checkpoint, SnapshotPoint::End, &parts).await;
         self.at_end.insert(attempt, parts);
     }
 
@@ -109,7 +109,7 @@ impl Writer {
         kept.zip(texts).for_each(|(kept, text)| *kept = Some(text));
         let name = last_name(&self.process, attempt);
         let mut file = CheckpointFile::last(self.checkpointing.storage.clone(), &name);
-        let (state, _) = subtask::write(attempt.vertex, &parts, Occasion::End, None, &mut file).await?;
+        let (state, _) = subtask::write(attempt.vertex, &parts, SnapshotPoint::End, None, &mut file).await?;
         file.finish().await?;
         Ok(state)
     }

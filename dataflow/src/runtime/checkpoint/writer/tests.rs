@@ -82,9 +82,9 @@ impl Subtask {
 
 /// A value that cannot be encoded.
 #[derive(Clone, serde::Deserialize)]
-struct Formless;
+struct UnencodableValue;
 
-impl serde::Serialize for Formless {
+impl serde::Serialize for UnencodableValue {
     fn serialize<S: serde::Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
         panic!("it has no form")
     }
@@ -112,7 +112,7 @@ fn ended_checkpoints_free_their_concurrency_slot() {
 
 #[test]
 fn encoding_panic_fails_only_that_checkpoint() {
-    let reports = Subtask::new().checkpoint_of(1, Formless).checkpoint(2).reports(2);
+    let reports = Subtask::new().checkpoint_of(1, UnencodableValue).checkpoint(2).reports(2);
     let [(1, CheckpointOutcome::Declined(reason)), (2, CheckpointOutcome::Acknowledged(_))] = reports.as_slice() else {
         panic!("{reports:?}")
     };
@@ -122,7 +122,7 @@ fn encoding_panic_fails_only_that_checkpoint() {
 #[test]
 fn final_snapshot_panic_is_reported_to_the_subtask() {
     let (reply, answer) = bounded(1);
-    let mut subtask = Subtask::new().checkpoint_of(1, Formless);
+    let mut subtask = Subtask::new().checkpoint_of(1, UnencodableValue);
     let Some(Message::Snapshot { attempt, parts, .. }) = subtask.messages.pop() else { panic!("no snapshot") };
     let subtask = subtask.hears(Message::AtEnd { attempt, parts });
     assert!(subtask.hears(Message::Last { attempt, texts: Vec::new(), reply }).reports(1).is_empty());

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::element::{Element, Taken, Turn};
+use super::element::{ChannelItem, Element, ReadPurpose};
 use crate::runtime::any_batch::{AnyBatch, SizeEstimate, StreamElement};
 use crate::runtime::network::wiring::ReceivingHalf;
 use crate::runtime::network::{ChannelId, WireElement};
@@ -54,10 +54,10 @@ impl InputChannel {
     }
 
     /// Takes a new element without blocking. Call only when the waiting queue is empty.
-    pub(super) fn try_take(&self, turn: Turn) -> Option<Taken> {
+    pub(super) fn try_take(&self, turn: ReadPurpose) -> Option<ChannelItem> {
         let taken = self.half.try_hold();
         if let Some(Ok(element)) = &taken
-            && (turn == Turn::Come || element.control().is_some())
+            && (turn == ReadPurpose::Come || element.control().is_some())
         {
             self.half.release();
         }

@@ -1,8 +1,8 @@
 //! An input task's checkpoint handling apart from barrier alignment: restore, notifications and unaligned snapshots.
 
 use super::element::Element;
-use super::overtaking::Overtaking;
-use super::{InputGate, InputTask, LATEST_TIME, Turn};
+use super::overtaking::UnalignedSnapshot;
+use super::{InputGate, InputTask, LATEST_TIME, ReadPurpose};
 use crate::push::Stopped;
 use crate::record::{Control, END_OF_TIME};
 use crate::runtime::task::{TakeTurns, TaskContext};
@@ -22,7 +22,7 @@ impl InputTask {
     /// which it processes: after a savepoint, the inputs may differ.
     pub(super) fn has_nothing_more(&mut self) -> Result<bool, Stopped> {
         while !self.ended() {
-            let Some((channel, taken)) = self.gate.next(Turn::Come)? else { continue };
+            let Some((channel, taken)) = self.gate.next(ReadPurpose::Come)? else { continue };
             match taken.as_ref().ok().and_then(Element::control) {
                 Some(control @ (Control::Ending | Control::Watermark(END_OF_TIME) | Control::EndOfInput)) => {
                     self.gate.alignment.step(channel, control);
@@ -46,7 +46,7 @@ impl InputTask {
         if let Some(checkpoint) = self.gate.alignment.overtake(context.processing_time()) {
             self.gate.keep_time();
             self.next.control(Control::Barrier(checkpoint))?;
-            self.gate.begin_overtaking(Overtaking::new(checkpoint, context.begin_snapshot(checkpoint)));
+            self.gate.begin_overtaking(UnalignedSnapshot::new(checkpoint, context.begin_snapshot(checkpoint)));
         } else if let Some(overtake_at) = self.gate.alignment.overtakes_at() {
             context.wake_at(overtake_at);
         }

@@ -14,7 +14,7 @@ pub(super) enum Element {
 }
 
 /// The reason a channel closed before the end of input.
-pub(super) enum Lost {
+pub(super) enum ChannelLoss {
     /// The local producer was dropped.
     Abandoned,
     /// The connection was closed.
@@ -23,11 +23,11 @@ pub(super) enum Lost {
     Connection(ConnectionLost),
 }
 
-pub(super) type Taken = Result<Element, Lost>;
+pub(super) type ChannelItem = Result<Element, ChannelLoss>;
 
 /// Whether an element is taken for processing or read ahead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Turn {
+pub(super) enum ReadPurpose {
     /// Taken for processing, which frees its channel capacity.
     Come,
     /// Read ahead to reach later control signals. A batch counts against the channel's capacity until it is
@@ -75,12 +75,17 @@ impl Element {
 /// Taking an element and freeing its capacity are separate steps, because some elements are read ahead.
 impl ReceivingHalf {
     /// Takes an available element, which counts against the channel's capacity until it is released.
-    pub(super) fn try_hold(&self) -> Option<Taken> {
+    pub(super) fn try_hold(&self) -> Option<ChannelItem> {
         let (taken, closed) = match self {
-            Self::Local(receiver) => (receiver.try_hold().map(|element| Ok(Element::Local(element))), Lost::Abandoned),
+            Self::Local(receiver) => {
+                (receiver.try_hold().map(|element| Ok(Element::Local(element))), ChannelLoss::Abandoned)
+            }
             Self::Remote(receiver) => {
                 let received = receiver.elements().try_recv();
-                (received.map(|received| received.map(Element::Encoded).map_err(Lost::Connection)), Lost::Closed)
+                (
+                    received.map(|received| received.map(Element::Encoded).map_err(ChannelLoss::Connection)),
+                    ChannelLoss::Closed,
+                )
             }
         };
         match taken {

@@ -15,14 +15,14 @@ use crate::runtime::task::TaskContext;
 const IN_FLIGHT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The operators' state in an unaligned snapshot, and the in-flight data received since.
-pub(super) struct Overtaking {
+pub(super) struct UnalignedSnapshot {
     checkpoint: u64,
     parts: Vec<StatePart>,
     /// In-flight data by edge.
     in_flight: BTreeMap<u32, InFlight>,
 }
 
-impl Overtaking {
+impl UnalignedSnapshot {
     pub(super) fn new(checkpoint: u64, parts: Vec<StatePart>) -> Self {
         Self { checkpoint, parts, in_flight: BTreeMap::new() }
     }

@@ -10,7 +10,7 @@ use super::*;
 use crate::function::{AsyncCall, AsyncOptions};
 use crate::operator::AsyncFlatMap;
 use crate::push::Push;
-use crate::runtime::source::{Begin, PlainReader, PlainSource, Reading};
+use crate::runtime::source::{PlainReader, PlainSource, Reading, StartPosition};
 use crate::user_error::UserError;
 
 /// Longer than any test may take, so a missed wake-up fails the test.
@@ -26,7 +26,7 @@ impl PlainSource for OneRecord {
     type Out = u64;
     type Reader = Self;
 
-    fn open(&self, _context: &TaskContext, _begin: Begin<()>) -> Result<Self, Failure> {
+    fn open(&self, _context: &TaskContext, _begin: StartPosition<()>) -> Result<Self, Failure> {
         Ok(self.clone())
     }
 }

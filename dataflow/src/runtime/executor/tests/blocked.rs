@@ -96,9 +96,9 @@ fn call_completing_during_back_pressure_wakes_the_task() {
 
 /// A function that emits far more to a side output than its channel holds.
 #[derive(Clone)]
-struct Floods(OutputTag<u64>);
+struct FloodingFunction(OutputTag<u64>);
 
-impl ProcessFunction<u64> for Floods {
+impl ProcessFunction<u64> for FloodingFunction {
     type Out = u64;
 
     fn process(
@@ -122,7 +122,7 @@ fn flooded(begun: Sender<()>, release: Receiver<()>) -> Flow {
     let numbers = FromSource::new(SequenceSource::new(0, Some(1), None));
     let operator = builder.add_operator(vertex, "Flood", Vec::new());
     builder.mark_has_side_outputs(operator);
-    builder.end_in_sink(vertex, Process::new(numbers, Floods(tag.clone()), operator), DiscardSink);
+    builder.end_in_sink(vertex, Process::new(numbers, FloodingFunction(tag.clone()), operator), DiscardSink);
     builder.link_side_output(operator, &tag, reader, tidemill_model::job_graph::Partitioning::Forward);
     let operator = builder.add_operator(reader, "Stuck", Vec::new());
     let stuck = move |number: u64| {

@@ -15,21 +15,21 @@ use tidemill_storage::CheckpointStorage;
 use super::*;
 use crate::flow::add_source;
 use crate::known_bug;
-use crate::runtime::checkpoint::Restored;
+use crate::runtime::checkpoint::RestoredSnapshots;
 use crate::runtime::source::{FileSplits, NoTimes, TextSource};
 
 const PARALLELISM: u32 = 2;
 
 /// The operator that is slowed until released, so that no attempt finishes early.
 #[derive(Clone, Copy, PartialEq)]
-enum Slow {
+enum SlowOperator {
     /// The operator after the source: channels are empty.
     Source,
     /// The operator before the sink: channels are full.
     Sink,
 }
 
-impl Slow {
+impl SlowOperator {
     /// Returns the spins per record. The sink spins longer, so upstream tasks cannot finish during its checkpoints.
     fn spins(self) -> u32 {
         match self {
@@ -49,13 +49,13 @@ impl Slow {
 }
 
 /// Builds a flow that counts lines by first letter and writes each count to rolling parts.
-fn counts(input: &Path, output: &Path, slow: Slow, released: &Arc<AtomicBool>) -> Flow {
+fn counts(input: &Path, output: &Path, slow: SlowOperator, released: &Arc<AtomicBool>) -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     let source = TextSource::new(FileSplits::once(input.to_owned()), Counters::default());
     let (source, operator, lines) = add_source(&mut builder, ("Source", Vec::new()), PARALLELISM, source, NoTimes);
     builder.set_uid(operator, "lines");
     let map = builder.add_operator(source, "Map", Vec::new());
-    let pace = slow.pace(Slow::Source, released);
+    let pace = slow.pace(SlowOperator::Source, released);
     let one = move |line: String| {
         pace();
         (line.as_bytes()[0], 1u64)
@@ -68,7 +68,7 @@ fn counts(input: &Path, output: &Path, slow: Slow, released: &Arc<AtomicBool>) -
     let add = |kept: &mut (u8, u64), (_, count): (u8, u64)| kept.1 += count;
     let map = builder.add_operator(keyed, "Text", Vec::new());
     let counted = Rolling::new(key, ReduceFunction(add), operator);
-    let pace = slow.pace(Slow::Sink, released);
+    let pace = slow.pace(SlowOperator::Sink, released);
     let text = move |(letter, count): (u8, u64)| {
         pace();
         format!("{letter} {count}")
@@ -84,7 +84,7 @@ fn counts(input: &Path, output: &Path, slow: Slow, released: &Arc<AtomicBool>) -
 
 /// The outcome of a fully acknowledged checkpoint.
 #[derive(Clone, Copy)]
-enum Fate {
+enum CheckpointFate {
     /// Completed and notified: sinks commit.
     Known,
     /// Aborted: prepared output waits for the next checkpoint.
@@ -95,7 +95,7 @@ enum Fate {
     Lost,
 }
 
-impl Fate {
+impl CheckpointFate {
     const ALL: [Self; 4] = [Self::Known, Self::Aborted, Self::Completed, Self::Lost];
 }
 
@@ -109,7 +109,7 @@ struct Job {
 
 impl Job {
     fn start(&self, attempt: u32, restore: Option<RestoreFrom>) -> (Executor, Receiver<ExecutorEvent>, JobDeployment) {
-        let slow = if self.unaligned_after.is_some() { Slow::Sink } else { Slow::Source };
+        let slow = if self.unaligned_after.is_some() { SlowOperator::Sink } else { SlowOperator::Source };
         let flow = counts(&self.folder.path().join("in"), &self.folder.path().join("out"), slow, &self.released);
         let settings = CheckpointSettings {
             directory: self.folder.path().join("checkpoints").display().to_string(),
@@ -295,7 +295,7 @@ fn in_flight(job: &Job, states: &BTreeMap<ExecutionVertexId, SubtaskState>) -> u
     let storage = CheckpointStorage::open(&job.folder.path().join("checkpoints").display().to_string()).unwrap();
     let storage = storage.job(super::job());
     let has = |state: &&SubtaskState| {
-        let restored = Restored::of_one((*state).clone(), &storage).unwrap();
+        let restored = RestoredSnapshots::of_one((*state).clone(), &storage).unwrap();
         restored.states().any(|id| id.name.starts_with("in flight from "))
     };
     states.values().filter(has).count()
@@ -310,18 +310,20 @@ fn with_failures(job: &Job) -> Outcome {
     loop {
         let (mut executor, events, deployment) = job.start(attempt, restore.clone());
         let mut finished = BTreeMap::new();
-        for fate in Fate::ALL {
+        for fate in CheckpointFate::ALL {
             id += 1;
             executor.checkpoint(&command(CheckpointAction::Trigger(CheckpointKind::Periodic), id, &deployment));
             let states = acknowledged(&events, &deployment, id, &mut finished);
-            if matches!(fate, Fate::Known | Fate::Completed) {
+            if matches!(fate, CheckpointFate::Known | CheckpointFate::Completed) {
                 in_flight_count += in_flight(job, &states);
                 restore = Some(RestoreFrom { checkpoint: CheckpointId(id), states });
             }
             match fate {
-                Fate::Known => executor.checkpoint(&command(CheckpointAction::NotifyComplete, id, &deployment)),
-                Fate::Aborted => executor.checkpoint(&command(CheckpointAction::Abort, id, &deployment)),
-                Fate::Completed | Fate::Lost => {}
+                CheckpointFate::Known => {
+                    executor.checkpoint(&command(CheckpointAction::NotifyComplete, id, &deployment))
+                }
+                CheckpointFate::Aborted => executor.checkpoint(&command(CheckpointAction::Abort, id, &deployment)),
+                CheckpointFate::Completed | CheckpointFate::Lost => {}
             }
         }
         let length = job.published().len();

@@ -10,11 +10,11 @@ use tidemill_model::job::RuntimeMode;
 
 use super::checkpoints::{acknowledged, command};
 use super::*;
-use crate::engine::window::{Assigner, Sharing, TimeWindow, Windowing};
+use crate::engine::window::{Assigner, PaneSharing, TimeWindow, Windowing};
 use crate::operator::window::{AggregateWindow, NoGap, Reducing, Window};
 use crate::push::Push;
 use crate::record::{Control, Timestamp};
-use crate::runtime::source::{Begin, PlainReader, PlainSource, Reading};
+use crate::runtime::source::{PlainReader, PlainSource, Reading, StartPosition};
 
 /// The records' timestamps. The second record closes the first record's window.
 const TIMES: [Timestamp; 4] = [500, 2_500, 600, 3_500];
@@ -33,10 +33,10 @@ impl PlainSource for Times {
     type Out = Timestamp;
     type Reader = Self;
 
-    fn open(&self, _context: &TaskContext, begin: Begin<usize>) -> Result<Self, Failure> {
+    fn open(&self, _context: &TaskContext, begin: StartPosition<usize>) -> Result<Self, Failure> {
         let next = match begin {
-            Begin::Resumed(next) => next,
-            Begin::New | Begin::Rescaled(_) => 0,
+            StartPosition::Resumed(next) => next,
+            StartPosition::New | StartPosition::Rescaled(_) => 0,
         };
         Ok(Self { next, released: Arc::clone(&self.released) })
     }
@@ -75,7 +75,7 @@ fn windows(released: &Arc<AtomicBool>, fired: &Arc<Mutex<Vec<Timestamp>>>) -> Fl
     builder.exchange_hashed(source, times, key.clone(), keyed);
     let operator = builder.add_operator(keyed, "Window", Vec::new());
     builder.mark_needs_time(operator);
-    let windowing = Windowing::new(Assigner::tumbling(1_000, 0).unwrap(), None, 0, Sharing::Panes).unwrap();
+    let windowing = Windowing::new(Assigner::tumbling(1_000, 0).unwrap(), None, 0, PaneSharing::Panes).unwrap();
     let begin = |_: &u8, window: TimeWindow, _: Timestamp| window.start;
     let function = AggregateWindow::new(Reducing(|_: &mut Timestamp, _: Timestamp| ()), begin);
     let window = Window::new(key, (windowing, NoGap), function, None, operator);

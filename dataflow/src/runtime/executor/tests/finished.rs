@@ -16,7 +16,7 @@ use crate::operator::Process;
 use crate::pipe::{Input, Pipe};
 use crate::push::Push;
 use crate::record::NO_TIME;
-use crate::runtime::source::{Begin, PlainReader, PlainSource, Reading};
+use crate::runtime::source::{PlainReader, PlainSource, Reading, StartPosition};
 use crate::user_error::UserError;
 
 /// Number of records that the second subtask emits.
@@ -24,21 +24,21 @@ const NUMBERS: u64 = 10;
 
 /// A source whose first subtask ends immediately. The second emits `NUMBERS` records once released.
 #[derive(Clone)]
-struct Waiting {
+struct WaitingSource {
     left: u64,
     released: Arc<AtomicBool>,
 }
 
-impl PlainSource for Waiting {
+impl PlainSource for WaitingSource {
     type Out = u64;
     type Reader = Self;
 
-    fn open(&self, context: &TaskContext, _begin: Begin<()>) -> Result<Self, Failure> {
+    fn open(&self, context: &TaskContext, _begin: StartPosition<()>) -> Result<Self, Failure> {
         Ok(Self { left: u64::from(context.subtask().0) * NUMBERS, released: Arc::clone(&self.released) })
     }
 }
 
-impl PlainReader<u64> for Waiting {
+impl PlainReader<u64> for WaitingSource {
     type Position = ();
 
     fn position(&self) {}
@@ -79,20 +79,20 @@ impl ProcessFunction<u64> for Count {
 
 /// Whether the function is chained to the source.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Chained {
+enum ChainingChoice {
     Yes,
     No,
 }
 
-fn counting(released: &Arc<AtomicBool>, count: &Count, chained: Chained) -> Flow {
+fn counting(released: &Arc<AtomicBool>, count: &Count, chained: ChainingChoice) -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     let vertex = builder.add_vertex(2);
     let source = builder.add_operator(vertex, "Source", Vec::new());
     builder.set_uid(source, "source");
-    let numbers = FromSource::new(Waiting { left: 0, released: Arc::clone(released) });
+    let numbers = FromSource::new(WaitingSource { left: 0, released: Arc::clone(released) });
     match chained {
-        Chained::Yes => end(&mut builder, vertex, numbers, count),
-        Chained::No => {
+        ChainingChoice::Yes => end(&mut builder, vertex, numbers, count),
+        ChainingChoice::No => {
             let behind = builder.add_vertex(2);
             builder.exchange(vertex, numbers, behind, UnkeyedPartitioning::Rebalance);
             end(&mut builder, behind, Input::new(), count);
@@ -110,12 +110,12 @@ fn end<P: Pipe<Out = u64>>(builder: &mut FlowBuilder, vertex: VertexIndex, numbe
 }
 
 /// Takes a savepoint after a job's first subtask finishes, then runs a second job from it to completion.
-fn gone_on_with(chained: Chained) -> Count {
+fn gone_on_with(chained: ChainingChoice) -> Count {
     let folder = tempfile::tempdir().unwrap();
     let settings = settings(folder.path());
     let released = Arc::<AtomicBool>::default();
     let count = Count::default();
-    let flow = counting(&released, &count, Chained::Yes);
+    let flow = counting(&released, &count, ChainingChoice::Yes);
     let graph = flow.graph().clone();
     let first = deployment(&flow, AttemptNumber(0));
     let (executor, events) = executor(flow);
@@ -141,10 +141,10 @@ fn gone_on_with(chained: Chained) -> Count {
 
 #[test]
 fn a_subtask_that_had_finished_before_a_savepoint_does_not_finish_again() {
-    assert_eq!(gone_on_with(Chained::Yes).ends.load(Ordering::Acquire), 2, "each subtask finishes once");
+    assert_eq!(gone_on_with(ChainingChoice::Yes).ends.load(Ordering::Acquire), 2, "each subtask finishes once");
 }
 
 #[test]
 fn finished_subtask_resumes_when_a_new_program_has_more_input() {
-    assert_eq!(gone_on_with(Chained::No).records.load(Ordering::Acquire), NUMBERS);
+    assert_eq!(gone_on_with(ChainingChoice::No).records.load(Ordering::Acquire), NUMBERS);
 }

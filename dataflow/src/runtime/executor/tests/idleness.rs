@@ -17,8 +17,8 @@ use crate::push::Push;
 use crate::record::{Control, Timestamp};
 use crate::runtime::sink::Sink;
 use crate::runtime::source::{
-    Begin, Boundedness, Discovery, PlainReader, PlainSource, Reading, Source, SourceOutput, SplitEnumerator,
-    SplitReader, WithTimes,
+    Boundedness, Discovery, PlainReader, PlainSource, Reading, Source, SourceOutput, SplitEnumerator, SplitReader,
+    StartPosition, WithTimes,
 };
 use crate::user_error::UserError;
 
@@ -28,14 +28,14 @@ const HELD_UP_MS: i64 = 12_000;
 
 /// A sink that records its input count, idleness and processing time. Each flush advances the clock by `flush_ms`.
 #[derive(Clone, Default)]
-struct Seen {
+struct RecordingSink {
     records: Arc<AtomicU64>,
     idle: Arc<AtomicBool>,
     time: Arc<AtomicI64>,
     flush_ms: i64,
 }
 
-struct SeenWriter(Seen, ProcessingClock);
+struct SeenWriter(RecordingSink, ProcessingClock);
 
 impl SeenWriter {
     fn take_long(&self, time_ms: i64) {
@@ -44,7 +44,7 @@ impl SeenWriter {
     }
 }
 
-impl Sink<u64> for Seen {
+impl Sink<u64> for RecordingSink {
     type Writer = SeenWriter;
 
     fn open(&self, setup: &TaskSetup) -> Result<SeenWriter, Failure> {
@@ -76,22 +76,22 @@ impl Push<u64> for SeenWriter {
 
 /// A source that gives each subtask a clone of one reader.
 #[derive(Clone)]
-struct Plain<R>(R);
+struct ClonedReaderSource<R>(R);
 
-impl<R: PlainReader<u64> + Clone + Send + Sync + 'static> PlainSource for Plain<R> {
+impl<R: PlainReader<u64> + Clone + Send + Sync + 'static> PlainSource for ClonedReaderSource<R> {
     type Out = u64;
     type Reader = R;
 
-    fn open(&self, _context: &TaskContext, _begin: Begin<R::Position>) -> Result<R, Failure> {
+    fn open(&self, _context: &TaskContext, _begin: StartPosition<R::Position>) -> Result<R, Failure> {
         Ok(self.0.clone())
     }
 }
 
 /// A reader that emits a record on every second call.
 #[derive(Clone)]
-struct NowAndThen(u64);
+struct IntermittentReader(u64);
 
-impl PlainReader<u64> for NowAndThen {
+impl PlainReader<u64> for IntermittentReader {
     type Position = u64;
 
     fn position(&self) -> u64 {
@@ -125,11 +125,11 @@ fn timestamps<P: crate::pipe::Pipe<Out = u64>>(
 
 #[test]
 fn a_stream_whose_consumer_takes_long_is_not_idle() {
-    let seen = Seen { flush_ms: HELD_UP_MS, ..Seen::default() };
+    let seen = RecordingSink { flush_ms: HELD_UP_MS, ..RecordingSink::default() };
     let mut builder = FlowBuilder::new(Counters::default());
     let vertex = builder.add_vertex(1);
     builder.add_operator(vertex, "Source", Vec::new());
-    let timed = timestamps(&mut builder, vertex, FromSource::new(Plain(NowAndThen(0))));
+    let timed = timestamps(&mut builder, vertex, FromSource::new(ClonedReaderSource(IntermittentReader(0))));
     builder.add_operator(vertex, "Sink", Vec::new());
     builder.end_in_sink(vertex, timed, seen.clone());
     let flow = builder.build(RuntimeMode::Streaming).unwrap();
@@ -177,14 +177,14 @@ impl PlainReader<u64> for BeforeAndBehind {
 #[test]
 fn a_stream_whose_records_wait_for_a_barrier_is_not_idle() {
     let source = BeforeAndBehind::default();
-    let seen = Seen::default();
+    let seen = RecordingSink::default();
     let clock = Arc::<AtomicI64>::default();
     let mut builder = FlowBuilder::new(Counters::default());
     let vertex = builder.add_vertex(2);
     let consumer = builder.add_vertex(1);
     builder.add_operator(vertex, "Source", Vec::new());
     let key = ComputedKey::new(|number: &u64| *number);
-    builder.exchange_hashed(vertex, FromSource::new(Plain(source.clone())), key, consumer);
+    builder.exchange_hashed(vertex, FromSource::new(ClonedReaderSource(source.clone())), key, consumer);
     let timed = timestamps(&mut builder, consumer, Input::<u64>::new());
     builder.add_operator(consumer, "Sink", Vec::new());
     builder.end_in_sink(consumer, timed, seen.clone());
@@ -283,9 +283,9 @@ impl SplitReader for InTurn {
 
 /// Emits each record's timestamp as a watermark.
 #[derive(Clone)]
-struct Punctuated;
+struct PunctuatedWatermarks;
 
-impl WatermarkGenerator<Timestamp> for Punctuated {
+impl WatermarkGenerator<Timestamp> for PunctuatedWatermarks {
     fn on_record(&mut self, _record: &Timestamp, time: Timestamp) -> Option<Timestamp> {
         Some(time)
     }
@@ -297,14 +297,14 @@ impl WatermarkGenerator<Timestamp> for Punctuated {
 
 /// A function that takes four seconds per record. It counts late records, and records after the first watermark.
 #[derive(Clone, Default)]
-struct Slow {
+struct SlowFunction {
     clock: Arc<AtomicI64>,
     behind: u64,
     late: Arc<AtomicU64>,
     enough: Arc<AtomicBool>,
 }
 
-impl ProcessFunction<Timestamp> for Slow {
+impl ProcessFunction<Timestamp> for SlowFunction {
     type Out = Timestamp;
 
     fn process(
@@ -324,12 +324,12 @@ impl ProcessFunction<Timestamp> for Slow {
 #[test]
 fn a_split_that_waits_for_its_turn_is_not_idle() {
     let source = InTurn::default();
-    let slow = Slow::default();
-    let slow = Slow { enough: Arc::clone(&source.enough), ..slow };
+    let slow = SlowFunction::default();
+    let slow = SlowFunction { enough: Arc::clone(&source.enough), ..slow };
     let mut builder = FlowBuilder::new(Counters::default());
     let times = WithTimes::new(
         |time: &Timestamp| *time,
-        Punctuated,
+        PunctuatedWatermarks,
         WatermarkClock { idle_after: Some(IDLE), ..WatermarkClock::default() },
     );
     let (vertex, _, records) = add_source(&mut builder, ("Source", Vec::new()), 1, source, times);

@@ -17,12 +17,12 @@ const ENOUGH: u64 = 200;
 
 /// A source with one endless split followed by empty splits. Discovery pauses after each split.
 #[derive(Clone, Default)]
-struct Arriving {
+struct GrowingSource {
     discoveries: u64,
     read: Arc<AtomicU64>,
 }
 
-impl Source for Arriving {
+impl Source for GrowingSource {
     type Out = u64;
     type Split = u64;
     type Enumerator = Self;
@@ -45,7 +45,7 @@ impl Source for Arriving {
     }
 }
 
-impl SplitEnumerator for Arriving {
+impl SplitEnumerator for GrowingSource {
     type Split = u64;
     type State = ();
 
@@ -82,7 +82,7 @@ impl SplitReader for ArrivingReader {
 
 #[test]
 fn a_long_split_holds_up_no_other_reader() {
-    let source = Arriving::default();
+    let source = GrowingSource::default();
     let mut builder = FlowBuilder::new(Counters::default());
     let (vertex, _, numbers) = add_source(&mut builder, ("Source", Vec::new()), 2, source.clone(), NoTimes);
     builder.add_operator(vertex, "Sink", Vec::new());

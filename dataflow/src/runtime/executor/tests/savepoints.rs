@@ -32,7 +32,7 @@ const LINE_BYTES: usize = 5000;
 
 /// Two splits of numbers.
 #[derive(Clone, Default)]
-struct Gated {
+struct GatedSource {
     released: Arc<AtomicBool>,
 }
 
@@ -45,7 +45,7 @@ struct GatedReader {
     released: Arc<AtomicBool>,
 }
 
-impl Source for Gated {
+impl Source for GatedSource {
     type Out = u64;
     type Split = u64;
     type Enumerator = Splits;
@@ -97,7 +97,7 @@ impl SplitReader for GatedReader {
 }
 
 /// Builds a flow that writes the source's numbers to files.
-fn numbers(source: Gated, path: &Path, parallelism: u32) -> Flow {
+fn numbers(source: GatedSource, path: &Path, parallelism: u32) -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     let (vertex, _, numbers) = add_source(&mut builder, ("Source", Vec::new()), parallelism, source, NoTimes);
     let map = builder.add_operator(vertex, "Text", Vec::new());
@@ -152,7 +152,7 @@ pub(super) fn copy(
 
 /// Runs a job up to `GATE`, takes a checkpoint and cancels the job.
 fn interrupt(folder: &Path, parallelism: u32, kind: CheckpointKind) -> (Executor, RestoreFrom) {
-    let flow = numbers(Gated::default(), &folder.join("out"), parallelism);
+    let flow = numbers(GatedSource::default(), &folder.join("out"), parallelism);
     let deployment = deployment(&flow, AttemptNumber(0));
     let (executor, events) = executor(flow);
     let mut executor = executor.with_checkpoints(Some(&settings(folder)));
@@ -191,7 +191,7 @@ fn resume(
     savepoint: &SavepointRestore,
 ) -> (Executor, Receiver<ExecutorEvent>, JobDeployment) {
     let job: JobId = "0190f3a1b2c37d4e8f00112233445577".parse().unwrap();
-    let flow = numbers(Gated { released: Arc::new(true.into()) }, &folder.join("out"), parallelism);
+    let flow = numbers(GatedSource { released: Arc::new(true.into()) }, &folder.join("out"), parallelism);
     let mut deployment = JobDeployment { job, ..deployment(&flow, AttemptNumber(0)) };
     deployment.start.iter_mut().for_each(|attempt| attempt.job = job);
     let (events_tx, events) = bounded(1000);
@@ -243,7 +243,7 @@ fn restore_without_the_shared_mount_is_retryable() {
             fs::remove_dir_all(entry.path()).unwrap();
         }
     }
-    let flow = numbers(Gated { released: Arc::new(true.into()) }, &folder.path().join("out"), 1);
+    let flow = numbers(GatedSource { released: Arc::new(true.into()) }, &folder.path().join("out"), 1);
     let deployment = JobDeployment { restore: Some(checkpoint), ..deployment(&flow, AttemptNumber(1)) };
     let (executor, events) = executor(flow);
     let mut executor = executor.with_checkpoints(Some(&settings(folder.path())));

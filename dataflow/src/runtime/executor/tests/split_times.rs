@@ -24,13 +24,13 @@ const TIMES: [Timestamp; 2] = [1000, 5];
 
 /// A source that reads one split at a time. Splits end only once released.
 #[derive(Clone, Default)]
-struct OneByOne {
+struct SequentialSource {
     discoveries: Arc<AtomicU64>,
     readings: Arc<AtomicU64>,
     released: Arc<AtomicBool>,
 }
 
-impl Source for OneByOne {
+impl Source for SequentialSource {
     type Out = Timestamp;
     type Split = Timestamp;
     type Enumerator = Self;
@@ -49,7 +49,7 @@ impl Source for OneByOne {
     }
 }
 
-impl SplitEnumerator for OneByOne {
+impl SplitEnumerator for SequentialSource {
     type Split = Timestamp;
     type State = ();
 
@@ -68,7 +68,7 @@ impl SplitEnumerator for OneByOne {
 struct OneRecord {
     time: Timestamp,
     emitted: bool,
-    source: OneByOne,
+    source: SequentialSource,
 }
 
 impl SplitReader for OneRecord {
@@ -91,9 +91,9 @@ impl SplitReader for OneRecord {
 
 /// Emits each record's timestamp as a watermark.
 #[derive(Clone)]
-struct Ascending;
+struct PunctuatedWatermarks;
 
-impl WatermarkGenerator<Timestamp> for Ascending {
+impl WatermarkGenerator<Timestamp> for PunctuatedWatermarks {
     fn on_record(&mut self, _record: &Timestamp, time: Timestamp) -> Option<Timestamp> {
         Some(time)
     }
@@ -105,9 +105,9 @@ impl WatermarkGenerator<Timestamp> for Ascending {
 
 /// Collects late records.
 #[derive(Clone, Default)]
-struct Late(Arc<Mutex<Vec<Timestamp>>>);
+struct LateRecordCollector(Arc<Mutex<Vec<Timestamp>>>);
 
-impl ProcessFunction<Timestamp> for Late {
+impl ProcessFunction<Timestamp> for LateRecordCollector {
     type Out = Timestamp;
 
     fn process(
@@ -132,10 +132,10 @@ fn wait_for(count: &AtomicU64, enough: u64) {
 #[test]
 fn a_checkpoint_makes_no_record_late_whose_split_waits() {
     let folder = tempfile::tempdir().unwrap();
-    let source = OneByOne::default();
-    let late = Late::default();
+    let source = SequentialSource::default();
+    let late = LateRecordCollector::default();
     let mut builder = FlowBuilder::new(Counters::default());
-    let times = WithTimes::new(|time: &Timestamp| *time, Ascending, WatermarkClock::default());
+    let times = WithTimes::new(|time: &Timestamp| *time, PunctuatedWatermarks, WatermarkClock::default());
     let (vertex, _, records) = add_source(&mut builder, ("Source", Vec::new()), 1, source.clone(), times);
     let operator = builder.add_operator(vertex, "Process", Vec::new());
     let records = Process::new(records, late.clone(), operator);

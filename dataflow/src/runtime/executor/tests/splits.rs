@@ -28,12 +28,12 @@ const IN_HAND: u64 = 3;
 
 /// A source that discovers each split after the previous one is assigned. Readers wait until released.
 #[derive(Clone, Default)]
-struct Held {
+struct HeldSource {
     found: Arc<AtomicU64>,
     released: Arc<AtomicBool>,
 }
 
-impl Source for Held {
+impl Source for HeldSource {
     type Out = u64;
     type Split = u64;
     type Enumerator = Self;
@@ -52,7 +52,7 @@ impl Source for Held {
     }
 }
 
-impl SplitEnumerator for Held {
+impl SplitEnumerator for HeldSource {
     type Split = u64;
     type State = ();
 
@@ -89,7 +89,7 @@ impl SplitReader for HeldReader {
 #[test]
 fn checkpoints_bring_a_reader_no_more_splits_than_it_has_room_for() {
     let folder = tempfile::tempdir().unwrap();
-    let source = Held::default();
+    let source = HeldSource::default();
     let mut builder = FlowBuilder::new(Counters::default());
     let (vertex, _, numbers) = add_source(&mut builder, ("Source", Vec::new()), READERS, source.clone(), NoTimes);
     builder.add_operator(vertex, "Sink", Vec::new());

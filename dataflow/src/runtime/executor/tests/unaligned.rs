@@ -13,7 +13,7 @@ use crate::engine::in_flight::InFlight;
 use crate::engine::snapshot::StateId;
 use crate::push::Push;
 use crate::record::{Control, Timestamp, decode_batch};
-use crate::runtime::checkpoint::Restored;
+use crate::runtime::checkpoint::RestoredSnapshots;
 use crate::runtime::network::WireElement;
 use crate::runtime::sink::Sink;
 
@@ -25,7 +25,7 @@ const UNDER_WAY: u64 = PRODUCERS as u64 * 8 * 1024;
 /// A sink that blocks once `UNDER_WAY` records are in flight, until released. It reports its record count at each
 /// barrier.
 #[derive(Clone)]
-struct Stuck {
+struct StuckSink {
     /// Records emitted by all producers.
     emitted: Arc<AtomicU64>,
     /// The sink's record count when it blocked, or 0 before that.
@@ -35,11 +35,11 @@ struct Stuck {
 }
 
 struct StuckWriter {
-    sink: Stuck,
+    sink: StuckSink,
     count: u64,
 }
 
-impl Sink<u64> for Stuck {
+impl Sink<u64> for StuckSink {
     type Writer = StuckWriter;
 
     fn open(&self, _setup: &TaskSetup) -> Result<StuckWriter, Failure> {
@@ -50,7 +50,7 @@ impl Sink<u64> for Stuck {
 impl Push<u64> for StuckWriter {
     fn push(&mut self, _record: u64, _time: Timestamp) -> Result<(), Stopped> {
         self.count += 1;
-        let Stuck { emitted, stuck_at, released, .. } = &self.sink;
+        let StuckSink { emitted, stuck_at, released, .. } = &self.sink;
         if emitted.load(Ordering::Relaxed) >= self.count + UNDER_WAY && stuck_at.load(Ordering::Relaxed) == 0 {
             stuck_at.store(self.count, Ordering::Relaxed);
             // The test releases the sink by dropping the sender.
@@ -71,7 +71,7 @@ impl Push<u64> for StuckWriter {
     }
 }
 
-fn stuck(sink: Stuck) -> Flow {
+fn stuck(sink: StuckSink) -> Flow {
     let mut builder = FlowBuilder::new(Counters::default());
     let source = builder.add_vertex(PRODUCERS);
     let operator = builder.add_operator(source, "Source", Vec::new());
@@ -91,7 +91,7 @@ fn stuck(sink: Stuck) -> Flow {
 }
 
 /// Counts a snapshot's in-flight records on all channels.
-fn records_in_flight(restored: &Restored) -> usize {
+fn records_in_flight(restored: &RestoredSnapshots) -> usize {
     let ids: Vec<StateId> = restored.states().filter(|id| id.name.starts_with("in flight from")).cloned().collect();
     let values = ids.iter().flat_map(|id| restored.values_of_any_type(id).unwrap());
     let elements = values.flat_map(|value| InFlight::decode(&value.bytes).unwrap());
@@ -103,7 +103,7 @@ fn records_in_flight(restored: &Restored) -> usize {
 }
 
 /// Record counts of a checkpoint triggered while the sink was blocked.
-struct Taken {
+struct CheckpointCounts {
     /// Records emitted before the trigger.
     emitted: u64,
     /// Records received by the sink when it blocked.
@@ -113,7 +113,7 @@ struct Taken {
     in_flight: usize,
 }
 
-fn checkpoint_of_full_channels(kind: CheckpointKind, unaligned_after: Option<Duration>) -> Taken {
+fn checkpoint_of_full_channels(kind: CheckpointKind, unaligned_after: Option<Duration>) -> CheckpointCounts {
     let folder = tempfile::tempdir().unwrap();
     let directory = folder.path().display().to_string();
     let (release, released) = bounded::<()>(0);
@@ -122,7 +122,7 @@ fn checkpoint_of_full_channels(kind: CheckpointKind, unaligned_after: Option<Dur
     let stuck_at = Arc::<AtomicU64>::default();
     let counted = Arc::clone(&emitted);
     let seen = Arc::clone(&stuck_at);
-    let flow = stuck(Stuck { emitted: counted, stuck_at: seen, released, at_barrier: at_barrier_tx });
+    let flow = stuck(StuckSink { emitted: counted, stuck_at: seen, released, at_barrier: at_barrier_tx });
     let deployment = deployment(&flow, AttemptNumber(0));
     let mode = CheckpointingMode::ExactlyOnce;
     let settings =
@@ -149,8 +149,8 @@ fn checkpoint_of_full_channels(kind: CheckpointKind, unaligned_after: Option<Dur
     }
     executor.cancel(&deployment.start);
     let storage = CheckpointStorage::open(&directory).unwrap().job(job());
-    let restored = Restored::of_one(sink.unwrap(), &storage).unwrap();
-    Taken {
+    let restored = RestoredSnapshots::of_one(sink.unwrap(), &storage).unwrap();
+    CheckpointCounts {
         emitted: before,
         stuck_at: stuck_at.load(Ordering::Relaxed),
         at_barrier: at_barrier.recv().unwrap(),

@@ -50,7 +50,7 @@ pub(super) struct Columns {
 
 impl Columns {
     pub(super) fn of(record: &impl Serialize) -> Result<Self, Error> {
-        let mut fields = Fields(Naming(Self::default()));
+        let mut fields = Fields(ColumnNamer(Self::default()));
         record.serialize(&mut fields)?;
         Ok(fields.0.0)
     }
@@ -101,9 +101,9 @@ fn other(found: Option<&str>, wanted: Option<&String>) -> Error {
 }
 
 /// Collects column names from the first record.
-struct Naming(Columns);
+struct ColumnNamer(Columns);
 
-impl Row for Naming {
+impl Row for ColumnNamer {
     fn text(&mut self, _text: &[u8]) -> Result<(), Error> {
         let name = self.0.place.name().to_owned();
         self.0.names.push(name);

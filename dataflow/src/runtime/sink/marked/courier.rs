@@ -37,17 +37,17 @@ struct Orders {
 }
 
 #[derive(Default)]
-struct Shared {
+struct DeliveryState {
     orders: Mutex<Orders>,
     changed: Condvar,
 }
 
 /// The task's handle to the thread. Dropping it ends the thread after the current transaction.
-pub(super) struct Courier(Arc<Shared>);
+pub(super) struct DeliveryThread(Arc<DeliveryState>);
 
-impl Courier {
+impl DeliveryThread {
     pub(super) fn start(write: WriteMarked, waker: TaskWaker) -> Result<Self, UserError> {
-        let shared = Arc::<Shared>::default();
+        let shared = Arc::<DeliveryState>::default();
         let courier = Self(Arc::clone(&shared));
         spawn(TaskKind::Subtask, "marked sink", move || shared.run(write, &waker))
             .map_err(|error| format!("cannot start the sink's thread: {error}"))?;
@@ -66,14 +66,14 @@ impl Courier {
     }
 }
 
-impl Drop for Courier {
+impl Drop for DeliveryThread {
     fn drop(&mut self) {
         self.0.lock().is_closed = true;
         self.0.changed.notify_one();
     }
 }
 
-impl Shared {
+impl DeliveryState {
     fn lock(&self) -> MutexGuard<'_, Orders> {
         self.orders.lock().unwrap_or_else(PoisonError::into_inner)
     }

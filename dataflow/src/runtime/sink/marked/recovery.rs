@@ -5,7 +5,7 @@ use tidemill_failpoint::FailPoint;
 
 use super::contract::MarkedSink;
 use crate::engine::snapshot::StateId;
-use crate::runtime::checkpoint::{EarlierFile, Restored};
+use crate::runtime::checkpoint::{EarlierFile, RestoredSnapshots};
 use crate::user_error::{UserError, permanent};
 
 /// Name of the state that holds a subtask's unwritten pieces.
@@ -35,7 +35,7 @@ struct Unwritten {
 
 /// Returns the writers that a subtask inherits, each with its pieces.
 pub(super) fn writers<'a>(
-    restored: &'a Restored,
+    restored: &'a RestoredSnapshots,
     id: &'a StateId,
 ) -> Result<Vec<(WriterState, EarlierFile<'a>)>, UserError> {
     let is_old = restored.is_stored_as::<Unwritten>(id);

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use tidemill_model::id::JobId;
 
 use super::RollingOutput;
-use crate::runtime::sink::owner::Hidden;
+use crate::runtime::sink::owner::StagingLocation;
 use crate::runtime::sink::staged::Error;
 
 /// Name prefix of a job's lock file.
 const OWNER: &str = ".owner.tidemill-";
 
-impl Hidden for RollingOutput {
+impl StagingLocation for RollingOutput {
     fn folder(&self) -> &Path {
         &self.folder
     }

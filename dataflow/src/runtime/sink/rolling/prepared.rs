@@ -39,7 +39,7 @@ pub(crate) struct PreparedPart {
 
 /// The point at which parts are published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Occasion {
+pub(crate) enum PublishPoint {
     /// While the job runs: on checkpoint completion or on restore.
     Running,
     /// During finalization, which may be repeated.
@@ -59,7 +59,7 @@ impl RollingOutput {
     ///
     /// # Errors
     /// The parts were written to a different folder, or a file system operation fails.
-    pub(crate) fn publish(&self, job: JobId, parts: &[PreparedPart], occasion: Occasion) -> Result<(), Error> {
+    pub(crate) fn publish(&self, job: JobId, parts: &[PreparedPart], occasion: PublishPoint) -> Result<(), Error> {
         FailPoint::SinkCommitPre.hit();
         parts.iter().try_for_each(|part| self.publish_part(job, part, occasion))?;
         let synced = match parts.first().map(|part| (&part.folder, sync_folder(&part.folder))) {
@@ -72,7 +72,7 @@ impl RollingOutput {
         synced
     }
 
-    fn publish_part(&self, job: JobId, part: &PreparedPart, occasion: Occasion) -> Result<(), Error> {
+    fn publish_part(&self, job: JobId, part: &PreparedPart, occasion: PublishPoint) -> Result<(), Error> {
         let hidden = part.folder.join(&part.hidden);
         let further = (1u64..).map(|number| part.folder.join(format!("{}-{number}", part.name)));
         for path in iter::once(part.place()).chain(further) {
@@ -87,7 +87,7 @@ impl RollingOutput {
     }
 
     /// Checks a part whose hidden file is missing. The part counts as published if this is its folder.
-    fn check_published(&self, job: JobId, part: &PreparedPart, occasion: Occasion) -> Result<(), Error> {
+    fn check_published(&self, job: JobId, part: &PreparedPart, occasion: PublishPoint) -> Result<(), Error> {
         let path = part.place();
         let is_here = fs::symlink_metadata(&path).is_ok();
         let of_this_job = part.hidden.contains(&self.infix(job));
@@ -96,7 +96,7 @@ impl RollingOutput {
             _ if !of_this_job => true,
             Some(mark) => mark == part.mark,
             // Finalization removes the mark last. Either it is being repeated, or the folder was never here.
-            None => occasion == Occasion::End && is_here,
+            None => occasion == PublishPoint::End && is_here,
         };
         if !published {
             return Err(Error::OtherFolder { path });

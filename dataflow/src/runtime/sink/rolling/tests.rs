@@ -8,7 +8,7 @@ use super::*;
 use crate::id::OutputIndex;
 use crate::known_bug;
 use crate::runtime::sink::durable::record;
-use crate::runtime::sink::owner::{Claim, Hidden};
+use crate::runtime::sink::owner::{Claim, StagingLocation};
 
 fn all_names(folder: &Path) -> Vec<String> {
     let mut names: Vec<String> =
@@ -32,7 +32,7 @@ fn output(folder: &Path, interval: Duration) -> RollingOutput {
 
 /// Publishes the state's parts as finalization does.
 fn commit(output: &RollingOutput, job: JobId, state: &PartsState) -> Result<(), Error> {
-    state.prepared.iter().try_for_each(|parts| output.publish(job, parts, Occasion::End))
+    state.prepared.iter().try_for_each(|parts| output.publish(job, parts, PublishPoint::End))
 }
 
 fn parts(output: &RollingOutput, attempt: u32) -> RollingParts {

@@ -9,7 +9,7 @@ use tidemill_model::key::KeyBytes;
 
 use super::error::{Error, io_error};
 use super::remove_all;
-use crate::runtime::sink::owner::Hidden;
+use crate::runtime::sink::owner::StagingLocation;
 
 /// Longest output name that fits the 255-byte file name limit together with the staging prefix and suffix.
 const NAME_BYTES_MAX: usize = 205;
@@ -69,7 +69,7 @@ impl Places {
     }
 }
 
-impl Hidden for Places {
+impl StagingLocation for Places {
     fn folder(&self) -> &Path {
         &self.parent
     }

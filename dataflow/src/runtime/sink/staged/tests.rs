@@ -5,7 +5,7 @@ use tidemill_model::execution::FailureKind;
 
 use super::*;
 use crate::runtime::sink::durable::record;
-use crate::runtime::sink::owner::Hidden;
+use crate::runtime::sink::owner::StagingLocation;
 
 fn job(number: u8) -> JobId {
     format!("{number:032x}").parse().unwrap()

@@ -10,20 +10,25 @@ use std::io;
 use super::FileSplit;
 use crate::engine::split;
 use crate::runtime::source::input;
-use crate::runtime::source::lines::{Line, Lines, Manner};
+use crate::runtime::source::lines::{Line, LineOptions, Lines};
 use crate::runtime::source::named_files::{FoundFile, Place};
 
 /// The splits not yet emitted.
 pub(super) struct Plan {
     splits: VecDeque<FileSplit>,
-    manner: Manner,
+    manner: LineOptions,
     /// A scanner for the file being cut, positioned at the next split.
     ahead: Option<Lines>,
 }
 
 impl Plan {
     /// Plans splits for `readers` readers, resuming at `from` if given.
-    pub(super) fn new(files: Vec<FoundFile>, readers: u32, manner: Manner, from: Option<Place>) -> io::Result<Self> {
+    pub(super) fn new(
+        files: Vec<FoundFile>,
+        readers: u32,
+        manner: LineOptions,
+        from: Option<Place>,
+    ) -> io::Result<Self> {
         let lengths: Vec<u64> = files.iter().map(|file| file.mark.length).collect();
         let mut ranges = split::ranges(&lengths, readers).into_iter().peekable();
         let mut splits = VecDeque::new();
@@ -110,7 +115,8 @@ mod tests {
     use crate::format::Quoting;
     use crate::runtime::source::listing::list;
 
-    const QUOTED: Manner = Manner { encoding: None, bytes_max: 1 << 20, quoting: Some(Quoting { delimiter: ',' }) };
+    const QUOTED: LineOptions =
+        LineOptions { encoding: None, bytes_max: 1 << 20, quoting: Some(Quoting { delimiter: ',' }) };
 
     fn plan(path: &Path, from: Option<Place>) -> Plan {
         Plan::new(list(&[path.to_owned()], false, &mut Default::default()).unwrap(), 4, QUOTED, from).unwrap()

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::packed::Packing;
+use super::packed::Compression;
 
 /// The form of a text on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,19 +11,19 @@ pub(super) enum Form {
     Plain,
     /// UTF-16 with a byte order mark.
     Utf16,
-    Packed(Packing),
+    Packed(Compression),
 }
 
 /// Signatures of the supported forms.
 const FORMS: [(&[u8], Form); 7] = [
     (b"\xff\xfe", Form::Utf16),
     (b"\xfe\xff", Form::Utf16),
-    (b"\x1f\x8b", Form::Packed(Packing::Gzip)),
-    (b"\x28\xb5\x2f\xfd", Form::Packed(Packing::Zstd)),
-    (b"\xfd7zXZ\0", Form::Packed(Packing::Xz)),
+    (b"\x1f\x8b", Form::Packed(Compression::Gzip)),
+    (b"\x28\xb5\x2f\xfd", Form::Packed(Compression::Zstd)),
+    (b"\xfd7zXZ\0", Form::Packed(Compression::Xz)),
     // Plain text may start with "BZh", so `is_bzip2` also checks the block or end marker after the block size.
-    (b"BZh", Form::Packed(Packing::Bzip2)),
-    (b"\x50\x2a\x4d\x18", Form::Packed(Packing::Zstd)),
+    (b"BZh", Form::Packed(Compression::Bzip2)),
+    (b"\x50\x2a\x4d\x18", Form::Packed(Compression::Zstd)),
 ];
 
 /// Signatures of unsupported binary formats, with advice for the user.
@@ -54,7 +54,7 @@ impl Form {
         }
         let found = FORMS.iter().find(|(mark, _)| head.starts_with(mark)).map(|(_, form)| *form);
         Ok(match found {
-            Some(Form::Packed(Packing::Bzip2)) if !is_bzip2(head) => Self::Plain,
+            Some(Form::Packed(Compression::Bzip2)) if !is_bzip2(head) => Self::Plain,
             Some(form) => form,
             None => Self::Plain,
         })
@@ -82,7 +82,7 @@ mod tests {
         for text in ["", "B", "BZh", "BZh9 is no mark", "PK", "a\tb", "SQLite is a database", "PAR1", "\u{feff}text"] {
             assert_eq!(Form::of(text.as_bytes()).unwrap(), Form::Plain, "{text}");
         }
-        assert_eq!(Form::of(b"BZh91AY&SY").unwrap(), Form::Packed(Packing::Bzip2));
+        assert_eq!(Form::of(b"BZh91AY&SY").unwrap(), Form::Packed(Compression::Bzip2));
     }
 
     #[test]

@@ -10,14 +10,14 @@ use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
 /// A compression format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Packing {
+pub(super) enum Compression {
     Gzip,
     Zstd,
     Bzip2,
     Xz,
 }
 
-impl Packing {
+impl Compression {
     fn name(self) -> &'static str {
         match self {
             Self::Gzip => "gzip",
@@ -32,24 +32,24 @@ impl Packing {
 const READ_BYTES: usize = 64 * 1024;
 
 /// Returns a decompressing reader.
-pub(super) fn unpack(bytes: impl Read + Send + 'static, packing: Packing) -> impl Read + Send {
+pub(super) fn unpack(bytes: impl Read + Send + 'static, packing: Compression) -> impl Read + Send {
     let bytes = BufReader::with_capacity(READ_BYTES, bytes);
     let content: Box<dyn Read + Send> = match packing {
-        Packing::Gzip => Box::new(MultiGzDecoder::new(bytes)),
-        Packing::Zstd => Box::new(Frames { bytes, frame: FrameDecoder::new(), is_open: false }),
-        Packing::Bzip2 => Box::new(MultiBzDecoder::new(bytes)),
-        Packing::Xz => Box::new(XzReader::new(bytes, true)),
+        Compression::Gzip => Box::new(MultiGzDecoder::new(bytes)),
+        Compression::Zstd => Box::new(Frames { bytes, frame: FrameDecoder::new(), is_open: false }),
+        Compression::Bzip2 => Box::new(MultiBzDecoder::new(bytes)),
+        Compression::Xz => Box::new(XzReader::new(bytes, true)),
     };
-    Unpacked { content, packing }
+    DecompressingReader { content, packing }
 }
 
 /// A reader that rewords decompression errors for the user.
-struct Unpacked {
+struct DecompressingReader {
     content: Box<dyn Read + Send>,
-    packing: Packing,
+    packing: Compression,
 }
 
-impl Read for Unpacked {
+impl Read for DecompressingReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.content.read(into).map_err(|error| {
             if error.raw_os_error().is_some() || error.kind() == io::ErrorKind::Interrupted {

@@ -3,9 +3,9 @@
 use super::*;
 use std::fs;
 
-const PLAIN: Manner = Manner { encoding: None, bytes_max: 100, quoting: None };
+const PLAIN: LineOptions = LineOptions { encoding: None, bytes_max: 100, quoting: None };
 
-fn all(path: &Path, range: Range<u64>, manner: Manner) -> Vec<String> {
+fn all(path: &Path, range: Range<u64>, manner: LineOptions) -> Vec<String> {
     let mut lines = Lines::open(path, range, manner).unwrap();
     let next = || match lines.next_line().unwrap() {
         Line::Complete(line) => Some(String::from_utf8(line.text.to_owned()).unwrap()),
@@ -15,7 +15,7 @@ fn all(path: &Path, range: Range<u64>, manner: Manner) -> Vec<String> {
     std::iter::from_fn(next).collect()
 }
 
-fn check(text: &str, manner: Manner, whole: &[&str]) {
+fn check(text: &str, manner: LineOptions, whole: &[&str]) {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("text");
     fs::write(&path, text).unwrap();
@@ -56,14 +56,18 @@ fn reading_resumes_at_its_position() {
 
 #[test]
 fn a_line_that_is_too_long_does_not_spoil_the_next() {
-    check("abcdefgh\nij\nklmnopqr", Manner { bytes_max: 4, ..PLAIN }, &["abcd is too long", "ij", "klmn is too long"]);
+    check(
+        "abcdefgh\nij\nklmnopqr",
+        LineOptions { bytes_max: 4, ..PLAIN },
+        &["abcd is too long", "ij", "klmn is too long"],
+    );
 }
 
 #[test]
 fn unclosed_quote_does_not_affect_other_records() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("text");
-    let manner = Manner { quoting: Some(Quoting { delimiter: ',' }), ..PLAIN };
+    let manner = LineOptions { quoting: Some(Quoting { delimiter: ',' }), ..PLAIN };
     fs::write(&path, "\"a\r\nb\",1\r\n\"open,2\n\"c\",3\nd\n\"open").unwrap();
     assert_eq!(all(&path, 0..31, manner), ["\"a\r\nb\",1", "\"open,2", "\"c\",3", "d", "\"open"]);
     let mut lines = Lines::open(&path, 0..31, manner).unwrap();

@@ -6,12 +6,12 @@ use tidemill_model::id::JobId;
 
 use super::{ENDED, SPLITS};
 use crate::engine::snapshot::StateId;
-use crate::runtime::checkpoint::Restored;
+use crate::runtime::checkpoint::RestoredSnapshots;
 use crate::runtime::source::Source;
 use crate::user_error::UserError;
 
 /// Confirms the positions that the source with this uid has in the snapshots of all subtasks.
-pub(crate) type Confirmer = Arc<dyn Fn(JobId, &str, &[Restored]) -> Result<(), UserError> + Send + Sync>;
+pub(crate) type Confirmer = Arc<dyn Fn(JobId, &str, &[RestoredSnapshots]) -> Result<(), UserError> + Send + Sync>;
 
 pub(crate) fn confirmer<S: Source>(source: S) -> Confirmer {
     Arc::new(move |job, uid, snapshots| {

@@ -10,7 +10,7 @@ use crate::runtime::exchange::gate::InputTask;
 use crate::runtime::source::enumerate::RESUMES;
 
 /// Queued splits, and whether more are expected.
-pub(super) struct Waiting<S> {
+pub(super) struct WaitingSplits<S> {
     pub(super) splits: VecDeque<S>,
     /// Number of queued splits that came over the exchange, one per batch. They hold channel capacity until opened, so
     /// the enumerator assigns further splits to other readers.
@@ -29,7 +29,7 @@ pub(super) struct Waiting<S> {
     pub(super) round: Option<Round>,
 }
 
-impl<S> Waiting<S> {
+impl<S> WaitingSplits<S> {
     /// Creates a queue with the restored splits.
     pub(super) fn new(splits: Vec<S>, mut watermarks: Vec<Timestamp>, is_mixed: bool) -> Self {
         // Earlier releases stored no watermarks.
@@ -70,7 +70,7 @@ impl<S> Waiting<S> {
 }
 
 /// The queue is shared between the input gate and the reading task.
-impl<S> Push<S> for Rc<RefCell<Waiting<S>>> {
+impl<S> Push<S> for Rc<RefCell<WaitingSplits<S>>> {
     fn push(&mut self, split: S, _time: Timestamp) -> Result<(), Stopped> {
         let mut waiting = self.borrow_mut();
         waiting.splits.push_back(split);

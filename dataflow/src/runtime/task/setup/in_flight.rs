@@ -7,13 +7,13 @@ use tidemill_model::execution::{Failure, FailureKind};
 use super::TaskSetup;
 use crate::engine::in_flight::InFlight;
 use crate::engine::snapshot::StateId;
-use crate::runtime::checkpoint::{Error, Restored, StateName};
+use crate::runtime::checkpoint::{Error, RestoredSnapshots, StateName};
 use crate::runtime::network::{ChannelId, WireElement};
 use crate::runtime::task::context::IN_FLIGHT;
 
 impl TaskSetup {
     /// Checks that in-flight data can reach its original consumers: the edges and parallelism must be unchanged.
-    pub(super) fn check_in_flight(&self, restored: &Restored) -> Result<(), Error> {
+    pub(super) fn check_in_flight(&self, restored: &RestoredSnapshots) -> Result<(), Error> {
         let edges = self.context.plan().input_edges(self.context.attempt().vertex.vertex);
         let known: Vec<StateId> = edges.map(|edge| self.context.in_flight_state(edge)).collect();
         for id in restored.states().filter(|id| id.name.starts_with(IN_FLIGHT)) {

@@ -6,7 +6,7 @@ use super::TaskSetup;
 use crate::engine::snapshot::{StateId, StateType};
 use crate::engine::state_shape::StateShape;
 use crate::record::{Data, END_OF_TIME, Timestamp};
-use crate::runtime::checkpoint::{EarlierFile, Error, Origin, Restored, StateName};
+use crate::runtime::checkpoint::{EarlierFile, Error, Origin, RestoredSnapshots, StateName};
 use crate::state::{KeptValue, Section};
 
 impl TaskSetup {
@@ -57,13 +57,13 @@ impl TaskSetup {
     }
 
     /// Returns the subtask's restored snapshots. `None` on a fresh start.
-    pub(crate) fn restored(&self) -> Option<&Restored> {
+    pub(crate) fn restored(&self) -> Option<&RestoredSnapshots> {
         self.restored.as_ref()
     }
 
     /// Returns whether to ignore a savepoint's watermarks, because the program deliberately reads earlier records.
     pub(crate) fn ignores_watermarks(&self) -> bool {
-        let of_savepoint = |restored: &Restored| restored.origin() != Origin::Checkpoint;
+        let of_savepoint = |restored: &RestoredSnapshots| restored.origin() != Origin::Checkpoint;
         self.context.plan().ignores_watermarks && self.restored.as_ref().is_some_and(of_savepoint)
     }
 

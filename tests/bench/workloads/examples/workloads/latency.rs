@@ -18,7 +18,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 const BUCKETS: u64 = 256;
 
 /// A key or count, a value or sum, and the microsecond at which the source made the latest event.
-type Stamped = (u64, u64, u64);
+type StampedEvent = (u64, u64, u64);
 
 pub(crate) fn event_count(options: &Options) -> u64 {
     (WARM_UP_SECONDS + options.seconds) * RATE
@@ -61,7 +61,7 @@ pub(crate) fn add_quantiles(report: &mut Report, result: &JobExecutionResult) {
     }
 }
 
-fn stamped(env: &Environment, options: &Options) -> DataStream<impl Pipe<Out = Stamped> + use<>> {
+fn stamped(env: &Environment, options: &Options) -> DataStream<impl Pipe<Out = StampedEvent> + use<>> {
     let keys = options.keys;
     env.generate_sequence(0..event_count(options), Some(RATE))
         .uid("numbers")
@@ -72,14 +72,14 @@ fn stamped(env: &Environment, options: &Options) -> DataStream<impl Pipe<Out = S
         .uid("events")
 }
 
-fn timed(env: &Environment, options: &Options) -> DataStream<impl Pipe<Out = Stamped> + use<>> {
+fn timed(env: &Environment, options: &Options) -> DataStream<impl Pipe<Out = StampedEvent> + use<>> {
     let start = now_micros();
-    let time = move |event: &Stamped| (event.2.saturating_sub(start) / 1000).cast_signed();
+    let time = move |event: &StampedEvent| (event.2.saturating_sub(start) / 1000).cast_signed();
     stamped(env, options).assign_timestamps_and_watermarks(WatermarkStrategy::monotonous(time)).uid("times")
 }
 
 /// Returns a fold that measures, since an open window emits nothing.
-fn measuring(env: &Environment) -> impl FnMut(&mut Stamped, Stamped) + Clone + use<> {
+fn measuring(env: &Environment) -> impl FnMut(&mut StampedEvent, StampedEvent) + Clone + use<> {
     let histogram = Histogram::new(env);
     move |sums, (_, value, stamp)| {
         add(sums, (1, value, stamp));
@@ -87,7 +87,7 @@ fn measuring(env: &Environment) -> impl FnMut(&mut Stamped, Stamped) + Clone + u
     }
 }
 
-fn add(sums: &mut Stamped, (count, sum, stamp): Stamped) {
+fn add(sums: &mut StampedEvent, (count, sum, stamp): StampedEvent) {
     *sums = (sums.0 + count, sums.1 + sum, stamp);
 }
 

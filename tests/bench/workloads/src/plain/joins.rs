@@ -9,10 +9,10 @@ use super::{Operator, Results};
 use crate::events::{self, JOIN_WINDOW_MS};
 
 /// Key, value, time, and whether the event is on the right.
-pub(super) type Sided = (u64, u64, u64, bool);
+pub(super) type SidedEvent = (u64, u64, u64, bool);
 
 #[inline]
-pub(super) fn sided(number: u64) -> Sided {
+pub(super) fn sided(number: u64) -> SidedEvent {
     let (key, value) = events::paired(number);
     (key, value, events::time(number), number % 2 == 1)
 }
@@ -35,9 +35,9 @@ impl IntervalJoin {
 }
 
 impl Operator for IntervalJoin {
-    type Event = Sided;
+    type Event = SidedEvent;
 
-    fn add(&mut self, _epoch: u64, events: impl Iterator<Item = Sided>, results: &mut Results) {
+    fn add(&mut self, _epoch: u64, events: impl Iterator<Item = SidedEvent>, results: &mut Results) {
         for (key, value, time, is_right) in events {
             let sides = self.waiting.entry(key).or_default();
             for (other_time, other) in &sides[usize::from(!is_right)] {
@@ -69,9 +69,9 @@ pub(super) struct WindowJoin {
 }
 
 impl Operator for WindowJoin {
-    type Event = Sided;
+    type Event = SidedEvent;
 
-    fn add(&mut self, epoch: u64, events: impl Iterator<Item = Sided>, _results: &mut Results) {
+    fn add(&mut self, epoch: u64, events: impl Iterator<Item = SidedEvent>, _results: &mut Results) {
         let end = (epoch + 1).next_multiple_of(JOIN_WINDOW_MS);
         let window = self.windows.entry(end).or_insert_with(|| std::mem::take(&mut self.spare));
         for (key, value, _, is_right) in events {

@@ -13,7 +13,7 @@ use crate::digest::{Digest, text_field};
 use crate::events::{self, EVENTS_PER_MS, SLIDE_MS, SOME_KEYS, TOP, WINDOW_MS};
 use crate::options::Options;
 
-use self::joins::{IntervalJoin, Sided, WindowJoin};
+use self::joins::{IntervalJoin, SidedEvent, WindowJoin};
 use self::running::{Distinct, RunningSums};
 use self::sessions::Sessions;
 use self::windows::WindowSums;
@@ -91,7 +91,7 @@ pub fn run(options: &Options, driver: impl Driver) -> Result<Digest, String> {
         "w7" => {
             driver.drive(move |number| (keyed(number), events::time(number)), |event| event.0.0, Sessions::default())
         }
-        "w8" => driver.drive(joins::sided, |event: &Sided| event.0, IntervalJoin::new(options.within)),
+        "w8" => driver.drive(joins::sided, |event: &SidedEvent| event.0, IntervalJoin::new(options.within)),
         "w9" => {
             let sums = WindowSums::new(WINDOW_MS, windows::emit_named);
             driver.drive(events::named, |event: &(String, u64)| text_field(&event.0), sums)
@@ -100,7 +100,7 @@ pub fn run(options: &Options, driver: impl Driver) -> Result<Digest, String> {
             let sums = WindowSums::new(WINDOW_MS, windows::emit_best);
             driver.drive(|number| events::keyed(number, SOME_KEYS), by_key, sums)
         }
-        "w11" => driver.drive(joins::sided, |event: &Sided| event.0, WindowJoin::default()),
+        "w11" => driver.drive(joins::sided, |event: &SidedEvent| event.0, WindowJoin::default()),
         "w12" => driver.drive(keyed, by_key, Distinct::default()),
         "w13" => {
             driver.drive(|number| (events::skewed(number), 1), by_key, WindowSums::new(SLIDE_MS, windows::emit_best))
