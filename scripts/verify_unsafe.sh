@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 # Each entry: source file, crate and test filter.
 guarded=(
   "connectors/kafka/src/native.rs tidemill-connector-tests kafka::logs::a_"
-  "dataflow/src/runtime/process/descriptor.rs tidemill-dataflow runtime::process"
+  "dataflow/src/process/descriptor.rs tidemill-dataflow process::"
   "dataflow/src/state/huge_pages.rs tidemill-dataflow state::huge_pages"
   "dataflow/src/state/prefetch.rs tidemill-dataflow state::"
   "jepsen/src/disk/power.rs tidemill-jepsen disk::power"

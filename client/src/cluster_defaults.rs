@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidemill_dataflow::runtime::process::ExecutorRole;
+use tidemill_dataflow::process::ExecutorRole;
 use tidemill_model::job::Program;
 
 use crate::job_client::JobClient;

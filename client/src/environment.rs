@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tidemill_dataflow::flow::{Flow, FlowBuilder};
-use tidemill_dataflow::runtime::counter::{Counter, Counters};
-use tidemill_dataflow::runtime::instruments::{Gauge, Histogram};
-use tidemill_dataflow::runtime::process::ExecutorRole;
+use tidemill_dataflow::process::ExecutorRole;
+use tidemill_dataflow::support::counter::{Counter, Counters};
+use tidemill_dataflow::support::instruments::{Gauge, Histogram};
 use tidemill_model::config::{
     CLIENT_TIMEOUT, COORDINATOR_ADDRESSES, Configuration, EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS,
     PARALLELISM_DEFAULT, PIPELINE_MAX_PARALLELISM, Scope,

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use tidemill_dataflow::runtime::sink::CollectError;
-use tidemill_dataflow::{flow, runtime::process};
+use tidemill_dataflow::sink::CollectError;
+use tidemill_dataflow::{flow, process};
 use tidemill_model::config;
 use tidemill_model::execution::Failure;
 use tidemill_model::id::JobId;

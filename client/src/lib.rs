@@ -67,6 +67,7 @@ pub use stream::{
 pub use tidemill_dataflow::engine::window::{
     CustomState, Evictor as CustomEvictor, Stamped, TimeWindow, Trigger as CustomTrigger, TriggerContext, TriggerResult,
 };
+pub use tidemill_dataflow::files::source::{BadRecords, RecordStream, TextInput, folder, watching};
 pub use tidemill_dataflow::format::{BadRecord, Decode, DecodeError, Encode, Format as TextOutput, Json, Raw, Text};
 pub use tidemill_dataflow::function::{
     Aggregate, AsyncOptions, BroadcastProcessFunction, CoProcessFunction, Collector, KeyedBroadcastProcessFunction,
@@ -75,16 +76,15 @@ pub use tidemill_dataflow::function::{
 };
 pub use tidemill_dataflow::pipe::Pipe;
 pub use tidemill_dataflow::record::Data;
-pub use tidemill_dataflow::runtime::counter::Counter;
-pub use tidemill_dataflow::runtime::instruments::{Gauge, Histogram};
-pub use tidemill_dataflow::runtime::sink::{
+pub use tidemill_dataflow::sink::{
     Answer, BatchOptions, BatchSink, Gathering, MarkedSink, SinkAttempt, SinkFunction, SinkStart, Spread, Subtask,
     TransactionalSink, UserError, is_permanent, permanent, refused_batch, retry_after,
 };
-pub use tidemill_dataflow::runtime::source::{
-    BadRecords, Boundedness, Discovery, Reading, RecordStream, Source, SourceOutput, SplitEnumerator, SplitReader,
-    SplitStatus, StateUpgrade, TextInput, folder, watching,
+pub use tidemill_dataflow::source::{
+    Boundedness, Discovery, Reading, Source, SourceOutput, SplitEnumerator, SplitReader, SplitStatus, StateUpgrade,
 };
+pub use tidemill_dataflow::support::counter::Counter;
+pub use tidemill_dataflow::support::instruments::{Gauge, Histogram};
 pub use tidemill_derive::Key;
 pub use tidemill_model::job::{JobStatus, RuntimeMode, StopMode};
 pub use tidemill_model::key::{Key, KeyBytes};

@@ -3,11 +3,12 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use tidemill_dataflow::files::source::LINES_NOT_UTF_8;
 use tidemill_dataflow::flow::Flow;
 use tidemill_dataflow::function::{
     LATE_RECORDS_DROPPED, LATE_VERSIONS, TIMERS_AFTER_END, UNPAIRED_RECORDS, UNREAD_RECORDS_DROPPED,
 };
-use tidemill_dataflow::runtime::source::{LINES_NOT_UTF_8, SPLITS_UNREAD};
+use tidemill_dataflow::source::SPLITS_UNREAD;
 use tidemill_model::execution::Accumulators;
 use tidemill_model::id::JobId;
 use tidemill_model::job::{HistoryEntry, JobSettings};
@@ -156,12 +157,12 @@ pub(crate) fn unseen_output(name: &str, flow: &Flow) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use tidemill_dataflow::files::sink::FileSink;
+    use tidemill_dataflow::files::sink::staged::StagedOutput;
     use tidemill_dataflow::flow::FlowBuilder;
     use tidemill_dataflow::format::TextFormat;
-    use tidemill_dataflow::runtime::counter::Counters;
-    use tidemill_dataflow::runtime::sink::FileSink;
-    use tidemill_dataflow::runtime::sink::staged::StagedOutput;
-    use tidemill_dataflow::runtime::source::{FromSource, SequenceSource};
+    use tidemill_dataflow::source::{FromSource, SequenceSource};
+    use tidemill_dataflow::support::counter::Counters;
     use tidemill_model::config::{Configuration, Scope};
     use tidemill_model::job::RuntimeMode;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidemill_dataflow::record::Data;
-use tidemill_dataflow::runtime::sink::read_collected;
+use tidemill_dataflow::sink::read_collected;
 use tidemill_model::execution::Accumulators;
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobResult;

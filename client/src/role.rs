@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use tidemill_dataflow::flow::Flow;
-use tidemill_dataflow::runtime::process::{ExecutorRole, detect};
+use tidemill_dataflow::process::{ExecutorRole, detect};
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::job::Program;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tidemill_dataflow::engine::snapshot::SnapshotIndex;
 use tidemill_dataflow::flow::Flow;
-use tidemill_dataflow::runtime::state_check::check_savepoint;
+use tidemill_dataflow::state_check::check_savepoint;
 use tidemill_model::execution::Failure;
 use tidemill_model::job::JobSettings;
 use tidemill_model::job_graph::{JobGraph, JobVertex};

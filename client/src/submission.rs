@@ -316,9 +316,9 @@ mod tests {
 
     use sha2::{Digest, Sha256};
     use tidemill_dataflow::flow::FlowBuilder;
-    use tidemill_dataflow::runtime::counter::Counters;
-    use tidemill_dataflow::runtime::sink::DiscardSink;
-    use tidemill_dataflow::runtime::source::{FromSource, SequenceSource};
+    use tidemill_dataflow::sink::DiscardSink;
+    use tidemill_dataflow::source::{FromSource, SequenceSource};
+    use tidemill_dataflow::support::counter::Counters;
     use tidemill_model::job::RuntimeMode;
     use tidemill_proto::pb::job_status::Status;
     use tidemill_proto::{convert, pb};

@@ -5,7 +5,7 @@ use tidemill_model::execution::Failure;
 use crate::pipe::{Pipe, Placement};
 use crate::push::{Push, Stopped};
 use crate::record::{Batch, Control, Data, Timestamp};
-use crate::runtime::task::{Task, TaskSetup};
+use crate::task::{Task, TaskSetup};
 
 /// Any pipe of `T`.
 pub struct BoxedPipe<T>(Box<dyn AnyPipe<T>>);

@@ -6,10 +6,15 @@
 #![deny(missing_docs)]
 
 pub mod boxed;
+mod checkpoint;
 mod codec;
 mod ending;
 pub mod engine;
 mod erased;
+pub mod exchange;
+pub mod executor;
+mod figures;
+pub mod files;
 pub mod flow;
 pub mod format;
 pub mod function;
@@ -18,13 +23,21 @@ mod id;
 pub mod key_selector;
 #[cfg(test)]
 mod known_bug;
+pub mod network;
 pub mod operator;
 mod operator_name;
 pub mod pipe;
 mod plan;
+pub mod process;
 pub mod push;
 pub mod record;
 pub mod record_text;
+#[doc(hidden)]
 pub mod runtime;
+pub mod sink;
+pub mod source;
 pub mod state;
+pub mod state_check;
+pub mod support;
+pub mod task;
 mod user_error;

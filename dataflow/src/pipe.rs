@@ -4,11 +4,11 @@ use std::marker::PhantomData;
 
 use tidemill_model::execution::Failure;
 
+use crate::exchange::gate::{ChainIntake, InputGate, InputTask};
 use crate::flow::{FlowBuilder, UnkeyedPartitioning, VertexIndex, exchanging};
 use crate::push::Push;
 use crate::record::Data;
-use crate::runtime::exchange::gate::{ChainIntake, InputGate, InputTask};
-use crate::runtime::task::{Task, TaskSetup};
+use crate::task::{Task, TaskSetup};
 
 /// Describes the prefix of a chain. Each subtask fuses a copy into one loop.
 pub trait Pipe: Send + Sync + Sized + 'static {

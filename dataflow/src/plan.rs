@@ -13,7 +13,7 @@ use tidemill_model::job_graph::{JobEdge, JobGraph, Partitioning};
 
 pub use self::output::{FileOutput, RollingOutput, StagedOutput};
 use crate::id::{OperatorIndex, OutputIndex, OutputPort};
-use crate::runtime::counter::Counters;
+use crate::support::counter::Counters;
 
 /// A job without its code. Every process that runs the program builds the same plan.
 #[derive(Clone)]

@@ -8,7 +8,7 @@ use crate::operator_name::OperatorName;
 use crate::record::{Batch, Control, NO_TIME, Timestamp};
 use crate::record_text::record_text;
 
-/// The task was stopped, by a cancellation or a failure; its [`TaskContext`](crate::runtime::task::TaskContext)
+/// The task was stopped, by a cancellation or a failure; its [`TaskContext`](crate::task::TaskContext)
 /// keeps the reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stopped;

@@ -106,7 +106,7 @@ fn value(pending: &PendingSinks) -> Value {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use tidemill_dataflow::runtime::sink::PendingTransaction;
+    use tidemill_dataflow::sink::PendingTransaction;
     use tidemill_model::execution::{Failure, FailureKind};
     use tidemill_model::id::{ExecutionVertexId, JobVertexId, SubtaskIndex};
     use tidemill_model::job::JobStatus;

@@ -16,7 +16,7 @@ use tidemill_coordinator::runtime::leader::{EventLog, LeaderHandle, LeaderSettin
 use tidemill_coordinator::runtime::memory_log::MemoryLog;
 use tidemill_coordinator::runtime::replicated_log::ReplicatedLog;
 use tidemill_dataflow::flow::Flow;
-use tidemill_dataflow::runtime::sink::OUTPUT_CLOSED;
+use tidemill_dataflow::sink::OUTPUT_CLOSED;
 use tidemill_model::execution::{CollectedPart, Failure, FailureKind};
 use tidemill_model::id::JobId;
 use tidemill_model::job::{JobResult, JobSpec, JobStatus, StopMode};

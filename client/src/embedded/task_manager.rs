@@ -9,9 +9,9 @@ use crossbeam_channel::{Receiver, RecvError, Sender, bounded, select, tick};
 use crossbeam_utils::sync::WaitGroup;
 use sha2::{Digest, Sha256};
 use tidemill_coordinator::runtime::leader::{LeaderHandle, SessionInbox};
+use tidemill_dataflow::executor::Executor;
 use tidemill_dataflow::flow::Flow;
-use tidemill_dataflow::runtime::executor::Executor;
-use tidemill_dataflow::runtime::network::NoNetwork;
+use tidemill_dataflow::network::NoNetwork;
 use tidemill_model::checkpoint::CheckpointCommand;
 use tidemill_model::execution::{
     AttemptReport, CollectedPart, ExecutionState, Finalization, TaskManagerLocation, TerminalState,

@@ -1,7 +1,7 @@
 //! Lookup of sink transactions that are prepared but not known to be committed.
 
 use tidemill_dataflow::engine::snapshot::{ContentIndex, FileIndex, SnapshotIndex};
-use tidemill_dataflow::runtime::sink::{PendingTransaction, pending_transactions, writes_later};
+use tidemill_dataflow::sink::{PendingTransaction, pending_transactions, writes_later};
 use tidemill_model::checkpoint::{RestoreFrom, SubtaskState};
 use tidemill_model::id::{CheckpointId, ExecutionVertexId, JobId};
 use tidemill_model::job::JobStatus;

@@ -6,7 +6,7 @@ use tidemill_dataflow::function::{AsyncCall, AsyncOptions};
 use tidemill_dataflow::operator::AsyncFlatMap;
 use tidemill_dataflow::pipe::Pipe;
 use tidemill_dataflow::record::Data;
-use tidemill_dataflow::runtime::sink::UserError;
+use tidemill_dataflow::sink::UserError;
 
 use super::{DataStream, types};
 

@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 
 use tidemill_dataflow::pipe::Pipe;
-use tidemill_dataflow::runtime::sink::CollectSink;
+use tidemill_dataflow::sink::CollectSink;
 
 use super::DataStream;
 

@@ -1,7 +1,7 @@
 //! `from_collection`: a source of in-memory records.
 
 use tidemill_dataflow::record::Data;
-use tidemill_dataflow::runtime::source::{CollectionSource, FromSource};
+use tidemill_dataflow::source::{CollectionSource, FromSource};
 
 use super::DataStream;
 use crate::environment::Environment;

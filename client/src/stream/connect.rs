@@ -7,7 +7,7 @@ use tidemill_dataflow::key_selector::{ComputedKey, KeySelector};
 use tidemill_dataflow::operator::{KeyedProcess, Map};
 use tidemill_dataflow::pipe::{Input, Pipe};
 use tidemill_dataflow::record::Data;
-use tidemill_dataflow::runtime::sink::UserError;
+use tidemill_dataflow::sink::UserError;
 
 pub use tidemill_dataflow::function::Either;
 use tidemill_model::key::Key;

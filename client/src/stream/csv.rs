@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use serde::Serialize;
+use tidemill_dataflow::format::csv::{CsvFormat, CsvRows, CsvStyle};
 use tidemill_dataflow::pipe::Pipe;
-use tidemill_dataflow::runtime::sink::{CsvFormat, CsvRows, CsvStyle};
 
 use super::{DataStream, FileSink};
 

@@ -1,7 +1,7 @@
 //! `discard`: a sink that counts and discards records.
 
 use tidemill_dataflow::pipe::Pipe;
-use tidemill_dataflow::runtime::sink::DiscardSink;
+use tidemill_dataflow::sink::DiscardSink;
 
 use super::{DataSink, DataStream};
 

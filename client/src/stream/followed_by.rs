@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tidemill_dataflow::flow;
-use tidemill_dataflow::runtime::source::{FromSplits, NoTimes};
+use tidemill_dataflow::source::{FromSplits, NoTimes};
 
 use super::DataStream;
 use crate::{

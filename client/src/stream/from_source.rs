@@ -1,7 +1,7 @@
 //! `from_source`: user-defined sources.
 
 use tidemill_dataflow::function::WatermarkGenerator;
-use tidemill_dataflow::runtime::source::{AssignTime, FromSplits, NoTimes, Source, WithTimes};
+use tidemill_dataflow::source::{AssignTime, FromSplits, NoTimes, Source, WithTimes};
 
 use super::{DataStream, WatermarkStrategy};
 use crate::environment::Environment;

@@ -1,7 +1,7 @@
 //! `generate`: a source that computes records with a function, optionally rate-limited.
 
 use tidemill_dataflow::record::Data;
-use tidemill_dataflow::runtime::source::{FromSource, GeneratorSource, SequenceSource};
+use tidemill_dataflow::source::{FromSource, GeneratorSource, SequenceSource};
 
 use super::{DataStream, SequenceRange};
 use crate::environment::Environment;

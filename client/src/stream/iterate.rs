@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::{Either, select};
 use futures::{Stream, StreamExt};
-use tidemill_dataflow::runtime::source::{FromSplits, NoTimes};
+use tidemill_dataflow::source::{FromSplits, NoTimes};
 use tokio::runtime::Runtime;
 
 use super::DataStream;

@@ -48,7 +48,7 @@ mod with_state;
 use tidemill_dataflow::flow::{OperatorIndex, VertexIndex, add_source};
 use tidemill_dataflow::pipe::{Input, Pipe};
 use tidemill_dataflow::record::Data;
-use tidemill_dataflow::runtime::source::{FromSource, FromSplits, PlainSource, Source, Times};
+use tidemill_dataflow::source::{FromSource, FromSplits, PlainSource, Source, Times};
 
 use crate::environment::Environment;
 

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use tidemill_dataflow::pipe::Pipe;
-use tidemill_dataflow::runtime::sink::PrintSink;
+use tidemill_dataflow::sink::PrintSink;
 
 use super::{DataSink, DataStream};
 

@@ -2,7 +2,7 @@
 
 use std::ops::{Range, RangeFrom};
 
-use tidemill_dataflow::runtime::source::{FromSource, SequenceSource};
+use tidemill_dataflow::source::{FromSource, SequenceSource};
 
 use super::DataStream;
 use crate::environment::Environment;

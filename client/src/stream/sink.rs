@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use tidemill_dataflow::files::sink::FileSink as FileOutput;
+use tidemill_dataflow::files::sink::staged::StagedOutput;
 use tidemill_dataflow::flow::{OperatorIndex, OutputIndex, VertexIndex};
 use tidemill_dataflow::format::Format;
 use tidemill_dataflow::pipe::Pipe;
-use tidemill_dataflow::runtime::sink::staged::StagedOutput;
-use tidemill_dataflow::runtime::sink::{FileSink as FileOutput, Sink};
+use tidemill_dataflow::sink::Sink;
 
 use super::DataStream;
 use crate::environment::Environment;

@@ -1,7 +1,7 @@
 //! `sink_to` and `for_each`: user-defined sinks.
 
 use tidemill_dataflow::pipe::Pipe;
-use tidemill_dataflow::runtime::sink::{
+use tidemill_dataflow::sink::{
     BatchOptions, BatchSink, BatchingSink, FunctionSink, MarkSink, MarkedSink, SinkFunction, TransactionSink,
     TransactionalSink, UserError,
 };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidemill_dataflow::runtime::source::{FromSource, Reconnect, SocketTextSource};
+use tidemill_dataflow::source::{FromSource, Reconnect, SocketTextSource};
 
 use super::DataStream;
 use crate::environment::Environment;

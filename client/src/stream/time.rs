@@ -7,7 +7,7 @@ use tidemill_dataflow::flow::{self, WatermarkAlignment};
 use tidemill_dataflow::function::{BoundedOutOfOrderness, WatermarkGenerator};
 use tidemill_dataflow::operator::{AssignTimestamps, WithoutEventTime};
 use tidemill_dataflow::pipe::Pipe;
-use tidemill_dataflow::runtime::source::{SourceTime, WithTimes};
+use tidemill_dataflow::source::{SourceTime, WithTimes};
 
 use super::{DataStream, types};
 

@@ -6,7 +6,7 @@ use tidemill_dataflow::flow::FlowBuilder;
 use tidemill_dataflow::function::{EVENT_TIMERS, PROCESSING_TIMERS};
 use tidemill_dataflow::harness::{Bench, Error as HarnessError, Feeder, FromTest, Harness};
 use tidemill_dataflow::record::Control;
-use tidemill_dataflow::runtime::counter::Counters;
+use tidemill_dataflow::support::counter::Counters;
 
 use super::TestOutput;
 use crate::stream::{DataStream, StreamEnd};

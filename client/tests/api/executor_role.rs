@@ -9,7 +9,7 @@ use std::time::Duration;
 use command_fds::{CommandFdExt, FdMapping};
 use prost::Message;
 use tidemill::{Environment, Error};
-use tidemill_dataflow::runtime::process::{Error as RoleError, MAGIC};
+use tidemill_dataflow::process::{Error as RoleError, MAGIC};
 use tidemill_proto::pb;
 use tidemill_proto::pb::executor_command::Command as Told;
 use tidemill_proto::pb::executor_event::Event;

@@ -4,9 +4,9 @@ use criterion::{Criterion, Throughput};
 use tidemill_dataflow::flow::{FlowBuilder, VertexIndex};
 use tidemill_dataflow::operator::Map;
 use tidemill_dataflow::pipe::Pipe;
-use tidemill_dataflow::runtime::counter::Counters;
-use tidemill_dataflow::runtime::sink::FunctionSink;
-use tidemill_dataflow::runtime::source::{FromSource, SequenceSource};
+use tidemill_dataflow::sink::FunctionSink;
+use tidemill_dataflow::source::{FromSource, SequenceSource};
+use tidemill_dataflow::support::counter::Counters;
 use tidemill_model::job::RuntimeMode;
 
 use crate::job::Job;

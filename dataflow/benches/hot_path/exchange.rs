@@ -8,9 +8,9 @@ use tidemill_dataflow::flow::{Flow, FlowBuilder, UnkeyedPartitioning};
 use tidemill_dataflow::key_selector::ComputedKey;
 use tidemill_dataflow::operator::Map;
 use tidemill_dataflow::pipe::Input;
-use tidemill_dataflow::runtime::counter::Counters;
-use tidemill_dataflow::runtime::sink::FunctionSink;
-use tidemill_dataflow::runtime::source::{FromSource, SequenceSource};
+use tidemill_dataflow::sink::FunctionSink;
+use tidemill_dataflow::source::{FromSource, SequenceSource};
+use tidemill_dataflow::support::counter::Counters;
 use tidemill_model::job::RuntimeMode;
 
 use crate::job::Job;

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, bounded, select};
+use tidemill_dataflow::executor::Executor;
 use tidemill_dataflow::flow::Flow;
-use tidemill_dataflow::runtime::executor::Executor;
-use tidemill_dataflow::runtime::network::{Handshake, Identity, Network, NoNetwork, TcpNetwork};
+use tidemill_dataflow::network::{Handshake, Identity, Network, NoNetwork, TcpNetwork};
 use tidemill_model::execution::{ExecutionState, JobDeployment, Schedule, ScheduledAttempt, TaskManagerLocation};
 use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, ExecutionVertexId, TaskManagerId, TaskManagerName};
 use tidemill_model::protocol::ExecutorEvent;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use tidemill_dataflow::record::Timestamp;
-use tidemill_dataflow::runtime::sink::{SinkFunction, UserError};
+use tidemill_dataflow::sink::{SinkFunction, UserError};
 
 use crate::cpu;
 

@@ -6,9 +6,9 @@ use tidemill_dataflow::flow::FlowBuilder;
 use tidemill_dataflow::key_selector::BorrowedKey;
 use tidemill_dataflow::operator::{FoldFunction, Map, Rolling};
 use tidemill_dataflow::record::Data;
-use tidemill_dataflow::runtime::counter::Counters;
-use tidemill_dataflow::runtime::sink::FunctionSink;
-use tidemill_dataflow::runtime::source::{FromSource, SequenceSource};
+use tidemill_dataflow::sink::FunctionSink;
+use tidemill_dataflow::source::{FromSource, SequenceSource};
+use tidemill_dataflow::support::counter::Counters;
 use tidemill_model::job::RuntimeMode;
 use tidemill_model::key::Key;
 

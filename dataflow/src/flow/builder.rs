@@ -9,15 +9,15 @@ use tidemill_model::job_graph::Partitioning;
 
 use super::factory::ending_in;
 use super::{Error, TaskFactory, WatermarkAlignment};
+use crate::files::sink::staged::StagedOutput;
 use crate::id::{OperatorIndex, OutputIndex, OutputPort};
 use crate::pipe::Pipe;
-use crate::runtime::counter::Counters;
-use crate::runtime::sink::staged::StagedOutput;
-use crate::runtime::sink::{
+use crate::sink::{
     Committer, FileOutput, MarkSink, MarkedSink, RollingOutput, Sink, TransactionSink, TransactionalSink,
 };
-use crate::runtime::source::Confirmer;
-use crate::runtime::task::SideOutput;
+use crate::source::Confirmer;
+use crate::support::counter::Counters;
+use crate::task::SideOutput;
 
 /// Number of builders created in this process.
 static PROGRAMS: AtomicU64 = AtomicU64::new(0);

@@ -10,6 +10,7 @@ use super::builder::{Link, LinkSource};
 use super::factory::{TaskFactory, TerminatedChain, exchanging};
 use super::{FlowBuilder, VertexIndex};
 use crate::ending::ChainEnd;
+use crate::exchange::partition::{CustomPartitioner, HashPartitioner, PortPartitioner, UnkeyedPartitioning};
 use crate::function::{OutputTag, open_side_port};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::key_selector::KeySelector;
@@ -17,8 +18,7 @@ use crate::operator::Combine;
 use crate::pipe::Pipe;
 use crate::push::Push;
 use crate::record::{self, Data};
-use crate::runtime::exchange::partition::{CustomPartitioner, HashPartitioner, PortPartitioner, UnkeyedPartitioning};
-use crate::runtime::task::{SideOutput, TaskSetup};
+use crate::task::{SideOutput, TaskSetup};
 
 impl FlowBuilder {
     /// Connects the output of the chain `source` to `target`.

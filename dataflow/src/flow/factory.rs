@@ -7,12 +7,12 @@ use tidemill_model::execution::Failure;
 
 use super::UnkeyedPartitioning;
 use crate::ending::ChainEnd;
+use crate::exchange::partition::UnkeyedPartitioner;
 use crate::pipe::{Input, Pipe};
 use crate::push::Push;
 use crate::record::{self, Data};
-use crate::runtime::exchange::partition::UnkeyedPartitioner;
-use crate::runtime::sink::Sink;
-use crate::runtime::task::{Task, TaskSetup};
+use crate::sink::Sink;
+use crate::task::{Task, TaskSetup};
 
 /// Creates a subtask's chain on the subtask's thread.
 pub(crate) trait MakeTask: Send + Sync {

@@ -19,15 +19,16 @@ use tidemill_model::id::{ExecutionVertexId, JobId, JobVertexId, SubtaskIndex};
 use tidemill_model::job::RuntimeMode;
 use tidemill_model::job_graph::{JobGraph, JobVertex};
 
+use crate::files::sink::Claim;
 use crate::plan::Plan;
 use crate::record::Timestamp;
-use crate::runtime::counter::Counters;
-use crate::runtime::sink::{Claim, Committer, FileOutput};
-use crate::runtime::source::Confirmer;
-use crate::runtime::task::{SideOutput, Task, TaskSetup};
+use crate::sink::{Committer, FileOutput};
+use crate::source::Confirmer;
+use crate::support::counter::Counters;
+use crate::task::{SideOutput, Task, TaskSetup};
 
+pub use crate::exchange::partition::UnkeyedPartitioning;
 pub use crate::id::{OperatorIndex, OutputIndex, OutputPort};
-pub use crate::runtime::exchange::partition::UnkeyedPartitioning;
 pub use builder::{FlowBuilder, VertexIndex};
 pub use error::Error;
 pub(crate) use factory::{MakeTask, TaskFactory, exchanging};

@@ -12,9 +12,9 @@ use tidemill_model::key_group::max_parallelism;
 
 use super::builder::{Link, LinkSource, Neighbour};
 use super::{Error, Flow, FlowBuilder, VertexIndex};
+use crate::files::sink::staged::resolve_links;
 use crate::id::{OperatorIndex, OutputPort};
 use crate::plan::{EdgePlan, Plan};
-use crate::runtime::sink::staged::resolve_links;
 
 impl FlowBuilder {
     pub(super) fn source(&self, link: &Link) -> VertexIndex {

@@ -10,10 +10,10 @@ use crate::id::OperatorIndex;
 use crate::pipe::{Pipe, Placement};
 use crate::push::Push;
 use crate::record;
-use crate::runtime::source::{
+use crate::source::{
     Boundedness, EnumeratorTask, FromSource, FromSplits, PlainSource, Source, SplitEnumerator, Times, confirmer,
 };
-use crate::runtime::task::{Task, TaskSetup};
+use crate::task::{Task, TaskSetup};
 
 /// Adds a source to a program: a reader vertex and a hidden vertex for the split enumerator.
 pub fn add_source<S: Source, W: Times<S::Out>>(
@@ -112,9 +112,10 @@ impl<S: PlainSource> Pipe for FromSource<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::counter::Counters;
-    use crate::runtime::sink::DiscardSink;
-    use crate::runtime::source::{FileSplits, NoTimes, TextSource};
+    use crate::files::source::{FileSplits, TextSource};
+    use crate::sink::DiscardSink;
+    use crate::source::NoTimes;
+    use crate::support::counter::Counters;
     use tidemill_model::job::RuntimeMode;
 
     #[test]

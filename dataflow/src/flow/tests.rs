@@ -4,10 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::*;
+use crate::files::sink::FileSink;
+use crate::files::sink::staged::StagedOutput;
 use crate::format::TextFormat;
-use crate::runtime::sink::staged::StagedOutput;
-use crate::runtime::sink::{DiscardSink, FileSink};
-use crate::runtime::source::{FromSource, SequenceSource};
+use crate::sink::DiscardSink;
+use crate::source::{FromSource, SequenceSource};
 
 /// Builds a flow with one file sink per `(path, rolling)` pair. Paths starting with "/endless" get an unbounded source.
 fn files(sinks: &[(&str, bool)]) -> Result<Flow, Error> {

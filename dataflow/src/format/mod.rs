@@ -1,7 +1,7 @@
 //! Formats of records: lines of text files, and single messages.
 
 mod bad_record;
-mod csv;
+pub mod csv;
 mod exact_json;
 pub(crate) mod flatten;
 mod json_lines;

@@ -12,10 +12,10 @@ use crate::function::StateStore;
 use crate::id::{OperatorIndex, Subtask};
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, END_OF_TIME, NO_TIME, Timestamp};
-use crate::runtime::counter::Counter;
-pub use crate::runtime::counter::LATE_RECORDS_DROPPED;
-use crate::runtime::task::{OperatorUid, TaskContext, TaskSetup};
 use crate::state::{FrozenTimers, decode_entries};
+use crate::support::counter::Counter;
+pub use crate::support::counter::LATE_RECORDS_DROPPED;
+use crate::task::{OperatorUid, TaskContext, TaskSetup};
 
 /// The context of an unkeyed function.
 pub struct ProcessContext<'a> {

@@ -6,8 +6,8 @@ use tidemill_model::key::Key;
 
 use super::{Collector, Either, KeyedContext, KeyedProcessFunction, MapState, StateRegistry, ValueState};
 use crate::record::{Data, NO_TIME, Timestamp};
-use crate::runtime::counter::Counter;
 use crate::state::{StateDescriptor, TimeToLive};
+use crate::support::counter::Counter;
 use crate::user_error::UserError;
 
 /// Name of the counter of records that wait for a partner or have expired.

@@ -5,12 +5,12 @@ use std::marker::PhantomData;
 
 use tidemill_model::execution::{Failure, FailureKind};
 
+use crate::exchange::partition::PortPartitioner;
 use crate::id::{OperatorIndex, OutputPort};
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, Timestamp};
-use crate::runtime::counter::Counter;
-use crate::runtime::exchange::partition::PortPartitioner;
-use crate::runtime::task::{SidePort, TaskContext, TaskSetup};
+use crate::support::counter::Counter;
+use crate::task::{SidePort, TaskContext, TaskSetup};
 
 /// Name of the counter of records sent to side outputs that the program does not read.
 pub const UNREAD_RECORDS_DROPPED: &str = "unread-side-output-records";

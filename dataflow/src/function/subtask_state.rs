@@ -8,7 +8,7 @@ use tidemill_model::execution::Failure;
 use super::{ProcessContext, StateError};
 use crate::engine::snapshot::StateId;
 use crate::record::{self, Data};
-use crate::runtime::task::{OperatorUid, TaskContext, TaskSetup};
+use crate::task::{OperatorUid, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
 /// A list of one subtask, registered with [`SubtaskStates::list`].

@@ -8,7 +8,7 @@ use crate::operator::SENT_WATERMARK;
 use crate::pipe::{Pipe, Placement};
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, Timestamp};
-use crate::runtime::task::{Task, TaskContext, TaskSetup};
+use crate::task::{Task, TaskContext, TaskSetup};
 
 /// Inbox capacity. Each call feeds at most two elements and a mark, then waits until they are consumed.
 const INBOX_ELEMENTS: usize = 8;

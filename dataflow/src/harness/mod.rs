@@ -27,11 +27,11 @@ use uuid::Uuid;
 
 use self::input::{FedElement, Feed};
 use self::output::{OutputProgress, Place, Report};
+use crate::executor::Executor;
 use crate::flow::Flow;
+use crate::network::NoNetwork;
 use crate::record::{Control, END_OF_TIME, NO_TIME, Timestamp};
-use crate::runtime::clock::ProcessingClock;
-use crate::runtime::executor::Executor;
-use crate::runtime::network::NoNetwork;
+use crate::support::clock::ProcessingClock;
 
 pub use input::{Feeder, FromTest};
 pub use output::{Observations, TestEvent, TestWriter, ToTest};

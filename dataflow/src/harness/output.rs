@@ -7,8 +7,8 @@ use tidemill_model::execution::Failure;
 
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, NO_TIME, Timestamp};
-use crate::runtime::sink::Sink;
-use crate::runtime::task::TaskSetup;
+use crate::sink::Sink;
+use crate::task::TaskSetup;
 
 /// An output event of a flow under test.
 #[derive(Debug, Clone, PartialEq, Eq)]

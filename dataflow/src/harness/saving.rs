@@ -12,7 +12,7 @@ use tidemill_storage::{CheckpointStorage, JobStorage};
 use uuid::Uuid;
 
 use super::{Error, Harness};
-use crate::runtime::checkpoint::RestoredSnapshots;
+use crate::checkpoint::RestoredSnapshots;
 use crate::user_error::UserError;
 
 /// A temporary folder, which is created by its first file.

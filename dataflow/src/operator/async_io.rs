@@ -16,8 +16,8 @@ use crate::operator_name::OperatorName;
 use crate::pipe::{Pipe, Placement, Upstream};
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Control, Data, Timestamp};
-use crate::runtime::counter::on_behalf_of;
-use crate::runtime::task::{Task, TaskContext, TaskSetup};
+use crate::support::counter::on_behalf_of;
+use crate::task::{Task, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
 /// A pipe that calls an asynchronous function for each record.

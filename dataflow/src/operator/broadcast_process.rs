@@ -12,7 +12,7 @@ use crate::key_selector::KeySelector;
 use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
-use crate::runtime::task::{Task, TaskSetup};
+use crate::task::{Task, TaskSetup};
 
 /// A keyed exchange and a broadcast exchange, followed by a process function.
 pub struct KeyedBroadcastProcess<T, R, S, F> {

@@ -4,11 +4,11 @@ use std::borrow::Borrow;
 
 use tidemill_model::key::Key;
 
+use crate::exchange::partition::HashPartitioner;
 use crate::key_selector::KeySelector;
 use crate::operator_name::OperatorName;
 use crate::push::{Push, Stopped, blame, blame_on, showing};
 use crate::record::{Control, Data, NO_TIME, Timestamp};
-use crate::runtime::exchange::partition::HashPartitioner;
 use crate::state::Table;
 
 /// Maximum buffered keys. Within a process, 4, 8 and 32 Ki perform equally. Between processes, more keys reduce

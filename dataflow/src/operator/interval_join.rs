@@ -20,8 +20,8 @@ use crate::operator_name::OperatorName;
 use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame_on};
 use crate::record::{Batch, BatchRecords, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
-use crate::runtime::task::{Task, TaskSetup};
 use crate::state::{JoinSlices, KeyedTable, Neighbourhood, PREFETCH_DISTANCE, SliceLimits, Table};
+use crate::task::{Task, TaskSetup};
 use crate::user_error::UserError;
 
 /// The name of the state in snapshots.

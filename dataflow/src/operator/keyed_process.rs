@@ -18,8 +18,8 @@ use crate::operator_name::OperatorName;
 use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame, blame_on, showing};
 use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
-use crate::runtime::task::{Task, TaskSetup};
 use crate::state::PREFETCH_DISTANCE;
+use crate::task::{Task, TaskSetup};
 use crate::user_error::UserError;
 
 /// A keyed exchange followed by a process function.

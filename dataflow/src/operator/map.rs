@@ -7,7 +7,7 @@ use crate::operator_name::OperatorName;
 use crate::pipe::{Pipe, Placement, Upstream};
 use crate::push::{Push, Stopped, blame, showing};
 use crate::record::{Control, Data, Timestamp};
-use crate::runtime::task::{Task, TaskSetup};
+use crate::task::{Task, TaskSetup};
 
 /// A pipe followed by a function.
 pub struct Map<P, F> {

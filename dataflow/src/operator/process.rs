@@ -14,7 +14,7 @@ use crate::operator_name::OperatorName;
 use crate::pipe::{Pipe, Placement, Upstream};
 use crate::push::{Push, Stopped, blame, showing};
 use crate::record::{Control, Data, NO_TIME, Timestamp};
-use crate::runtime::task::{OperatorUid, Task, TaskContext, TaskSetup};
+use crate::task::{OperatorUid, Task, TaskContext, TaskSetup};
 use crate::user_error::{UserError, failure_kind};
 
 /// A pipe followed by a process function.

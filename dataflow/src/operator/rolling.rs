@@ -18,8 +18,8 @@ use crate::operator_name::OperatorName;
 use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame, blame_key, showing};
 use crate::record::{Batch, Control, Data, NO_TIME, Timestamp};
-use crate::runtime::task::{Task, TaskContext, TaskSetup};
 use crate::state::{KeyedTable, NO_GUESS};
+use crate::task::{Task, TaskContext, TaskSetup};
 
 /// Number of results emitted between mailbox polls.
 const RESULTS_PER_POLL: usize = 4096;

@@ -9,7 +9,7 @@ use crate::key_selector::KeySelector;
 use crate::pipe::{Pipe, Placement};
 use crate::push::{Push, Stopped};
 use crate::record::{Control, Data, Timestamp};
-use crate::runtime::task::{Task, TaskSetup};
+use crate::task::{Task, TaskSetup};
 
 /// A keyed exchange followed by a sorter and a process function, in one chain.
 pub struct SortedProcess<T, S, F> {

@@ -5,7 +5,7 @@ use tidemill_model::execution::Failure;
 use crate::pipe::{Pipe, Placement, Upstream};
 use crate::push::{Push, Stopped};
 use crate::record::{Control, END_OF_TIME, Timestamp};
-use crate::runtime::task::{Task, TaskSetup};
+use crate::task::{Task, TaskSetup};
 
 /// A pipe whose watermark is the end of time from the start.
 pub struct WithoutEventTime<P>(pub P);

@@ -11,7 +11,7 @@ use crate::operator_name::OperatorName;
 use crate::pipe::{Pipe, Placement, Upstream};
 use crate::push::{Push, Stopped, blame, blame_on};
 use crate::record::{Control, Data, END_OF_TIME, NO_TIME, PendingSplits, Timestamp};
-use crate::runtime::task::{Task, TaskContext, TaskSetup};
+use crate::task::{Task, TaskContext, TaskSetup};
 
 /// A pipe that assigns event times and generates watermarks.
 pub struct AssignTimestamps<P, F, G> {

@@ -11,7 +11,7 @@ use super::state_table::StateTable;
 use super::{FrozenState, Section};
 use crate::engine::state_shape::StoredTimeToLive;
 use crate::record::{self, Data, Timestamp};
-use crate::runtime::clock::ProcessingClock;
+use crate::support::clock::ProcessingClock;
 use crate::user_error::UserError;
 
 /// The processing time for which a state retains a value after its last write.

@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tidemill_dataflow::engine::frame::{ChannelId, Frame, FrameDecoder, WireElement};
 use tidemill_dataflow::format::{CsvLines, Extent, Learned, LineDecoder, LineFormat, Quoting, Values};
-use tidemill_dataflow::runtime::network::Handshake;
+use tidemill_dataflow::network::Handshake;
 use tidemill_model::config::{ALL, Configuration, Scope};
 use tidemill_model::id::SubtaskIndex;
 use tidemill_model::security::{Trust, mask_arguments};

@@ -7,8 +7,8 @@ mod text;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use tidemill_dataflow::files::source::{FileSplits, encoding};
 use tidemill_dataflow::flow;
-use tidemill_dataflow::runtime::source::{FileSplits, encoding};
 
 pub use self::options::{CsvOptions, JsonOptions};
 use crate::environment::Environment;

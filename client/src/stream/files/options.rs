@@ -1,9 +1,9 @@
 //! Options for reading CSV and JSON Lines files.
 
+use tidemill_dataflow::files::source::{BadRecords, RecordStream, TextInput};
 use tidemill_dataflow::format::{BadRecord, CsvLines, JsonLines};
 use tidemill_dataflow::function::OutputTag;
-use tidemill_dataflow::runtime::counter::Counter;
-use tidemill_dataflow::runtime::source::{BadRecords, RecordStream, TextInput};
+use tidemill_dataflow::support::counter::Counter;
 
 use crate::{Data, UserError};
 

@@ -1,8 +1,9 @@
 //! `read_csv` and `read_json_lines`: records in text files.
 
+use tidemill_dataflow::files::source::{BadRecords, RecordSource};
 use tidemill_dataflow::format::{CsvLines, JsonLines, LineFormat};
 use tidemill_dataflow::record::Data;
-use tidemill_dataflow::runtime::source::{BadRecords, FromSplits, NoTimes, RecordSource};
+use tidemill_dataflow::source::{FromSplits, NoTimes};
 
 use super::{CsvOptions, Files, IntoFiles, JsonOptions};
 use crate::environment::Environment;

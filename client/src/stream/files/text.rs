@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use tidemill_dataflow::runtime::source::{FromSplits, NoTimes, TextSource};
+use tidemill_dataflow::files::source::TextSource;
+use tidemill_dataflow::source::{FromSplits, NoTimes};
 
 use super::{Files, IntoFiles};
 use crate::environment::Environment;

@@ -5,6 +5,7 @@ mod header;
 mod quoting;
 mod row;
 mod values;
+mod write;
 
 use std::marker::PhantomData;
 
@@ -14,6 +15,7 @@ use self::fields::{Error, Fields};
 pub use self::quoting::{Extent, Quoting};
 use self::row::Row;
 pub use self::values::Values;
+pub use self::write::{CsvFormat, CsvRows, CsvStyle};
 use super::shape::{Shape, shape};
 use super::{BadLine, Learned, LineDecoder, LineFormat, text};
 

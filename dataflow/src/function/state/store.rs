@@ -13,11 +13,11 @@ use crate::engine::snapshot::StateType;
 use crate::engine::state_shape::{StateKind, StateShape};
 use crate::function::Aggregate;
 use crate::record::{self, Data};
-use crate::runtime::clock::ProcessingClock;
-use crate::runtime::task::{OperatorUid, TaskContext, TaskSetup};
 #[cfg(all(test, feature = "rocksdb"))]
 use crate::state::rocks::tests::TestStore;
 use crate::state::{AnyState, Expiry, ListTable, Maps, StateBackend, StateDescriptor, StateSchema, Tables, ValueTable};
+use crate::support::clock::ProcessingClock;
+use crate::task::{OperatorUid, TaskContext, TaskSetup};
 use crate::user_error::UserError;
 
 /// Number of keys prefetched together. Their slots fit in the L1 cache, and their cache misses overlap.

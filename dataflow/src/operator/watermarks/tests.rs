@@ -6,7 +6,7 @@ use super::*;
 use crate::flow::FlowBuilder;
 use crate::harness::TestEvent::{self, EndOfInput, Record, Watermark};
 use crate::harness::{Bench, Harness};
-use crate::runtime::counter::Counters;
+use crate::support::counter::Counters;
 
 /// Emits each record's time as a watermark.
 #[derive(Clone)]

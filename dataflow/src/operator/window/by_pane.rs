@@ -14,8 +14,8 @@ use crate::key_selector::KeySelector;
 use crate::operator_name::OperatorName;
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Data, NO_TIME, Timestamp};
-use crate::runtime::task::TaskContext;
 use crate::state::{FrozenState, KeyedTable, NO_GUESS, PREFETCH_BLOCK, PaneHost, PaneTables, Table, prefetch};
+use crate::task::TaskContext;
 
 /// Maximum number of panes on this path. Short windows that wait for the end of input can exceed it. Most panes then
 /// hold one or two keys, so a table per pane costs more than a list per key.

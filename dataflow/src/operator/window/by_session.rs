@@ -11,8 +11,8 @@ use crate::engine::window::{AddOutcome, Contents, KeyWindows, OpenSessions, Sess
 use crate::key_selector::KeySelector;
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Data, NO_TIME, Timestamp};
-use crate::runtime::task::TaskContext;
 use crate::state::{FrozenState, KeyedTable, SessionTables};
+use crate::task::TaskContext;
 
 /// Invariant: each session has a timer within its window and after the watermark.
 pub(super) struct BySession<K, A> {

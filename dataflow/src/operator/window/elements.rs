@@ -7,7 +7,7 @@ use crate::engine::state_shape::StateKind;
 use crate::engine::window::{Contents, PaneSharing};
 use crate::function::{Collector, ProcessWindowFunction, WindowContext};
 use crate::record::{Data, Timestamp};
-use crate::runtime::sink::Subtask;
+use crate::sink::Subtask;
 use crate::user_error::UserError;
 
 /// Keeps all records of a window.

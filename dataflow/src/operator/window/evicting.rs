@@ -9,7 +9,7 @@ use crate::engine::state_shape::StateKind;
 use crate::engine::window::{AnyEvictor, Contents, PaneSharing, Stamped};
 use crate::function::{Collector, WindowContext};
 use crate::record::{Data, Timestamp};
-use crate::runtime::sink::Subtask;
+use crate::sink::Subtask;
 use crate::user_error::UserError;
 
 /// An optional evictor at the type level, so that windows without an evictor have no overhead.

@@ -23,8 +23,8 @@ use crate::key_selector::KeySelector;
 use crate::pipe::{Input, Pipe, Placement};
 use crate::push::Push;
 use crate::record::{Data, Timestamp};
-use crate::runtime::sink::Subtask;
-use crate::runtime::task::{Task, TaskSetup};
+use crate::sink::Subtask;
+use crate::task::{Task, TaskSetup};
 use crate::user_error::UserError;
 
 pub use aggregate::{AggregateWindow, Folding, Incremental, NoMerge, Reducing, Typed};

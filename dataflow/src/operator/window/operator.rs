@@ -16,9 +16,9 @@ use crate::operator::process::user_failure;
 use crate::operator_name::OperatorName;
 use crate::push::{Push, Stopped, blame};
 use crate::record::{Batch, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
-use crate::runtime::sink::Subtask;
-use crate::runtime::task::TaskSetup;
+use crate::sink::Subtask;
 use crate::state::{KeyedTable, PREFETCH_DISTANCE};
+use crate::task::TaskSetup;
 
 pub(super) struct WindowOperator<T, S: KeySelector<T>, G, F: WindowFunction<S::Key, T>, N> {
     /// Empty unless the path is general.

@@ -9,14 +9,14 @@ use tidemill_model::key::Key;
 use super::by_pane::ByPane;
 use super::by_session::BySession;
 use super::{Window, WindowFunction};
+use crate::checkpoint::{Error, StateName};
 use crate::engine::snapshot::{StateId, StateType};
 use crate::engine::state_shape::StateShape;
 use crate::engine::window::{CurrentTimes, KeyWindows, TimeDomain, Windowing};
 use crate::function::KeyedRuntime;
 use crate::record::Data;
-use crate::runtime::checkpoint::{Error, StateName};
-use crate::runtime::task::TaskSetup;
 use crate::state::KeyedTable;
+use crate::task::TaskSetup;
 
 /// State name of the per-key windows.
 const WINDOWS: &str = "windows";

@@ -7,7 +7,6 @@ use std::time::Duration;
 use tidemill_model::key_group::KeyGroupRange;
 
 use super::*;
-use crate::runtime::clock::ProcessingClock;
 use crate::state::any_state::{AnyState, Tables};
 use crate::state::list::ListTable;
 use crate::state::map::Maps;
@@ -15,6 +14,7 @@ use crate::state::paged_map::PagedMaps;
 use crate::state::rocks::tests::TestStore;
 use crate::state::time_to_live::{Expiry, TimeToLive};
 use crate::state::{MapTable, sections};
+use crate::support::clock::ProcessingClock;
 
 const GROUPS: u32 = 4;
 const RANGE: KeyGroupRange = KeyGroupRange(0..GROUPS);

@@ -12,13 +12,13 @@ use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
 use super::*;
 use crate::engine::snapshot::Form;
 use crate::record::{decode, encode};
-use crate::runtime::clock::ProcessingClock;
 use crate::state::TimeToLive;
 use crate::state::frozen::{decode_entries, encode_entries};
 use crate::state::kept::tests::sections;
 #[cfg(feature = "rocksdb")]
 use crate::state::rocks::tests::TestStore;
 use crate::state::time_to_live::{Expiry, Timed, TtlTable};
+use crate::support::clock::ProcessingClock;
 
 const GROUPS: u32 = 8;
 

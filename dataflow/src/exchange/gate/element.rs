@@ -1,0 +1,113 @@
+//! Elements of an input channel, local or encoded.
+
+use crossbeam_channel::TryRecvError;
+
+use crate::network::wiring::ReceivingHalf;
+use crate::network::{ConnectionLost, WireElement};
+use crate::record::{Control, Error};
+use crate::support::any_batch::StreamElement;
+
+/// An element from this process, or an encoded element from another process or a checkpoint.
+pub(super) enum Element {
+    Local(StreamElement),
+    Encoded(WireElement),
+}
+
+/// The reason a channel closed before the end of input.
+pub(super) enum ChannelLoss {
+    /// The local producer was dropped.
+    Abandoned,
+    /// The connection was closed.
+    Closed,
+    /// The connection was lost.
+    Connection(ConnectionLost),
+}
+
+pub(super) type ChannelItem = Result<Element, ChannelLoss>;
+
+/// Whether an element is taken for processing or read ahead.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadPurpose {
+    /// Taken for processing, which frees its channel capacity.
+    Come,
+    /// Read ahead to reach later control signals. A batch counts against the channel's capacity until it is
+    /// [released](ReceivingHalf::release).
+    Early,
+}
+
+impl Element {
+    /// Returns the control signal, or `None` for a batch.
+    pub(super) fn control(&self) -> Option<Control> {
+        match self {
+            Self::Local(StreamElement::Batch(_)) | Self::Encoded(WireElement::Batch(_)) => None,
+            Self::Local(StreamElement::Control(control)) => Some(*control),
+            Self::Encoded(WireElement::Watermark(time)) => Some(Control::Watermark(*time)),
+            Self::Encoded(WireElement::Barrier(checkpoint)) => Some(Control::Barrier(*checkpoint)),
+            Self::Encoded(WireElement::Idle) => Some(Control::Idle),
+            Self::Encoded(WireElement::Vacant) => Some(Control::Vacant),
+            Self::Encoded(WireElement::Active) => Some(Control::Active),
+            Self::Encoded(WireElement::Round(round)) => Some(Control::Round(*round)),
+            Self::Encoded(WireElement::Ending) => Some(Control::Ending),
+            Self::Encoded(WireElement::EndOfInput) => Some(Control::EndOfInput),
+        }
+    }
+
+    /// Encodes a batch or watermark for a snapshot. A batch may yield several parts; other signals yield nothing.
+    pub(super) fn kept(&self) -> Result<Vec<WireElement>, Error> {
+        Ok(match self {
+            Self::Local(StreamElement::Batch(batch)) => batch.encode()?.into_iter().map(WireElement::Batch).collect(),
+            Self::Local(StreamElement::Control(Control::Watermark(time))) => vec![WireElement::Watermark(*time)],
+            Self::Local(StreamElement::Control(_)) => Vec::new(),
+            Self::Encoded(element @ (WireElement::Batch(_) | WireElement::Watermark(_))) => vec![element.clone()],
+            Self::Encoded(
+                WireElement::Barrier(_)
+                | WireElement::Idle
+                | WireElement::Vacant
+                | WireElement::Active
+                | WireElement::Round(_)
+                | WireElement::Ending
+                | WireElement::EndOfInput,
+            ) => Vec::new(),
+        })
+    }
+}
+
+/// Taking an element and freeing its capacity are separate steps, because some elements are read ahead.
+impl ReceivingHalf {
+    /// Takes an available element, which counts against the channel's capacity until it is released.
+    pub(super) fn try_hold(&self) -> Option<ChannelItem> {
+        let (taken, closed) = match self {
+            Self::Local(receiver) => {
+                (receiver.try_hold().map(|element| Ok(Element::Local(element))), ChannelLoss::Abandoned)
+            }
+            Self::Remote(receiver) => {
+                let received = receiver.elements().try_recv();
+                (
+                    received.map(|received| received.map(Element::Encoded).map_err(ChannelLoss::Connection)),
+                    ChannelLoss::Closed,
+                )
+            }
+        };
+        match taken {
+            Ok(taken) => Some(taken),
+            Err(TryRecvError::Disconnected) => Some(Err(closed)),
+            Err(TryRecvError::Empty) => None,
+        }
+    }
+
+    /// Frees the capacity of a held element.
+    pub(super) fn release(&self) {
+        match self {
+            Self::Local(receiver) => receiver.release(),
+            Self::Remote(receiver) => receiver.release(),
+        }
+    }
+
+    /// Lets a blocked sender send one more element. Call only after taking all received elements.
+    pub(super) fn allow_more(&self) {
+        match self {
+            Self::Local(receiver) => receiver.allow_more(),
+            Self::Remote(receiver) => receiver.lend(),
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! An unaligned snapshot that is still collecting in-flight data.
+
+use std::collections::BTreeMap;
+
+use tidemill_model::mutant::{self, Mutant};
+
+use super::element::Element;
+use crate::checkpoint::{Content, StatePart};
+use crate::engine::in_flight::InFlight;
+use crate::network::ChannelId;
+use crate::task::TaskContext;
+
+/// Limit on one subtask's in-flight data. Channels hold less; the data exceeds their capacity only while a producer
+/// keeps sending without reaching its snapshot.
+const IN_FLIGHT_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// The operators' state in an unaligned snapshot, and the in-flight data received since.
+pub(super) struct UnalignedSnapshot {
+    checkpoint: u64,
+    parts: Vec<StatePart>,
+    /// In-flight data by edge.
+    in_flight: BTreeMap<u32, InFlight>,
+}
+
+impl UnalignedSnapshot {
+    pub(super) fn new(checkpoint: u64, parts: Vec<StatePart>) -> Self {
+        Self { checkpoint, parts, in_flight: BTreeMap::new() }
+    }
+
+    pub(super) fn checkpoint(&self) -> u64 {
+        self.checkpoint
+    }
+
+    /// Copies an in-flight element into the snapshot.
+    ///
+    /// # Errors
+    /// Encoding fails or the size limit is exceeded. The error is the reason for declining.
+    pub(super) fn keep(&mut self, channel: ChannelId, element: &Element) -> Result<(), String> {
+        for kept in element.kept().map_err(|error| error.to_string())? {
+            self.in_flight.entry(channel.edge).or_default().push(channel, kept).map_err(|error| error.to_string())?;
+        }
+        if self.in_flight.values().map(InFlight::len).sum::<usize>() > IN_FLIGHT_BYTES_MAX {
+            return Err(format!("more than {IN_FLIGHT_BYTES_MAX} bytes are in flight, and barriers are missing"));
+        }
+        Ok(())
+    }
+
+    /// Submits the snapshot to the writer, after all barriers have arrived.
+    pub(super) fn leave(self, record_type: &str, context: &TaskContext) {
+        let Self { checkpoint, mut parts, in_flight } = self;
+        for (edge, in_flight) in in_flight {
+            if mutant::active(Mutant::InFlightForgotten) {
+                continue;
+            }
+            let id = context.in_flight_state(edge);
+            let content = Content::InFlight(in_flight.into_bytes());
+            parts.push(StatePart { id, types: vec![record_type.to_owned()], shape: None, content });
+        }
+        context.leave_snapshot(checkpoint, parts);
+    }
+}

@@ -1,0 +1,59 @@
+//! The body of a subtask's thread.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use tidemill_model::execution::{ExecutionState, FailureKind, TerminalState};
+
+use super::Reporter;
+use crate::figures::Activity;
+use crate::flow::Flow;
+use crate::push::{Stopped, take_blamed};
+use crate::task::{StopReason, Task, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
+use crate::user_error::panic_message;
+
+/// Runs a subtask and reports each of its state changes.
+pub(super) fn run_subtask(flow: &Flow, environment: TaskEnvironment, resources: TaskResources, reporter: &Reporter) {
+    reporter.report(ExecutionState::Initializing, Vec::new());
+    let context = TaskContext::new(environment);
+    let mut task: Option<Box<dyn Task>> = None;
+    let run = || {
+        let opened = TaskSetup::open(&context, resources).and_then(|setup| flow.task(&setup));
+        let task = task.insert(opened.map_err(|failure| context.fail(failure))?);
+        reporter.report(ExecutionState::Running, Vec::new());
+        context.meter().enter(Activity::Busy);
+        task.run()
+    };
+    let ended = catch_unwind(AssertUnwindSafe(run));
+    context.meter().enter(Activity::Stopped);
+    let end = match ended.map(|ended| ended.and_then(|()| context.last_snapshot())) {
+        Ok(Ok(state)) => {
+            let accumulators = flow.counters().take(context.attempt());
+            let collected = Vec::new();
+            TerminalState::Finished { accumulators, collected, state }
+        }
+        Ok(Err(Stopped)) => match context.take_stop_reason() {
+            Some(StopReason::Failed(failure)) => TerminalState::Failed(failure),
+            Some(StopReason::Canceled) | None => TerminalState::Canceled,
+        },
+        Err(panic) => {
+            let mut message = panic_message(panic.as_ref());
+            let blamed = take_blamed();
+            let place = || catch_unwind(AssertUnwindSafe(|| task.as_ref()?.place())).ok()?;
+            if let Some(record) = blamed.as_ref().and_then(|blamed| blamed.record.as_ref()) {
+                message = format!("{message}; record: {record}");
+            } else if let Some(place) = place() {
+                message = format!("{message}; the input continues at: {place}");
+            }
+            let operator = blamed.as_ref().map(|blamed| blamed.operator.as_ref());
+            TerminalState::Failed(context.failure(FailureKind::Panic, operator, message))
+        }
+    };
+    if !matches!(end, TerminalState::Finished { .. }) {
+        context.leave_checkpoints();
+    }
+    // Report before dropping the chain, so the cause is known before neighbours see their channels close.
+    reporter.report(ExecutionState::Terminal(end), context.take_collected());
+    drop(task);
+    // Discard unreported counts.
+    let _ = flow.counters().take(context.attempt());
+}

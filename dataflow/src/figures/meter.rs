@@ -1,0 +1,177 @@
+//! The counts and times of one subtask.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tidemill_model::status::{SplitFigures, SubtaskFigures, Work};
+
+use super::keys::KeySamples;
+use crate::operator_name::OperatorName;
+use crate::support::clock::Stopwatch;
+
+/// What a subtask's thread does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Activity {
+    /// Before the first record and after the last. This time is not counted.
+    #[default]
+    Stopped,
+    Busy,
+    Idle,
+    BackPressured,
+    /// An operator waits for another system.
+    Waiting,
+}
+
+/// What only a source's own thread can find out.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SourceFigures {
+    pub(crate) backlog_records: Option<u64>,
+    pub(crate) backlog_splits: Option<u64>,
+    pub(crate) slowest_split: Option<SplitFigures>,
+}
+
+#[derive(Debug)]
+struct Times {
+    watch: Stopwatch,
+    activity: Activity,
+    since: Duration,
+    /// Indexed by activity.
+    totals: [Duration; 5],
+}
+
+impl Default for Times {
+    fn default() -> Self {
+        Self {
+            watch: Stopwatch::start(),
+            activity: Activity::Stopped,
+            since: Duration::ZERO,
+            totals: Default::default(),
+        }
+    }
+}
+
+impl Times {
+    fn settle(&mut self) {
+        let now = self.watch.elapsed();
+        self.totals[self.activity as usize] += now.saturating_sub(std::mem::replace(&mut self.since, now));
+    }
+
+    fn millis(&self, activity: Activity) -> u64 {
+        u64::try_from(self.totals[activity as usize].as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Meter {
+    times: Mutex<Times>,
+    records_received: AtomicU64,
+    records_sent: AtomicU64,
+    bytes_received: AtomicU64,
+    bytes_sent: AtomicU64,
+    /// By position in the chain.
+    operators: Mutex<BTreeMap<u32, OperatorName>>,
+    is_source_asked: AtomicBool,
+    source: Mutex<SourceFigures>,
+    unwritten_bytes: Mutex<Option<u64>>,
+    pub(crate) keys: KeySamples,
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Meter {
+    pub(crate) fn enter(&self, activity: Activity) {
+        let mut times = lock(&self.times);
+        times.settle();
+        times.activity = activity;
+    }
+
+    /// Counts the time of `wait` as `activity`.
+    pub(crate) fn during<R>(&self, activity: Activity, wait: impl FnOnce() -> R) -> R {
+        self.enter(activity);
+        let result = wait();
+        self.enter(Activity::Busy);
+        result
+    }
+
+    pub(crate) fn received(&self, records: usize, bytes: usize) {
+        self.records_received.fetch_add(records as u64, Ordering::Relaxed);
+        self.bytes_received.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn sent(&self, records: usize, bytes: usize) {
+        self.records_sent.fetch_add(records as u64, Ordering::Relaxed);
+        self.bytes_sent.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Returns the name of the chain's operator at `position`, whose mark is sampled from now on.
+    pub(crate) fn operator(&self, position: u32, name: &str) -> OperatorName {
+        lock(&self.operators).entry(position).or_insert_with(|| OperatorName::new(name)).clone()
+    }
+
+    /// Tells whether the sampler wants the source's figures anew.
+    #[inline]
+    pub(crate) fn is_source_asked(&self) -> bool {
+        self.is_source_asked.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_source(&self, figures: SourceFigures) {
+        self.is_source_asked.store(false, Ordering::Relaxed);
+        *lock(&self.source) = figures;
+    }
+
+    pub(crate) fn set_unwritten(&self, bytes: usize) {
+        *lock(&self.unwritten_bytes) = Some(bytes as u64);
+    }
+
+    pub(super) fn ask_source(&self) {
+        self.is_source_asked.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn records_sent(&self) -> u64 {
+        self.records_sent.load(Ordering::Relaxed)
+    }
+
+    /// Returns `None` unless the subtask is busy, and `Some(None)` outside its operators' functions. Operators call
+    /// those after them, so the last one with a mark is running.
+    pub(super) fn busy_operator(&self) -> Option<Option<u32>> {
+        let is_busy = matches!(lock(&self.times).activity, Activity::Busy | Activity::Waiting);
+        is_busy
+            .then(|| lock(&self.operators).iter().rfind(|(_, name)| name.is_running()).map(|(position, _)| *position))
+    }
+
+    /// Returns the figures that need no history.
+    pub(super) fn read(&self) -> SubtaskFigures {
+        let mut times = lock(&self.times);
+        times.settle();
+        let total = Work {
+            records_in: self.records_received.load(Ordering::Relaxed),
+            records_out: self.records_sent(),
+            bytes_in: self.bytes_received.load(Ordering::Relaxed),
+            bytes_out: self.bytes_sent.load(Ordering::Relaxed),
+            busy_ms: times.millis(Activity::Busy) + times.millis(Activity::Waiting),
+            idle_ms: times.millis(Activity::Idle),
+            back_pressured_ms: times.millis(Activity::BackPressured),
+            waiting_ms: times.millis(Activity::Waiting),
+            late_records: 0,
+        };
+        let has_ended = times.activity == Activity::Stopped && total.period_ms() > 0;
+        drop(times);
+        if has_ended {
+            return SubtaskFigures { total, ..SubtaskFigures::default() };
+        }
+        let SourceFigures { backlog_records, backlog_splits, slowest_split } = lock(&self.source).clone();
+        SubtaskFigures {
+            total,
+            backlog_records,
+            backlog_splits,
+            slowest_split,
+            unwritten_bytes: *lock(&self.unwritten_bytes),
+            hot_keys: self.keys.hottest(),
+            ..SubtaskFigures::default()
+        }
+    }
+}

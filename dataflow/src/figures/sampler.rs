@@ -1,0 +1,145 @@
+//! Turns the meters of an executor's subtasks into figures with recent rates.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use tidemill_model::id::ExecutionAttemptId;
+use tidemill_model::status::{
+    ExecutorFigures, FIGURES_INTERVAL, MetricValue, OperatorTime, SubtaskFigures, UserMetric, Work,
+};
+
+use super::process;
+use crate::support::clock::Stopwatch;
+use crate::support::counter::{Counters, LATE_RECORDS_DROPPED};
+use crate::support::progress::{ProgressCounters, ProgressWatch};
+
+/// Number of intervals that recent figures cover.
+const INTERVALS: usize = 5;
+
+/// Most metrics of a job that the figures hold.
+const METRICS_MAX: usize = 100;
+
+/// Busy samples by operator; `None` stands for the time outside their functions.
+type Samples = BTreeMap<Option<u32>, u64>;
+
+#[derive(Default)]
+struct History {
+    /// The totals at the start of each recent interval, and that interval's samples.
+    intervals: VecDeque<(Work, Samples)>,
+    records_sent: u64,
+    /// Each input's last watermark, and the time at which it was first seen.
+    watermarks: Vec<(u32, Option<i64>, Duration)>,
+}
+
+pub(crate) struct Sampler {
+    counters: Counters,
+    watch: Stopwatch,
+    tasks: BTreeMap<ExecutionAttemptId, History>,
+    /// The time and the processor time of the last measurement.
+    last: (Duration, u64),
+    has_warned: bool,
+}
+
+impl Sampler {
+    pub(crate) fn new(counters: Counters) -> Self {
+        let last = (Duration::ZERO, process::measure().cpu_ms);
+        Self { counters, watch: Stopwatch::start(), tasks: BTreeMap::new(), last, has_warned: false }
+    }
+
+    /// Samples each subtask; call it several times a second. Returns new figures once an interval has passed.
+    pub(crate) fn tick(&mut self, progress: &ProgressWatch) -> Option<ExecutorFigures> {
+        let tasks = progress.tasks();
+        for (attempt, task) in &tasks {
+            self.tasks.entry(*attempt).or_default().sample(task);
+        }
+        let now = self.watch.elapsed();
+        let passed = now.saturating_sub(self.last.0);
+        if passed < FIGURES_INTERVAL {
+            return None;
+        }
+        let mut process = process::measure();
+        let passed_ms = u64::try_from(passed.as_millis()).unwrap_or(u64::MAX);
+        process.cpu_ms_per_second = process.cpu_ms.saturating_sub(self.last.1) * 1000 / passed_ms;
+        self.last = (now, process.cpu_ms);
+        let mut metrics = self.counters.metrics();
+        let mut subtasks = Vec::new();
+        for (attempt, task) in &tasks {
+            let metrics = metrics.remove(attempt).unwrap_or_default();
+            let mut figures = self.tasks.entry(*attempt).or_default().measure(task, late_records(&metrics), now);
+            self.add_metrics(&mut figures, metrics);
+            subtasks.push((attempt.vertex, figures));
+        }
+        Some(ExecutorFigures { attempt: tasks.first()?.0.attempt, process, subtasks })
+    }
+
+    fn add_metrics(&mut self, figures: &mut SubtaskFigures, mut metrics: Vec<UserMetric>) {
+        if metrics.len() > METRICS_MAX && !std::mem::replace(&mut self.has_warned, true) {
+            eprintln!("warning: only {METRICS_MAX} of a subtask's {} metrics are shown while it runs", metrics.len());
+        }
+        metrics.truncate(METRICS_MAX);
+        figures.metrics = metrics;
+    }
+}
+
+fn late_records(metrics: &[UserMetric]) -> u64 {
+    let found = metrics.iter().find(|metric| metric.name == LATE_RECORDS_DROPPED).map(|metric| &metric.value);
+    if let Some(MetricValue::Counter(late)) = found { u64::try_from(*late).unwrap_or(0) } else { 0 }
+}
+
+impl History {
+    fn sample(&mut self, task: &ProgressCounters) {
+        if self.intervals.is_empty() {
+            self.intervals.push_back(Default::default());
+        }
+        if let (Some(operator), Some((_, samples))) = (task.meter.busy_operator(), self.intervals.back_mut()) {
+            *samples.entry(operator).or_default() += 1;
+        }
+        let sent = task.meter.records_sent();
+        task.meter.keys.pace(sent - std::mem::replace(&mut self.records_sent, sent));
+    }
+
+    fn measure(&mut self, task: &ProgressCounters, late: u64, now: Duration) -> SubtaskFigures {
+        let mut figures = task.meter.read();
+        task.meter.ask_source();
+        let (read, taken) = task.counts();
+        figures.total.records_in += read;
+        figures.total.records_out += taken;
+        figures.total.late_records = late;
+        figures.recent = figures.total - self.intervals.front().map(|(start, _)| *start).unwrap_or_default();
+        // The counter is restored from checkpoints, so its first reading may be old.
+        if self.intervals.front().is_none_or(|(start, _)| start.period_ms() == 0) {
+            figures.recent.late_records = 0;
+        }
+        figures.operators = self.operators(figures.recent.busy_ms);
+        if self.intervals.len() == INTERVALS {
+            self.intervals.pop_front();
+        }
+        self.intervals.push_back((figures.total, Samples::new()));
+
+        figures.inputs = task.inputs();
+        let seen = std::mem::take(&mut self.watermarks);
+        for input in &mut figures.inputs {
+            let known =
+                seen.iter().find(|(source, watermark, _)| (*source, *watermark) == (input.source, input.watermark));
+            let since = known.map_or(now, |(.., since)| *since);
+            input.unchanged_ms = u64::try_from(now.saturating_sub(since).as_millis()).unwrap_or(u64::MAX);
+            self.watermarks.push((input.source, input.watermark, since));
+        }
+        figures
+    }
+
+    /// Divides the recent busy time by the samples.
+    fn operators(&self, busy_ms: u64) -> Vec<OperatorTime> {
+        let mut counts = Samples::new();
+        for (operator, count) in self.intervals.iter().flat_map(|(_, samples)| samples) {
+            *counts.entry(*operator).or_default() += count;
+        }
+        let all: u64 = counts.values().sum();
+        let time = |(position, count): (Option<u32>, u64)| {
+            Some(OperatorTime { position: position?, busy_ms: busy_ms * count / all })
+        };
+        let mut times: Vec<OperatorTime> = counts.into_iter().filter_map(time).collect();
+        times.sort_by_key(|time| std::cmp::Reverse(time.busy_ms));
+        times
+    }
+}

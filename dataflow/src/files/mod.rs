@@ -1,0 +1,4 @@
+//! The built-in file connector.
+
+pub mod sink;
+pub mod source;

@@ -1,0 +1,319 @@
+//! A sink that writes records as text to staged files or rolling parts.
+
+use std::marker::PhantomData;
+use std::path::Path;
+
+use tidemill_model::execution::{Failure, FailureKind};
+use tidemill_model::mutant::{self, Mutant};
+
+use super::rolling::{PartsState, RollingParts};
+use super::staged::{self, StagedPart, StagedPosition};
+use crate::checkpoint::{EarlierFile, FileText};
+use crate::engine::snapshot::StateId;
+use crate::format::Format;
+use crate::id::{OperatorIndex, OutputIndex};
+use crate::operator_name::OperatorName;
+use crate::plan::FileOutput;
+use crate::push::{Push, Stopped, blame_on};
+use crate::record::{Control, Data, Timestamp};
+use crate::sink::Sink;
+use crate::task::{TaskContext, TaskSetup};
+
+/// Size of the write buffer.
+const TEXT_BYTES: usize = 128 * 1024;
+
+impl FileOutput {
+    /// Opens one subtask's files and restores their state.
+    fn open(&self, state: &StateId, has_heading: bool, setup: &TaskSetup) -> Result<Files, Failure> {
+        let context = setup.context();
+        let id = (context.attempt().job, context.attempt_number(), context.subtask());
+        let failed = |error| failure(context, error);
+        match self {
+            Self::Staged(output) => {
+                if !context.takes_checkpoints() {
+                    output.remove_earlier(id).map_err(failed)?;
+                }
+                let mut part = output.open_part(id).map_err(failed)?;
+                part.has_heading = has_heading;
+                setup.restore_files(state, |position, earlier| go_on(&mut part, &position, earlier, context))?;
+                Ok(Files::Staged(part))
+            }
+            Self::Rolling(output) if context.takes_checkpoints() => {
+                let restored = setup.restored_values::<PartsState>(state)?;
+                let parts = RollingParts::open_transactional(output, id, restored).map_err(failed)?;
+                Ok(Files::Rolling(Box::new(parts)))
+            }
+            Self::Rolling(output) => Ok(Files::Rolling(Box::new(RollingParts::open(output, id).map_err(failed)?))),
+        }
+    }
+}
+
+/// Appends an earlier subtask's staged text to `part`, from the snapshot or from the file that it names.
+fn go_on(
+    part: &mut StagedPart,
+    position: &StagedPosition,
+    earlier: &EarlierFile<'_>,
+    context: &TaskContext,
+) -> Result<(), Failure> {
+    let mut text = earlier.text().peekable();
+    if text.peek().is_none() {
+        let copied = part.copy(position);
+        if let Err(staged::Error::GonePart { path }) = &copied
+            && earlier.is_of_this_job()
+        {
+            return Err(failure(context, staged::Error::AbsentPart { path: path.clone() }));
+        }
+        return copied.map_err(|error| failure(context, error));
+    }
+    let mut further = part.further_text();
+    text.try_for_each(|piece| {
+        let piece = piece.map_err(|error| context.restore_failure(&error))?;
+        part.write(further.of(&piece)).map_err(|error| failure(context, error))
+    })
+}
+
+fn failure(context: &TaskContext, error: staged::Error) -> Failure {
+    let (kind, message) = error.into_failure(context.takes_checkpoints());
+    context.failure(kind, None, message)
+}
+
+/// Name of a file sink's state.
+pub(crate) const FILES: &str = "files";
+
+/// The files of one subtask.
+enum Files {
+    Staged(StagedPart),
+    Rolling(Box<RollingParts>),
+}
+
+impl Files {
+    /// Sets the heading that starts each file.
+    fn begin(&mut self, heading: Vec<u8>) -> Result<(), staged::Error> {
+        match self {
+            Self::Staged(part) => part.begin(&heading),
+            Self::Rolling(parts) => {
+                parts.begin_with(heading);
+                Ok(())
+            }
+        }
+    }
+
+    fn write(&mut self, text: &[u8], now: Timestamp) -> Result<(), staged::Error> {
+        match self {
+            Self::Staged(part) => part.write(text),
+            Self::Rolling(parts) => parts.write(text, now),
+        }
+    }
+
+    /// Makes the written text durable at a barrier, or at the end of input (`None`).
+    fn prepare(&mut self, checkpoint: Option<u64>) -> Result<(), staged::Error> {
+        match self {
+            Self::Staged(part) => part.sync(),
+            Self::Rolling(parts) => parts.prepare(checkpoint),
+        }
+    }
+
+    /// Adds the files' state to the current snapshot.
+    fn keep(&self, state: &StateId, context: &TaskContext) {
+        match self {
+            Self::Staged(part) => {
+                let position = part.position();
+                let text = FileText { path: position.part.clone(), length: position.length };
+                context.keep_file(state.clone(), position, text);
+            }
+            Self::Rolling(parts) => {
+                parts.state().into_iter().for_each(|parts| context.keep_value(state.clone(), parts));
+            }
+        }
+    }
+
+    fn path(&self) -> &Path {
+        match self {
+            Self::Staged(part) => part.path(),
+            Self::Rolling(parts) => parts.path(),
+        }
+    }
+
+    fn rolling(&mut self) -> Option<&mut RollingParts> {
+        match self {
+            Self::Staged(_) => None,
+            Self::Rolling(parts) => Some(parts),
+        }
+    }
+}
+
+/// Writes the records of each subtask to files of its own.
+pub struct FileSink<T, F> {
+    output: OutputIndex,
+    format: F,
+    operator: OperatorIndex,
+    records: PhantomData<fn(T)>,
+}
+
+impl<T, F> FileSink<T, F> {
+    /// Creates a sink that writes to `output`.
+    pub fn new(output: OutputIndex, format: F, operator: OperatorIndex) -> Self {
+        Self { output, format, operator, records: PhantomData }
+    }
+}
+
+impl<T, F: Clone> Clone for FileSink<T, F> {
+    fn clone(&self) -> Self {
+        Self::new(self.output, self.format.clone(), self.operator)
+    }
+}
+
+/// The open files of one subtask.
+pub struct FileWriter<T, F> {
+    files: Files,
+    state: StateId,
+    text: Vec<u8>,
+    /// Buffer size that triggers a write.
+    text_bytes: usize,
+    format: F,
+    /// Whether the heading has been set.
+    has_begun: bool,
+    operator: OperatorName,
+    context: TaskContext,
+    records: PhantomData<fn(T)>,
+}
+
+impl<T: Data, F: Format<T>> Sink<T> for FileSink<T, F> {
+    type Writer = FileWriter<T, F>;
+
+    fn open(&self, setup: &TaskSetup) -> Result<FileWriter<T, F>, Failure> {
+        let context = setup.context();
+        let operator = context.operator_name(self.operator);
+        let state = context.operator_uid(self.operator).state(FILES);
+        let opened = context.plan().output(self.output).open(&state, self.format.has_heading(), setup);
+        let mut files = opened.map_err(|failure| Failure { operator: Some(operator.to_string()), ..failure })?;
+        // Buffer at most one part's size, so a part rolls soon after reaching it.
+        let part_bytes = files.rolling().and_then(|parts| usize::try_from(parts.bytes()).ok());
+        Ok(FileWriter {
+            files,
+            state,
+            text: Vec::with_capacity(TEXT_BYTES),
+            text_bytes: part_bytes.map_or(TEXT_BYTES, |bytes| bytes.clamp(1, TEXT_BYTES)),
+            format: self.format.clone(),
+            has_begun: false,
+            operator,
+            context: context.clone(),
+            records: PhantomData,
+        })
+    }
+}
+
+impl<T, F> FileWriter<T, F> {
+    #[cold]
+    fn fail(&self, kind: FailureKind, message: String) -> Stopped {
+        self.context.fail(self.context.failure(kind, Some(&self.operator), message))
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn write_out(&mut self) -> Result<(), Stopped> {
+        let written = self.files.write(&self.text, self.context.processing_time());
+        self.text.clear();
+        self.check(written)?;
+        self.wake();
+        self.context.poll()
+    }
+
+    #[cold]
+    fn prepare(&mut self, checkpoint: Option<u64>) -> Result<(), Stopped> {
+        self.write_out()?;
+        if let (true, Some(parts)) = (mutant::active(Mutant::SinkAbortsOnCheckpointAbort), self.files.rolling()) {
+            parts.forget(self.context.aborted());
+        }
+        let prepared = self.files.prepare(checkpoint);
+        self.check(prepared)?;
+        if let (true, Some(parts)) = (mutant::active(Mutant::SinkCommitsAtBarrier), self.files.rolling()) {
+            let committed = parts.commit(checkpoint.unwrap_or(u64::MAX));
+            self.check(committed)?;
+        }
+        self.files.keep(&self.state, &self.context);
+        Ok(())
+    }
+
+    fn check(&self, result: Result<(), staged::Error>) -> Result<(), Stopped> {
+        result.map_err(|error| {
+            let (kind, message) = error.into_failure(self.context.takes_checkpoints());
+            self.fail(kind, message)
+        })
+    }
+
+    /// Schedules a wake-up for the current part's roll time.
+    fn wake(&mut self) {
+        if let Some(time) = self.files.rolling().and_then(|parts| parts.due_at()) {
+            self.context.wake_at(time);
+        }
+    }
+}
+
+impl<T: Data, F: Format<T>> FileWriter<T, F> {
+    #[cold]
+    #[inline(never)]
+    fn begin(&mut self, first: Option<&T>) -> Result<(), Stopped> {
+        self.has_begun = true;
+        let heading = self.format.heading(first).map_err(|reason| {
+            self.fail(FailureKind::InvalidInput, format!("cannot write {}: {reason}", self.files.path().display()))
+        })?;
+        let begun = self.files.begin(heading);
+        self.check(begun)
+    }
+}
+
+impl<T: Data, F: Format<T>> Push<T> for FileWriter<T, F> {
+    #[inline]
+    fn push(&mut self, record: T, _time: Timestamp) -> Result<(), Stopped> {
+        if !self.has_begun {
+            self.begin(Some(&record))?;
+        }
+        let format = &mut self.format;
+        let text = &mut self.text;
+        blame_on(&self.operator, &record, || format.write(&record, text)).map_err(|reason| {
+            self.fail(FailureKind::InvalidInput, format!("cannot write {}: {reason}", self.files.path().display()))
+        })?;
+        self.context.count_out(1);
+        if self.text.len() >= self.text_bytes { self.write_out() } else { Ok(()) }
+    }
+
+    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+        match control {
+            Control::EndOfInput | Control::FinishedBefore => {
+                if !self.has_begun {
+                    self.begin(None)?;
+                }
+                self.prepare(None)
+            }
+            Control::Barrier(checkpoint) if self.context.takes_checkpoints() => self.prepare(Some(checkpoint)),
+            Control::Completed(checkpoint) => {
+                let committed = self.files.rolling().map_or(Ok(()), |parts| parts.commit(checkpoint));
+                self.check(committed)
+            }
+            Control::ProcessingTime(now) => {
+                let rolled = self.files.rolling().map_or(Ok(()), |parts| parts.roll_if_due(now));
+                self.check(rolled)?;
+                self.wake();
+                Ok(())
+            }
+            Control::Watermark(_)
+            | Control::Barrier(_)
+            | Control::Idle
+            | Control::Vacant
+            | Control::Active
+            | Control::SplitBegins
+            | Control::SplitsWait(_)
+            | Control::Round(_)
+            | Control::Ending => Ok(()),
+        }
+    }
+
+    fn flush(&mut self) -> Result<(), Stopped> {
+        if self.files.rolling().is_some() && !self.text.is_empty() {
+            // Writing starts the part's roll interval, so the part is published even without further input.
+            return self.write_out();
+        }
+        Ok(())
+    }
+}

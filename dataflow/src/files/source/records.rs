@@ -1,0 +1,194 @@
+//! A source that decodes records from the lines of text files.
+
+use std::marker::PhantomData;
+
+use super::lines::{LINE_BYTES_MAX, Line, LineOptions, Lines, LocatedLine, line_number};
+use super::splits::{FileEnumerator, FilesSeen};
+use super::text::{BYTES_PER_READ, PAUSE};
+use super::{FileSplit, FileSplits};
+use crate::format::{BadLine, BadRecord, Learned, LineDecoder, LineFormat};
+use crate::function::OutputTag;
+use crate::record::Data;
+use crate::source::{Boundedness, Reading, Source, SourceOutput, SplitReader};
+use crate::support::counter::Counter;
+use crate::user_error::UserError;
+
+/// The policy for lines that cannot be decoded.
+#[derive(Debug, Clone, Default)]
+pub enum BadRecords {
+    /// Fails the job on the first bad line.
+    #[default]
+    Fail,
+    /// Skips and counts bad lines.
+    Skip(Counter),
+    /// Sends bad lines to a side output of the source.
+    Divert(OutputTag<BadRecord>),
+}
+
+/// Emits one record per line of the files, skipping empty lines.
+pub struct RecordSource<T, F> {
+    files: FileSplits,
+    format: F,
+    bad: BadRecords,
+    bytes_max: u64,
+    records: PhantomData<fn() -> T>,
+}
+
+impl<T, F> RecordSource<T, F> {
+    /// Creates the source. `bytes_max` limits the line length; `None` means 64 MiB.
+    pub fn new(files: FileSplits, format: F, bad: BadRecords, bytes_max: Option<u64>) -> Self {
+        let bytes_max = bytes_max.unwrap_or(LINE_BYTES_MAX).clamp(1, LINE_BYTES_MAX);
+        Self { files, format, bad, bytes_max, records: PhantomData }
+    }
+}
+
+impl<T, F: LineFormat<T>> RecordSource<T, F> {
+    fn manner(&self) -> LineOptions {
+        LineOptions { encoding: self.files.encoding(), bytes_max: self.bytes_max, quoting: self.format.quoting() }
+    }
+}
+
+impl<T, F: Clone> Clone for RecordSource<T, F> {
+    fn clone(&self) -> Self {
+        Self::new(self.files.clone(), self.format.clone(), self.bad.clone(), Some(self.bytes_max))
+    }
+}
+
+impl<T: Data, F: LineFormat<T>> Source for RecordSource<T, F> {
+    type Out = T;
+    type Split = FileSplit;
+    type Enumerator = FileEnumerator;
+    type Reader = RecordReader<T, F::Decoder>;
+
+    fn boundedness(&self) -> Boundedness {
+        self.files.boundedness()
+    }
+
+    fn open_splits_max(&self) -> usize {
+        // Each open file uses a descriptor. Every split ends, so reading one at a time starves none.
+        1
+    }
+
+    fn splits_are_in_order(&self) -> bool {
+        self.files.is_one_file()
+    }
+
+    fn enumerator(&self, readers: u32, restored: Option<FilesSeen>) -> Result<FileEnumerator, UserError> {
+        self.files.enumerator(readers, restored, self.manner())
+    }
+
+    fn reader(&self, split: FileSplit) -> Result<Self::Reader, UserError> {
+        let manner = self.manner();
+        let learns = self.format.learns();
+        let range = if learns { 0..split.range.end } else { split.range.clone() };
+        let lines = Lines::open(&split.path, range, manner)?;
+        let decoder = self.format.decoder();
+        let bad = self.bad.clone();
+        Ok(RecordReader { split, lines, learns, decoder, bad, manner, records: PhantomData })
+    }
+}
+
+pub(super) fn too_long(bytes_max: u64) -> BadLine {
+    BadLine::new(None, format!("the line is longer than {bytes_max} bytes"))
+}
+
+/// Reads one split's records.
+pub struct RecordReader<T, D> {
+    split: FileSplit,
+    lines: Lines,
+    /// Whether the reader is still passing the file's first lines to the decoder, for header detection.
+    learns: bool,
+    decoder: D,
+    bad: BadRecords,
+    manner: LineOptions,
+    records: PhantomData<fn() -> T>,
+}
+
+/// Applies the `BadRecords` policy to a line.
+#[cold]
+fn refuse<T, O: SourceOutput<T>>(
+    (split, manner): (&FileSplit, LineOptions),
+    line: LocatedLine<'_>,
+    reason: BadLine,
+    bad: &BadRecords,
+    out: &mut O,
+) -> Result<(), UserError> {
+    match bad {
+        BadRecords::Fail => {
+            let number = line.number.or_else(|| line_number(&split.path, line.position, manner));
+            return Err(bad_record(split, line, number, reason).into());
+        }
+        BadRecords::Skip(counter) => counter.add(1),
+        BadRecords::Divert(tag) => out.output(tag, bad_record(split, line, line.number, reason)),
+    }
+    Ok(())
+}
+
+fn bad_record(split: &FileSplit, line: LocatedLine<'_>, number: Option<u64>, reason: BadLine) -> BadRecord {
+    BadRecord::new(split.path.display().to_string(), (line.position, number), reason, line.text)
+}
+
+impl<T: Data, D: LineDecoder<T>> RecordReader<T, D> {
+    /// Passes the file's first lines to the decoder, then seeks to the split. Returns false if it must wait for input.
+    #[cold]
+    fn learn(&mut self) -> Result<bool, UserError> {
+        loop {
+            let (line, text) = match self.lines.next_line()? {
+                Line::Complete(line) => (line, Ok(line.text)),
+                Line::TooLong(line) => (line, Err(too_long(self.manner.bytes_max))),
+                Line::Awaited => return Ok(false),
+                Line::End => break,
+            };
+            match self.decoder.learn(text).map_err(|bad| bad_record(&self.split, line, line.number, bad))? {
+                Learned::Nothing => {}
+                Learned::Header => break,
+                Learned::Record => {
+                    self.lines.back();
+                    break;
+                }
+            }
+        }
+        self.learns = false;
+        if self.split.range.start > self.lines.position() {
+            if self.lines.is_stream() {
+                self.lines.pass_to(self.split.range.start)?;
+            } else {
+                self.lines = Lines::open(&self.split.path, self.split.range.clone(), self.manner)?;
+            }
+        }
+        Ok(true)
+    }
+}
+
+impl<T: Data, D: LineDecoder<T>> SplitReader for RecordReader<T, D> {
+    type Out = T;
+    type Split = FileSplit;
+
+    fn read<O: SourceOutput<T>>(&mut self, out: &mut O) -> Result<Reading, UserError> {
+        if self.learns && !self.learn()? {
+            return Ok(Reading::Wait(PAUSE));
+        }
+        let pause = self.lines.position() + BYTES_PER_READ;
+        while self.lines.position() < pause && !out.is_interrupted() {
+            let (line, decoded) = match self.lines.next_line()? {
+                Line::Complete(line) => (line, self.decoder.decode(line.text)),
+                Line::TooLong(line) => (line, Err(too_long(self.manner.bytes_max))),
+                Line::Awaited => return Ok(Reading::Wait(PAUSE)),
+                Line::End => return Ok(Reading::Ended),
+            };
+            match decoded {
+                Ok(Some(record)) => out.emit(record),
+                Ok(None) => {}
+                Err(bad) => refuse((&self.split, self.manner), line, bad, &self.bad, out)?,
+            }
+        }
+        Ok(Reading::More)
+    }
+
+    fn split(&self) -> FileSplit {
+        if self.learns {
+            return self.split.clone();
+        }
+        FileSplit { path: self.split.path.clone(), range: self.lines.rest() }
+    }
+}

@@ -1,0 +1,203 @@
+//! The executor role, which a user's program takes when a task manager starts it.
+//!
+//! ```text
+//!  agent --fd 3: commands-->  this thread  --deploy, cancel, finalize--> Executor
+//!        <--fd 3: events---  "executor events"  <--reports, progress---
+//!        --fd 4: sockets-->  "executor connections"  --accept--> TcpNetwork
+//! ```
+
+mod control;
+mod descriptor;
+mod limits;
+mod service;
+#[cfg(test)]
+mod tests;
+
+use std::io::{self, Read};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::sync::Arc;
+
+use tidemill_model::execution::{Failure, FailureKind};
+use tidemill_model::job::{JobSpec, Program};
+use tidemill_model::protocol::{ExecutorLaunch, ExecutorMessage};
+use tidemill_model::security::SecretValue;
+
+use self::control::ControlSocket;
+use self::descriptor::Descriptors;
+use crate::flow::Flow;
+use crate::network::message;
+
+/// The first bytes on descriptor 3 of an executor.
+pub const MAGIC: &[u8] = b"TIDEMILL-EXECUTOR-1\n";
+
+/// Exit code for a fatal executor error (`EX_SOFTWARE`).
+const EXIT_FAILURE: i32 = 70;
+
+/// Failure to start or run an executor.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// This process has already taken the role.
+    #[error("cannot create a second Environment in an executor; keep the first for the whole program")]
+    Taken,
+    /// Setting up a descriptor, limit, thread or fail point failed.
+    #[error("cannot set up executor: failed to {action}: {source}")]
+    SetUp {
+        /// The failed operation.
+        action: &'static str,
+        /// The underlying error.
+        source: io::Error,
+    },
+    /// The agent violated the protocol or closed the socket mid-message.
+    #[error("cannot read command of the task manager: {reason}")]
+    Protocol {
+        /// Description of the violation.
+        reason: String,
+    },
+}
+
+impl Error {
+    fn set_up(action: &'static str) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::SetUp { action, source }
+    }
+}
+
+impl From<message::Error> for Error {
+    fn from(error: message::Error) -> Self {
+        Self::Protocol { reason: error.to_string() }
+    }
+}
+
+impl From<tidemill_proto::convert::Error> for Error {
+    fn from(error: tidemill_proto::convert::Error) -> Self {
+        Self::Protocol { reason: error.to_string() }
+    }
+}
+
+/// The role of a process that a task manager started.
+#[derive(Debug)]
+pub struct ExecutorRole {
+    start: ExecutorLaunch,
+    control: ControlSocket,
+    /// Socket on which the agent passes data connections.
+    connections: OwnedFd,
+}
+
+/// Takes the executor role if a task manager started this process. Otherwise returns `None`.
+///
+/// A process is an executor if descriptor 3 is a Unix socket that starts with [`MAGIC`]. This overrides all arguments
+/// and environment variables. An executor dies with its task manager, runs at a lower priority and obeys the job's
+/// memory limit. The OOM killer prefers it to servers. Child processes do not inherit the descriptors.
+///
+/// # Errors
+/// Fails if an executor's descriptors or limits cannot be set up, or if the role was already taken.
+pub fn detect() -> Result<Option<ExecutorRole>, Error> {
+    let Some(Descriptors { control, connections }) = descriptor::inherited()? else { return Ok(None) };
+    let role = ExecutorRole::new(control, connections)?;
+    limits::die_with_parent()?;
+    if role.control.is_closed()? {
+        // The agent exited before the parent-death signal was set.
+        std::process::exit(0);
+    }
+    limits::yield_to_servers()?;
+    let points = tidemill_failpoint::set_from_environment();
+    points.map_err(|error| Error::set_up("set its fail points")(io::Error::other(error)))?;
+    if let Some(bytes) = role.start.memory_limit_bytes {
+        limits::limit_memory(bytes)?;
+    }
+    Ok(Some(role))
+}
+
+impl ExecutorRole {
+    /// Reads the magic and the start message from `control`.
+    fn new(mut control: UnixStream, connections: OwnedFd) -> Result<Self, Error> {
+        let mut magic = [0; MAGIC.len()];
+        control.set_nonblocking(false).map_err(Error::set_up("make the control socket blocking"))?;
+        control.read_exact(&mut magic).map_err(Error::set_up("read the control socket"))?;
+        if magic != MAGIC {
+            return Err(Error::Protocol { reason: "the control socket does not begin with the magic".into() });
+        }
+        let control = ControlSocket::new(control);
+        let start = control.read_start()?;
+        Ok(Self { start, control, connections })
+    }
+
+    /// Returns a secret of the job's owner, or `None` if there is none of this name.
+    #[must_use]
+    pub fn secret(&self, name: &str) -> Option<&SecretValue> {
+        self.start.secrets.get(name)
+    }
+
+    /// Returns the job that this executor runs.
+    #[must_use]
+    pub fn spec(&self) -> &JobSpec {
+        &self.start.spec
+    }
+
+    /// Returns this executor's share of the task manager's managed memory, in bytes.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        self.start.memory_bytes
+    }
+
+    /// Checks `flow` against the submitted graph, then executes commands until the task manager closes the socket.
+    pub fn run(self, flow: Arc<Flow>) -> ! {
+        if let Some(failure) = mismatch(self.spec(), &flow).or_else(|| lost_files(self.spec(), &flow)) {
+            self.refuse(failure);
+        }
+        match service::serve(self, flow) {
+            Ok(()) => std::process::exit(0),
+            Err(error) => {
+                eprintln!("tidemill executor: {error}");
+                std::process::exit(EXIT_FAILURE)
+            }
+        }
+    }
+
+    /// Reports that the program cannot run the submitted job, and exits.
+    pub fn refuse(self, failure: Failure) -> ! {
+        eprintln!("tidemill executor: {failure}");
+        if let Err(error) = self.control.write(ExecutorMessage::Refused(failure)) {
+            eprintln!("tidemill executor: {error}");
+        }
+        std::process::exit(EXIT_FAILURE)
+    }
+}
+
+/// Returns a failure if the flow uses relative paths and the client's working directory is missing here. Such paths
+/// would resolve in a temporary directory that is deleted with the job.
+fn lost_files(spec: &JobSpec, flow: &Flow) -> Option<Failure> {
+    let Program::Artifact(program) = &spec.program else { return None };
+    let folder = Path::new(&program.working_directory);
+    // The dot needs the right to enter the folder.
+    if folder.is_absolute() && folder.join(".").is_dir() {
+        return None;
+    }
+    let path = flow.relative_path()?;
+    let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let message = format!(
+        "cannot open {}: the folder {}, in which the program was started, is not on the machine {:?}; give an \
+         absolute path on a file system that all task managers share",
+        path.display(),
+        folder.display(),
+        machine.trim_end(),
+    );
+    Some(Failure { kind: FailureKind::InvalidInput, vertex: None, operator: None, message })
+}
+
+/// Returns a failure if the flow's graph differs from the submitted graph.
+fn mismatch(spec: &JobSpec, flow: &Flow) -> Option<Failure> {
+    let built = flow.graph();
+    if built.fingerprint() == spec.fingerprint() {
+        return None;
+    }
+    let message = format!(
+        "the program built another graph in the executor than when it was submitted; a graph must depend on nothing but \
+         the program's arguments and its recorded environment. Submitted ({}):\n{}built ({}):\n{built}",
+        spec.fingerprint(),
+        spec.graph,
+        built.fingerprint(),
+    );
+    Some(Failure { kind: FailureKind::GraphMismatch, vertex: None, operator: None, message })
+}

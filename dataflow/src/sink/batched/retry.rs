@@ -1,0 +1,112 @@
+//! Repeats one batch until the destination has taken or refused every item.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::contract::{Answer, BatchAnswer, BatchSink};
+use crate::support::clock::Stopwatch;
+use crate::support::progress::OutageReport;
+use crate::user_error::{UserError, failure_kind, permanent};
+
+/// The first and the longest pause between two requests.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
+
+#[derive(Debug)]
+pub(super) struct Retry {
+    pub(super) timeout: Duration,
+    pub(super) retry_for: Duration,
+    pub(super) skips_refused: bool,
+    pub(super) operator: String,
+    pub(super) outage: OutageReport,
+}
+
+impl Retry {
+    /// Delivers a batch, and returns the number of skipped items. A clone of `unused` replaces a sink that failed.
+    pub(super) async fn deliver<T, F: BatchSink<T>>(
+        self,
+        sink: &mut F,
+        unused: &F,
+        batch: Vec<F::Item>,
+    ) -> Result<i64, UserError> {
+        let (mut parts, mut skipped) = (vec![batch], 0);
+        while let Some(mut part) = parts.pop() {
+            self.deliver_part::<T, F>(sink, unused, &mut part, &mut skipped).await?;
+            self.outage.set(None);
+            if !part.is_empty() {
+                parts.extend([part.split_off(part.len().div_ceil(2)), part]);
+            }
+        }
+        Ok(skipped)
+    }
+
+    /// Repeats a request until the part is empty, or is refused as a whole and must be halved.
+    async fn deliver_part<T, F: BatchSink<T>>(
+        &self,
+        sink: &mut F,
+        unused: &F,
+        part: &mut Vec<F::Item>,
+        skipped: &mut i64,
+    ) -> Result<(), UserError> {
+        let (watch, mut pause) = (Stopwatch::start(), PAUSE.0);
+        loop {
+            let answers = tokio::time::timeout(self.timeout, sink.send(part)).await;
+            let answers = answers.unwrap_or_else(|_| Err(format!("no answer in {:?}", self.timeout).into()));
+            let (reason, wanted) = match answers.map_err(|error| error.downcast::<BatchAnswer>().map(|whole| *whole)) {
+                Ok(answers) => (self.sort_out::<T, F>(part, answers, skipped)?, pause),
+                Err(Ok(BatchAnswer::Refused(_))) if part.len() > 1 => return Ok(()),
+                Err(Ok(BatchAnswer::Refused(reason))) => {
+                    (self.sort_out::<T, F>(part, vec![Answer::Refused(reason)], skipped)?, pause)
+                }
+                Err(Ok(BatchAnswer::Later(wanted, reason))) => (Some(reason), wanted.max(pause)),
+                Err(Err(error)) if !failure_kind(error.as_ref()).recoverable() => return Err(error),
+                Err(Err(error)) => {
+                    *sink = unused.clone();
+                    (Some(error.to_string()), pause)
+                }
+            };
+            let Some(reason) = reason else { return Ok(()) };
+            let left = self.retry_for.saturating_sub(watch.elapsed());
+            if left.is_zero() {
+                let (items, time) = (part.len(), self.retry_for);
+                let advice = "check the destination, or raise BatchOptions::retry_for";
+                return Err(format!("cannot send {items} items after retrying for {time:?}: {reason}; {advice}").into());
+            }
+            self.outage.set(Some(format!("{}: {reason}; the request is repeated", self.operator)));
+            tokio::time::sleep(wanted.min(left)).await;
+            pause = (pause * 2).min(PAUSE.1);
+        }
+    }
+
+    /// Retains the items to repeat. Returns a reason for repeating, or `None` if no item is left.
+    fn sort_out<T, F: BatchSink<T>>(
+        &self,
+        batch: &mut Vec<F::Item>,
+        answers: Vec<Answer>,
+        skipped: &mut i64,
+    ) -> Result<Option<String>, UserError> {
+        if answers.len() != batch.len() {
+            let (items, answers) = (batch.len(), answers.len());
+            return Err(permanent(format!(
+                "cannot send {items} items: the sink gave {answers} answers; answer for each item"
+            )));
+        }
+        let (mut repeated_keys, mut first_reason) = (BTreeSet::new(), None);
+        for (item, answer) in std::mem::take(batch).into_iter().zip(answers) {
+            match answer {
+                Answer::Again(reason) => {
+                    first_reason.get_or_insert(reason);
+                    repeated_keys.extend(F::key(&item).map(<[u8]>::to_vec));
+                    batch.push(item);
+                }
+                // Otherwise the repeated, older item would overwrite this item.
+                Answer::Done if F::key(&item).is_some_and(|key| repeated_keys.contains(key)) => batch.push(item),
+                Answer::Done => {}
+                Answer::Refused(_) if self.skips_refused => *skipped += 1,
+                Answer::Refused(reason) => {
+                    return Err(permanent(format!("{reason}; BatchOptions::skip_refused skips such records")));
+                }
+            }
+        }
+        Ok(first_reason)
+    }
+}

@@ -1,0 +1,147 @@
+//! User-defined sink functions.
+
+use tidemill_model::execution::Failure;
+
+use super::Sink;
+use crate::id::{OperatorIndex, Subtask};
+use crate::operator_name::OperatorName;
+use crate::push::{Push, Stopped, blame, showing};
+use crate::record::{Control, Data, Timestamp};
+use crate::task::{TaskContext, TaskSetup};
+use crate::user_error::{UserError, failure_kind};
+
+/// Writes records to an external destination. Each subtask has its own clone.
+///
+/// After a failure, the next attempt may write records again. Use transactions to avoid duplicates.
+pub trait SinkFunction<T>: Clone + Send + Sync + 'static {
+    /// Called once, before the first record.
+    ///
+    /// # Errors
+    /// The destination cannot be used.
+    fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {
+        Ok(())
+    }
+
+    /// Writes a record. `time` is its event time, or `i64::MIN` if it has none.
+    ///
+    /// # Errors
+    /// The record cannot be written.
+    fn write(&mut self, record: T, time: Timestamp) -> Result<(), UserError>;
+
+    /// Writes out buffered records. Called at each checkpoint, and by the default [`idle`](Self::idle).
+    ///
+    /// Records that precede a completed checkpoint are not replayed after a failure.
+    ///
+    /// # Errors
+    /// Buffered records cannot be written.
+    fn flush(&mut self) -> Result<(), UserError> {
+        Ok(())
+    }
+
+    /// Called when no input is available. A sink that sends in the background need not wait here.
+    ///
+    /// # Errors
+    /// Buffered records cannot be written.
+    fn idle(&mut self) -> Result<(), UserError> {
+        self.flush()
+    }
+
+    /// Returns whether event times must reach the sink across exchanges, which otherwise may leave them out.
+    fn needs_time(&self) -> bool {
+        false
+    }
+
+    /// Called once, after the last record.
+    ///
+    /// # Errors
+    /// Buffered records cannot be written.
+    fn finish(&mut self) -> Result<(), UserError> {
+        Ok(())
+    }
+}
+
+/// The sink that calls a user's function.
+#[derive(Clone)]
+pub struct FunctionSink<F> {
+    function: F,
+    operator: OperatorIndex,
+}
+
+impl<F> FunctionSink<F> {
+    /// Creates the sink for `operator`.
+    pub fn new(function: F, operator: OperatorIndex) -> Self {
+        Self { function, operator }
+    }
+}
+
+/// The user's function in one subtask.
+pub struct FunctionWriter<F> {
+    function: F,
+    operator: OperatorName,
+    context: TaskContext,
+}
+
+impl<T: Data, F: SinkFunction<T>> Sink<T> for FunctionSink<F> {
+    type Writer = FunctionWriter<F>;
+
+    fn open(&self, setup: &TaskSetup) -> Result<FunctionWriter<F>, Failure> {
+        let context = setup.context();
+        let mut function = self.function.clone();
+        let operator = context.operator_name(self.operator);
+        let subtask = Subtask { index: context.subtask().0, parallelism: context.parallelism() };
+        blame(&operator, || function.open(subtask)).map_err(|error| failure(context, &operator, &error))?;
+        Ok(FunctionWriter { function, operator, context: context.clone() })
+    }
+}
+
+#[cold]
+fn failure(context: &TaskContext, operator: &str, error: &UserError) -> Failure {
+    context.failure(failure_kind(error.as_ref()), Some(operator), error.to_string())
+}
+
+impl<F> FunctionWriter<F> {
+    #[cold]
+    fn fail(&self, error: &UserError) -> Stopped {
+        self.context.fail(failure(&self.context, &self.operator, error))
+    }
+}
+
+impl<T: Data, F: SinkFunction<T>> Push<T> for FunctionWriter<F> {
+    #[inline(always)]
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+        let function = &mut self.function;
+        blame(&self.operator, || showing(record, |record| function.write(record, time)))
+            .map_err(|error| self.fail(&error))?;
+        self.context.count_out(1);
+        Ok(())
+    }
+
+    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+        match control {
+            Control::EndOfInput => {
+                let function = &mut self.function;
+                blame(&self.operator, || function.finish()).map_err(|error| self.fail(&error))
+            }
+            Control::Barrier(_) => {
+                let function = &mut self.function;
+                blame(&self.operator, || function.flush()).map_err(|error| self.fail(&error))
+            }
+            Control::Watermark(_)
+            | Control::Idle
+            | Control::Vacant
+            | Control::Active
+            | Control::ProcessingTime(_)
+            | Control::SplitBegins
+            | Control::SplitsWait(_)
+            | Control::Round(_)
+            | Control::Ending
+            | Control::Completed(_)
+            | Control::FinishedBefore => Ok(()),
+        }
+    }
+
+    fn flush(&mut self) -> Result<(), Stopped> {
+        let function = &mut self.function;
+        blame(&self.operator, || function.idle()).map_err(|error| self.fail(&error))
+    }
+}

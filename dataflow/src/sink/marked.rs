@@ -1,0 +1,273 @@
+//! Exactly-once output by marks: records are staged in checkpoints, and written once their checkpoint is complete.
+//!
+//! ```text
+//! record --> staged bytes --full, or barrier--> piece --checkpoint complete--> courier --> destination
+//!                                                 | until it is written
+//!                                                 v
+//!                                           every snapshot --failure, or end of the job--> recovery --> destination
+//! ```
+
+mod backlog;
+mod contract;
+mod courier;
+mod overflow;
+mod recovery;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidemill_failpoint::FailPoint;
+use tidemill_model::execution::{Failure, FailureKind};
+
+use self::backlog::Backlog;
+pub use self::contract::{Gathering, MarkedSink, SinkStart};
+use self::courier::{DeliveryThread, Progress};
+pub(super) use self::recovery::UNWRITTEN;
+use self::recovery::{WriterState, writers};
+use super::Sink;
+use super::transactional::{Committer, OPEN, OpenTransactions, commit_failure_kind};
+use crate::engine::snapshot::StateId;
+use crate::id::OperatorIndex;
+use crate::operator_name::OperatorName;
+use crate::push::{Push, Stopped, blame, showing};
+use crate::record::{Control, Data, Timestamp};
+use crate::task::{TaskContext, TaskSetup};
+use crate::user_error::{UserError, permanent};
+
+/// The size at which staged bytes become a piece. It bounds the duration of a transaction.
+const PIECE_BYTES: usize = 16 * 1024 * 1024;
+
+/// The sink that drives a user's [`MarkedSink`].
+#[derive(Clone)]
+pub struct MarkSink<F> {
+    function: F,
+    operator: OperatorIndex,
+}
+
+impl<F> MarkSink<F> {
+    /// Creates the sink for `operator`.
+    pub fn new(function: F, operator: OperatorIndex) -> Self {
+        Self { function, operator }
+    }
+
+    /// Builds the committer for this sink's final snapshots.
+    pub(crate) fn committer<T>(function: F) -> Committer
+    where
+        F: MarkedSink<T>,
+    {
+        Arc::new(move |uid, restored| {
+            let id = StateId { operator: uid.to_owned(), name: UNWRITTEN.to_owned() };
+            // The checkpoint's writers were checked when they opened.
+            let mut unwritten = writers(restored, &id)?.into_iter().filter(|(state, _)| !state.marks.is_empty());
+            unwritten.try_for_each(|(state, snapshot)| state.recover(function.clone(), &snapshot))
+        })
+    }
+}
+
+impl<T: Data, F: MarkedSink<T>> Sink<T> for MarkSink<F> {
+    type Writer = MarkWriter<F>;
+
+    fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        let context = setup.context();
+        let state = context.operator_uid(self.operator).state(UNWRITTEN);
+        let checked = setup.restored().map_or(Ok(()), |restored| writers(restored, &state).map(drop));
+        checked.map_err(|error| failure(context, &context.operator_name(self.operator), &error))
+    }
+
+    fn open(&self, setup: &TaskSetup) -> Result<MarkWriter<F>, Failure> {
+        let context = setup.context();
+        let operator = context.operator_name(self.operator);
+        let failed = |error: UserError| failure(context, &operator, &error);
+        if context.plan().is_endless && !context.takes_checkpoints() {
+            return Err(failed(permanent(
+                "cannot write exactly once: the job neither ends nor takes checkpoints, so the sink would never \
+                 write; set execution.checkpointing.interval and execution.checkpointing.dir",
+            )));
+        }
+        // No checkpoint completes before every subtask has opened. Old records therefore precede new records with the
+        // same key, even if the key has moved to another subtask.
+        let state = context.operator_uid(self.operator).state(UNWRITTEN);
+        if let Some(restored) = setup.restored() {
+            for (earlier, snapshot) in writers(restored, &state).map_err(failed)? {
+                blame(&operator, || earlier.recover(self.function.clone(), &snapshot)).map_err(failed)?;
+            }
+        }
+        // The random part separates a job's sinks, and attempts that recur after a cluster is restored from a backup.
+        let (attempt, (_, random)) = (context.attempt(), uuid::Uuid::new_v4().as_u64_pair());
+        let writer = if context.takes_checkpoints() {
+            format!("{}-{}-{}-{random:016x}", attempt.job, context.subtask().0, attempt.attempt.0)
+        } else {
+            // Without a snapshot, only the name leads to an earlier attempt's mark.
+            format!("{}-{}-all-{}", attempt.job, context.subtask().0, self.operator.0)
+        };
+        // Take the name before any snapshot mentions it, so this attempt can never shut out a successor.
+        let mut function = self.function.clone();
+        let (spread, is_endless) = (context.plan().spread(attempt.vertex.vertex), context.plan().is_endless);
+        let start = SinkStart { spread, is_restored: setup.restored().is_some(), is_endless };
+        blame(&operator, || function.start(start)).map_err(failed)?;
+        let mut writing = function.clone();
+        blame(&operator, || writing.take_over(&writer)).map_err(failed)?;
+        let is_repeated = !context.takes_checkpoints() && attempt.attempt.0 > 0;
+        if is_repeated && blame(&operator, || writing.mark(&writer)).map_err(failed)?.is_some() {
+            return Err(failed(permanent(format!(
+                "cannot write exactly once: the job failed after {writer} had written, and a restart would repeat \
+                 records; remove that output and run the job again, with checkpoints and execution.runtime-mode=streaming"
+            ))));
+        }
+        let described = context.takes_checkpoints().then(|| blame(&operator, || writing.destination()));
+        let destination = described.transpose().map_err(failed)?.flatten();
+        if destination.is_some() {
+            blame(&operator, || writing.write(&[], 0)).map_err(failed)?;
+        }
+        let stored = WriterState { writer, marks: Vec::new(), written: 0, destination, bookmark: writing.bookmark() };
+        let write = Box::new(move |staged: &[u8], mark| writing.write(staged, mark).map(|()| writing.bookmark()));
+        let staging = StagingState {
+            staged: Vec::new(),
+            backlog: Backlog::new(setup.local_folder().to_owned()),
+            courier: DeliveryThread::start(write, context.waker()).map_err(failed)?,
+            gathering: self.function.gathering(),
+            written_at_seal: 0,
+            stored,
+            state,
+            operator,
+            context: context.clone(),
+        };
+        Ok(MarkWriter { function, staging })
+    }
+}
+
+#[cold]
+fn failure(context: &TaskContext, operator: &str, error: &UserError) -> Failure {
+    context.failure(commit_failure_kind(error), Some(operator), error.to_string())
+}
+
+/// The user's sink in one subtask.
+pub struct MarkWriter<F> {
+    function: F,
+    staging: StagingState,
+}
+
+/// The part of a subtask's work that is independent of the record type.
+struct StagingState {
+    staged: Vec<u8>,
+    backlog: Backlog,
+    courier: DeliveryThread,
+    gathering: Gathering,
+    /// The destination's mark when the previous piece was sealed.
+    written_at_seal: u64,
+    /// What snapshots store, without the marks of the pieces.
+    stored: WriterState,
+    state: StateId,
+    operator: OperatorName,
+    context: TaskContext,
+}
+
+impl StagingState {
+    #[cold]
+    fn fail(&self, kind: FailureKind, message: String) -> Stopped {
+        self.context.fail(self.context.failure(kind, Some(&self.operator), message))
+    }
+
+    /// Waits until the courier's progress is enough, and discards the written pieces.
+    fn follow(&mut self, is_enough: impl Fn(Progress) -> bool) -> Result<Progress, Stopped> {
+        loop {
+            let progress = self.courier.progress().map_err(|(kind, message)| self.fail(kind, message))?;
+            self.backlog.written(progress.written);
+            self.stored.written = progress.written;
+            self.stored.bookmark = progress.bookmark.or(self.stored.bookmark);
+            self.publish_unwritten();
+            if is_enough(progress) {
+                return Ok(progress);
+            }
+            self.context.wait_for_mail(&self.operator)?;
+        }
+    }
+
+    fn publish_unwritten(&self) {
+        let sealed: usize = self.backlog.pieces().map(|piece| piece.length()).sum();
+        self.context.meter().set_unwritten(sealed + self.staged.len());
+    }
+
+    /// Turns the staged bytes into a piece.
+    ///
+    /// While the courier is behind, each new piece waits for one transaction. The backlog then cannot grow, and a
+    /// barrier never waits for the whole backlog.
+    fn seal(&mut self) -> Result<(), Stopped> {
+        if self.staged.is_empty() {
+            return Ok(());
+        }
+        let before = self.written_at_seal;
+        self.written_at_seal = self.follow(|progress| progress.waiting < 2 || progress.written > before)?.written;
+        let now = self.context.processing_time();
+        self.backlog.seal(&mut self.staged, now).map_err(|message| self.fail(FailureKind::Io, message))
+    }
+
+    /// Adds the unwritten pieces to the snapshot.
+    fn keep(&self) {
+        FailPoint::SinkPrecommitPre.hit();
+        let marks = self.backlog.pieces().map(|piece| piece.mark).collect();
+        let unwritten = WriterState { marks, ..self.stored.clone() };
+        self.context.keep_pieces(self.state.clone(), unwritten, self.backlog.pieces().cloned().collect());
+        let open = StateId { name: OPEN.to_owned(), ..self.state.clone() };
+        self.context
+            .keep_value(open, OpenTransactions(self.backlog.describe(&self.stored.writer).into_iter().collect()));
+        FailPoint::SinkPrecommitPost.hit();
+    }
+
+    fn release(&mut self, checkpoint: u64, gathering: Gathering) {
+        self.courier.send(self.backlog.release(checkpoint, gathering, self.context.processing_time()));
+    }
+
+    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+        self.follow(|_| true)?;
+        match control {
+            Control::Barrier(checkpoint) if self.context.takes_checkpoints() => {
+                self.seal()?;
+                self.backlog.barrier(checkpoint);
+                self.keep();
+            }
+            Control::Completed(checkpoint) => self.release(checkpoint, self.gathering),
+            Control::EndOfInput | Control::FinishedBefore => {
+                self.seal()?;
+                if !self.context.takes_checkpoints() {
+                    self.backlog.barrier(u64::MAX);
+                    self.release(u64::MAX, Gathering { age: Duration::ZERO, ..self.gathering });
+                }
+                self.follow(|progress| progress.waiting == 0)?;
+                self.keep();
+            }
+            Control::Barrier(_)
+            | Control::Watermark(_)
+            | Control::Idle
+            | Control::Vacant
+            | Control::Active
+            | Control::ProcessingTime(_)
+            | Control::SplitBegins
+            | Control::SplitsWait(_)
+            | Control::Round(_)
+            | Control::Ending => {}
+        }
+        Ok(())
+    }
+}
+
+impl<T: Data, F: MarkedSink<T>> Push<T> for MarkWriter<F> {
+    #[inline]
+    fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped> {
+        let Self { function, staging } = self;
+        let staged = &mut staging.staged;
+        blame(&staging.operator, || showing(record, |record| function.stage(record, time, staged)))
+            .map_err(|error| staging.context.fail(failure(&staging.context, &staging.operator, &error)))?;
+        staging.context.count_out(1);
+        if staging.staged.len() >= PIECE_BYTES { staging.seal() } else { Ok(()) }
+    }
+
+    fn control(&mut self, control: Control) -> Result<(), Stopped> {
+        self.staging.control(control)
+    }
+
+    fn flush(&mut self) -> Result<(), Stopped> {
+        self.staging.publish_unwritten();
+        Ok(())
+    }
+}

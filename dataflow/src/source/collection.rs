@@ -1,0 +1,77 @@
+//! A source for an in-memory collection.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tidemill_model::execution::Failure;
+
+use super::sequence::share;
+use super::{PlainReader, PlainSource, Reading, StartPosition};
+use crate::engine::share::{Run, Share};
+use crate::push::{Push, Stopped};
+use crate::record::{Data, NO_TIME, batch_capacity};
+use crate::task::TaskContext;
+
+/// Emits a collection's records. Subtask p of P emits indices p, p + P, p + 2P and so on.
+pub struct CollectionSource<T> {
+    // The lock avoids a `Sync` bound on the record type.
+    records: Arc<Mutex<Vec<T>>>,
+}
+
+impl<T> CollectionSource<T> {
+    /// Creates a source that emits `records`.
+    #[must_use]
+    pub fn new(records: Vec<T>) -> Self {
+        Self { records: Arc::new(Mutex::new(records)) }
+    }
+}
+
+impl<T> Clone for CollectionSource<T> {
+    fn clone(&self) -> Self {
+        Self { records: Arc::clone(&self.records) }
+    }
+}
+
+/// The records of one subtask.
+pub struct CollectionReader<T> {
+    /// Indices of the remaining records.
+    share: Share,
+    /// The remaining records, in the order of `share`.
+    records: std::vec::IntoIter<T>,
+}
+
+impl<T: Data> PlainSource for CollectionSource<T> {
+    type Out = T;
+    type Reader = CollectionReader<T>;
+
+    fn open(&self, context: &TaskContext, begin: StartPosition<Share>) -> Result<CollectionReader<T>, Failure> {
+        let records = self.records.lock().unwrap_or_else(PoisonError::into_inner);
+        let share = share(0..u64::try_from(records.len()).unwrap_or(u64::MAX), begin, context)?;
+        let mut left = share.clone();
+        let numbers = std::iter::from_fn(|| left.take(u64::MAX)).flat_map(Run::numbers);
+        let record = |number| usize::try_from(number).ok().and_then(|number| records.get(number)).cloned();
+        let records: Vec<T> = numbers.filter_map(record).collect();
+        Ok(CollectionReader { share, records: records.into_iter() })
+    }
+}
+
+impl<T: Data> PlainReader<T> for CollectionReader<T> {
+    type Position = Share;
+
+    fn position(&self) -> Share {
+        self.share.clone()
+    }
+
+    fn has_ended(&self) -> bool {
+        self.share.count() == 0
+    }
+
+    fn read<N: Push<T>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, Stopped> {
+        let most = u64::try_from(batch_capacity::<T>()).unwrap_or(u64::MAX);
+        let Some(run) = self.share.take(most) else { return Ok(Reading::Ended) };
+        context.count_in(run.count());
+        for record in run.numbers().zip(&mut self.records).map(|(_, record)| record) {
+            next.push(record, NO_TIME)?;
+        }
+        Ok(Reading::More)
+    }
+}

@@ -1,0 +1,471 @@
+//! The subtask that reads splits: it schedules their readers and tracks idleness and event time.
+
+mod confirm;
+mod event_time;
+mod figures;
+mod open_split;
+mod waiting;
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use tidemill_model::execution::{Failure, FailureKind};
+use tidemill_model::job::RuntimeMode;
+
+pub(crate) use self::confirm::{Confirmer, confirmer};
+use self::event_time::{LATEST_TIME, MIXED, SPLIT_WATERMARKS};
+use self::open_split::OpenSplit;
+use self::waiting::WaitingSplits;
+use super::enumerate::count_unread;
+use super::split_output::{End, Output, Target};
+use super::upgrade::Scope;
+use super::{Error, Reading, Source, SplitReader, SplitStatus, StateUpgrade, Times};
+use crate::engine::split_watermarks::SplitWatermarks;
+use crate::exchange::gate::{ChainIntake, InputGate, InputTask};
+use crate::function::SideOutputs;
+use crate::id::OperatorIndex;
+use crate::operator_name::OperatorName;
+use crate::push::{Push, Stopped, blame};
+use crate::record::{Control, PendingSplits, Timestamp};
+use crate::support::watermark_group::AlignedSubtask;
+use crate::task::{TakeTurns, Task, TaskContext, TaskSetup};
+use crate::user_error::UserError;
+
+/// The records of a source whose splits arrive over an exchange.
+pub struct FromSplits<S, W> {
+    source: S,
+    times: W,
+    operator: OperatorIndex,
+}
+
+impl<S, W> FromSplits<S, W> {
+    pub(crate) fn new(source: S, times: W, operator: OperatorIndex) -> Self {
+        Self { source, times, operator }
+    }
+
+    /// Replaces the way in which records get their event times.
+    pub fn with_times<V>(self, times: V) -> FromSplits<S, V> {
+        FromSplits::new(self.source, times, self.operator)
+    }
+
+    /// Returns the source.
+    pub fn into_source(self) -> S {
+        self.source
+    }
+}
+
+impl<S: Source, W: Times<S::Out>> FromSplits<S, W> {
+    pub(crate) fn open<N: Push<S::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure> {
+        let context = setup.context();
+        let waiting = Rc::new(RefCell::new(self.restored_splits(setup)?));
+        let gate = InputGate::open(std::any::type_name::<S::Split>(), setup)?;
+        let input = InputTask::new(gate, Box::new(ChainIntake::new(Rc::clone(&waiting))));
+        let mut source = self.source.clone();
+        source.set_job(&context.attempt().job.to_string());
+        let ended = StateUpgrade::splits(source.upgrade(), setup, &context.first_uid().state(ENDED), Scope::Inherited)?;
+        let latest = setup.restored_latest(&context.first_uid().state(LATEST_TIME))?;
+        Ok(Box::new(SplitTask {
+            ended: source.confirms().then_some(ended),
+            source,
+            times: self.times.clone(),
+            operator: context.operator_name(self.operator),
+            input,
+            waiting,
+            open: VecDeque::new(),
+            opened: 0,
+            at_barriers: BTreeMap::new(),
+            // Batch mode sends no intermediate watermarks, so no record is late.
+            timed: W::ASSIGNS && context.mode() == RuntimeMode::Streaming,
+            in_order: self.source.splits_are_in_order() || self.times.has_splits_in_order(),
+            said_idle: false,
+            vacant_since: None,
+            begun: 0,
+            said_waiting: None,
+            next_interval: Timestamp::MIN,
+            target: Target {
+                watermarks: SplitWatermarks::resuming(latest),
+                latest,
+                sides: SideOutputs::open(self.operator, setup)?,
+                next,
+            },
+            context: context.clone(),
+        }))
+    }
+
+    fn restored_splits(&self, setup: &TaskSetup) -> Result<WaitingSplits<S::Split>, Failure> {
+        let context = setup.context();
+        let state = |name| context.first_uid().state(name);
+        let is_rescaled = setup.other_parallelism(&state(SPLITS)).is_some();
+        let scope = if is_rescaled && self.source.deals_splits_evenly() { Scope::All } else { Scope::Inherited };
+        let mut splits = StateUpgrade::splits(self.source.upgrade(), setup, &state(SPLITS), scope)?;
+        let mut watermarks = scope.read::<Vec<Timestamp>>(setup, &state(SPLIT_WATERMARKS))?.concat();
+        if setup.ignores_watermarks() {
+            watermarks.clear();
+        }
+        if matches!(scope, Scope::All) {
+            // Every subtask sees all splits in the same order.
+            let (first, step) = (context.subtask().0 as usize, context.parallelism() as usize);
+            splits = splits.into_iter().skip(first).step_by(step).collect();
+            watermarks = watermarks.into_iter().skip(first).step_by(step).collect();
+        }
+        let was_mixed = setup.restored_values(&state(MIXED))?.contains(&true);
+        Ok(WaitingSplits::new(splits, watermarks, is_rescaled || was_mixed))
+    }
+
+    pub(crate) fn check_position(&self, setup: &TaskSetup) -> Result<(), Failure> {
+        let state = setup.context().first_uid().state(SPLITS);
+        StateUpgrade::splits(self.source.upgrade(), setup, &state, Scope::Inherited).map(drop)
+    }
+}
+
+/// Name of the state that holds a subtask's splits and their read positions.
+const SPLITS: &str = "splits";
+
+/// Name of the state that holds the last positions of ended splits, if the source confirms them.
+const ENDED: &str = "ended splits";
+
+/// Most barriers whose positions are retained while no checkpoint completes.
+const BARRIERS_MAX: usize = 16;
+
+/// A chain that begins with split readers.
+struct SplitTask<S: Source, W: Times<S::Out>, N> {
+    source: S,
+    times: W,
+    operator: OperatorName,
+    input: InputTask,
+    waiting: Rc<RefCell<WaitingSplits<S::Split>>>,
+    /// Open splits in round-robin order. The front split is read next.
+    open: VecDeque<OpenSplit<S::Reader, W::Split>>,
+    /// `None` unless the source confirms its positions.
+    ended: Option<Vec<S::Split>>,
+    /// Number of splits opened so far.
+    opened: u64,
+    /// Positions of the open splits by their number, for each checkpoint that may still complete.
+    at_barriers: BTreeMap<u64, BTreeMap<u64, S::Split>>,
+    /// Whether to send watermarks before the end of input.
+    timed: bool,
+    /// Whether splits arrive in event-time order.
+    in_order: bool,
+    /// The last `SplitsWait` value sent to downstream watermark operators. `None` before the first.
+    said_waiting: Option<PendingSplits>,
+    /// Whether a source without watermarks has told that it has no split.
+    said_idle: bool,
+    /// Processing time of the first check that found no split; `None` while there is one.
+    vacant_since: Option<Timestamp>,
+    /// The last number of begun splits from [`Source::turn`].
+    begun: u64,
+    next_interval: Timestamp,
+    target: Target<N>,
+    context: TaskContext,
+}
+
+impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
+    #[cold]
+    fn fail(&self, error: &Error) -> Stopped {
+        self.context.fail(self.context.failure(error.kind(), Some(&self.operator), error.to_string()))
+    }
+
+    /// Takes all available input, then opens queued splits up to the limit. Input is taken even at the limit, so a long
+    /// split cannot block the enumerator's broadcasts.
+    fn open_splits(&mut self) -> Result<(), Stopped> {
+        while self.input.try_step_early()? {
+            self.on_barrier()?;
+        }
+        self.say_waiting()?;
+        // The watermarks of the first restored splits must wait for the others.
+        if self.timed && !self.waiting.borrow().splits.is_empty() {
+            let said = self.target.watermarks.set_pending(false, false);
+            self.target.say(said)?;
+        }
+        while self.open.len() < self.source.open_splits_max().max(1)
+            && let Some((split, watermark)) = self.pop()
+        {
+            self.open_split(split, watermark)?;
+        }
+        self.say_waiting()?;
+        self.say_pending()?;
+        if let Some(aligned) = self.context.aligned() {
+            aligned.set_awaits_splits(self.target.watermarks.awaits_splits());
+        }
+        Ok(())
+    }
+
+    /// Takes the next queued split.
+    fn pop(&self) -> Option<(S::Split, Timestamp)> {
+        self.waiting.borrow_mut().pop(&self.input)
+    }
+
+    /// Takes a snapshot if the enumerator's barrier has arrived. At that point, exactly the splits before the barrier
+    /// have been received.
+    fn on_barrier(&mut self) -> Result<(), Stopped> {
+        self.input.take_reached().map_or(Ok(()), |checkpoint| self.pass_barrier(checkpoint))
+    }
+
+    #[cold]
+    fn pass_barrier(&mut self, checkpoint: u64) -> Result<(), Stopped> {
+        if self.context.takes_checkpoints() {
+            let open = self.open.iter().map(|split| &split.reader);
+            let mut splits: Vec<S::Split> = blame(&self.operator, || open.map(SplitReader::split).collect());
+            let numbers = self.open.iter().map(|split| split.number);
+            self.at_barriers.insert(checkpoint, numbers.zip(splits.iter().cloned()).collect());
+            if self.at_barriers.len() > BARRIERS_MAX {
+                self.at_barriers.pop_first();
+            }
+            splits.extend(self.waiting.borrow().splits.iter().cloned());
+            self.context.keep_value(self.context.first_uid().state(SPLITS), splits);
+            self.keep_ended();
+            self.keep_time();
+        }
+        self.target.say(vec![Control::Barrier(checkpoint)])?;
+        self.context.barrier_passed(checkpoint);
+        Ok(())
+    }
+
+    fn keep_ended(&self) {
+        if let Some(ended) = &self.ended {
+            self.context.keep_value(self.context.first_uid().state(ENDED), ended.clone());
+        }
+    }
+
+    /// Returns whether a subtask that had finished gets new splits, because the program names further input.
+    fn resumes(&mut self) -> Result<bool, Stopped> {
+        while !self.input.ended() && self.waiting.borrow().resumes.is_none() && self.input.take_reached().is_none() {
+            self.input.step_early()?;
+        }
+        Ok(self.waiting.borrow().resumes == Some(true))
+    }
+
+    /// Tells the readers their positions in a completed checkpoint.
+    fn tell_completed(&mut self, checkpoint: u64) -> Result<(), Stopped> {
+        let mut positions = self.at_barriers.remove(&checkpoint).unwrap_or_default();
+        self.at_barriers.retain(|id, _| *id > checkpoint);
+        for index in 0..self.open.len() {
+            let split = &mut self.open[index];
+            if let Some(position) = positions.remove(&split.number) {
+                blame(&self.operator, || split.reader.completed(position))
+                    .map_err(|reason| self.read_error(&self.open[index], reason))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn open_split(&mut self, split: S::Split, watermark: Timestamp) -> Result<(), Stopped> {
+        let name = format!("{split:?}");
+        let source = &self.source;
+        let reader = blame(&self.operator, || source.reader(split)).map_err(|reason| {
+            self.fail(&Error::Open { source_name: self.operator.as_ref().to_owned(), split: name, reason })
+        })?;
+        self.opened += 1;
+        if self.reads_one_by_one() {
+            self.target.next.control(Control::SplitBegins)?;
+        }
+        if self.timed {
+            let mut said = self.target.watermarks.open(self.opened);
+            said.extend(self.target.watermarks.advance(self.opened, watermark));
+            self.target.say(said)?;
+        }
+        self.open.push_back(OpenSplit {
+            number: self.opened,
+            reader,
+            times: self.times.begin(self.context.plan().highest_parallelism()),
+            resume_at: None,
+            seen: false,
+            is_behind: false,
+            outage: None,
+            last_record: self.context.processing_time(),
+            silent_until: Timestamp::MIN,
+            member: self.context.aligned().map(AlignedSubtask::open_split),
+            unsaid: None,
+        });
+        Ok(())
+    }
+
+    /// Rotates the next ready split to the front. If none is ready, returns the earliest resume time. Paused splits
+    /// have no resume time; their alignment group wakes the task.
+    fn next_split(&mut self) -> Result<(), Timestamp> {
+        let mut earliest = Timestamp::MAX;
+        let mut now = None;
+        for _ in 0..self.open.len() {
+            let Some(split) = self.open.front() else { return Ok(()) };
+            if !split.is_paused() {
+                let Some(resume_at) = split.resume_at else { return Ok(()) };
+                if resume_at <= *now.get_or_insert_with(|| self.context.processing_time()) {
+                    return Ok(());
+                }
+                earliest = earliest.min(resume_at);
+            }
+            self.open.rotate_left(1);
+        }
+        Err(earliest)
+    }
+
+    /// Counts the queued splits, and the open ones that are known to have more records.
+    fn unread_splits(&self) -> usize {
+        // A source that reads its splits in turn has splits that end, such as files.
+        let splits_end = self.source.open_splits_max() == 1;
+        let is_behind = |split: &&OpenSplit<S::Reader, W::Split>| {
+            (splits_end && split.resume_at.is_none())
+                || blame(&self.operator, || split.reader.status()) != SplitStatus::CaughtUp
+        };
+        self.waiting.borrow().splits.len() + self.open.iter().filter(is_behind).count()
+    }
+
+    /// Reads some records from the front split.
+    fn read(&mut self) -> Result<(), Stopped> {
+        // The split stays in the queue during the read, so a panic report can name it.
+        let Some(split) = self.open.front_mut() else { return Ok(()) };
+        let mut out = Output {
+            target: &mut self.target,
+            number: split.number,
+            times: &mut split.times,
+            timed: self.timed,
+            assigns: W::ASSIGNS,
+            count: 0,
+            end: End::None,
+            context: &self.context,
+        };
+        let reader = &mut split.reader;
+        let reading = blame(&self.operator, || reader.read(&mut out));
+        let count = out.count;
+        let end = out.end;
+        self.context.count_in(count);
+        let Some(mut split) = self.open.pop_front() else { return Ok(()) };
+        split.seen |= count > 0;
+        match end {
+            End::None => self.target.sides.check()?,
+            End::Stopped(stopped) => return Err(stopped),
+            End::NoTime => return Err(self.refuse_time()),
+        }
+        self.align(&mut split, count > 0);
+        let reading = reading.map_err(|reason| self.read_error(&split, reason))?;
+        if count == 0 {
+            self.note_silence(&mut split)?;
+        } else {
+            split.outage = None;
+        }
+        match reading {
+            Reading::More => {
+                split.resume_at = None;
+                if count == 0 {
+                    split.silent_until = self.context.processing_time();
+                }
+                self.open.push_back(split);
+            }
+            Reading::Wait(time) => {
+                let wait = Timestamp::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(Timestamp::MAX);
+                split.silent_until = self.context.processing_time().saturating_add(wait);
+                split.resume_at = Some(split.silent_until);
+                self.open.push_back(split);
+            }
+            Reading::Ended => {
+                self.ended.iter_mut().for_each(|ended| ended.push(blame(&self.operator, || split.reader.split())));
+                self.close_split(split)?;
+            }
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn read_error(&self, split: &OpenSplit<S::Reader, W::Split>, reason: UserError) -> Stopped {
+        let split = blame(&self.operator, || format!("{:?}", split.reader.split()));
+        self.fail(&Error::Read { source_name: self.operator.as_ref().to_owned(), split, reason })
+    }
+
+    #[cold]
+    fn refuse_time(&self) -> Stopped {
+        let message =
+            "cannot assign event time: i64::MIN stands for \"no time\"; give the record a later one".to_owned();
+        self.context.fail(self.context.failure(FailureKind::InvalidInput, Some(&self.operator), message))
+    }
+
+    /// Waits for input from the enumerator, or until an open split's resume time.
+    fn wait(&mut self, until: Timestamp) -> Result<(), Stopped> {
+        self.target.sides.flush()?;
+        self.target.next.flush()?;
+        if until < Timestamp::MAX {
+            self.context.wake_at(until);
+        }
+        self.input.step_early()?;
+        self.on_barrier()
+    }
+}
+
+impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> TakeTurns for SplitTask<S, W, N> {
+    fn context(&self) -> &TaskContext {
+        &self.context
+    }
+
+    fn send(&mut self, control: Control) -> Result<(), Stopped> {
+        if let Control::Completed(checkpoint) = control {
+            self.tell_completed(checkpoint)?;
+        }
+        self.target.say(vec![control])
+    }
+
+    /// Does nothing: the barrier comes from the enumerator. After the enumerator finishes, `run` polls for triggers.
+    fn on_trigger(&mut self, _checkpoint: u64) -> Result<(), Stopped> {
+        Ok(())
+    }
+
+    fn on_abort(&mut self, checkpoint: u64) {
+        self.input.on_abort(checkpoint);
+    }
+
+    fn on_time(&mut self, now: Timestamp) -> Result<(), Stopped> {
+        self.target.next.control(Control::ProcessingTime(now))?;
+        if self.timed && now >= self.next_interval {
+            self.on_interval(now)?;
+        }
+        self.sleep_until_interval();
+        Ok(())
+    }
+}
+
+impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> Task for SplitTask<S, W, N> {
+    fn run(&mut self) -> Result<(), Stopped> {
+        if self.context.had_finished() && !self.resumes()? {
+            self.input.drain()?;
+            self.keep_ended();
+            return self.target.say(vec![Control::FinishedBefore]);
+        }
+        self.next_interval = self.context.processing_time().saturating_add(self.times.clock().interval_ms());
+        self.sleep_until_interval();
+        loop {
+            self.take_turn()?;
+            if self.context.meter().is_source_asked() {
+                self.publish_figures();
+            }
+            if self.context.is_draining() {
+                let on_the_way = self.input.drain()?;
+                count_unread(&self.context, on_the_way + self.unread_splits());
+                break;
+            }
+            self.open_splits()?;
+            if self.input.ended() {
+                if self.open.is_empty() && self.waiting.borrow().splits.is_empty() {
+                    break;
+                }
+                // The enumerator has finished and sends no more barriers.
+                if let Some(checkpoint) = self.context.wanted_trigger() {
+                    self.pass_barrier(checkpoint)?;
+                }
+            }
+            match self.next_split() {
+                _ if self.context.is_suspending() => self.wait(Timestamp::MAX)?,
+                Ok(()) => self.read()?,
+                Err(until) => self.wait(until)?,
+            }
+        }
+        if let Some(ended) = &mut self.ended {
+            // A drain ends the open splits where they are.
+            ended.extend(self.open.iter().map(|split| blame(&self.operator, || split.reader.split())));
+        }
+        self.keep_ended();
+        self.say_end()
+    }
+
+    fn place(&self) -> Option<String> {
+        self.open.front().map(|split| format!("{:?}", split.reader.split()))
+    }
+}

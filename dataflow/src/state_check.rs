@@ -1,0 +1,70 @@
+//! The client's check, before submission, that a program can restore a savepoint.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use crossbeam_channel::bounded;
+use tidemill_model::execution::{Failure, Schedule};
+use tidemill_model::id::{AttemptNumber, ExecutionAttemptId, ExecutionVertexId, JobId, SubtaskIndex, TaskManagerId};
+use tidemill_model::job_graph::JobVertex;
+use tidemill_model::key_group::KeyGroupRange;
+use tidemill_model::savepoint::SavepointRestore;
+use uuid::Uuid;
+
+use crate::checkpoint::{Origin, SavepointSource};
+use crate::executor::checkpoint_failure;
+use crate::flow::Flow;
+use crate::network::NoNetwork;
+use crate::network::wiring::Wiring;
+use crate::support::clock::ProcessingClock;
+use crate::support::mailbox::TaskWaker;
+use crate::task::{RestoreSource, StatePlace, TaskContext, TaskEnvironment, TaskResources, TaskSetup};
+
+/// Checks that every operator can read its state in a savepoint. Decodes a sample: one key group of each keyed state,
+/// and some non-keyed values.
+///
+/// Opens keyed functions, because only they know their states. Processes no records and opens no sources or sinks.
+/// Blocks, so it must not be called inside an asynchronous runtime.
+///
+/// # Errors
+/// Returns the failure that the job would hit at start-up. It names the operator, the state, both types and the reason.
+pub fn check_savepoint(flow: &Arc<Flow>, restore: &SavepointRestore) -> Result<(), Failure> {
+    let source = SavepointSource::open(restore).map_err(|error| checkpoint_failure(&error))?;
+    for vertex in &flow.graph().vertices {
+        let earlier = source.of(vertex).map_err(|error| checkpoint_failure(&error))?;
+        if earlier.is_empty() {
+            continue;
+        }
+        let resources = TaskResources {
+            wiring: Arc::new(Wiring::new(TaskManagerId(Uuid::nil()), Schedule::default(), Arc::new(NoNetwork))),
+            side_outputs: flow.side_outputs(),
+            output_bytes: None,
+            state: StatePlace::Heap,
+            local_folder: std::env::temp_dir(),
+            restore: Some(RestoreSource { earlier, storage: source.storage.clone(), origin: Origin::Sample }),
+        };
+        let setup = TaskSetup::open(&context(flow, vertex), resources)?;
+        // Ignore panics: the function may need resources that exist only where the job runs.
+        catch_unwind(AssertUnwindSafe(|| flow.check_state(&setup))).unwrap_or(Ok(()))?;
+    }
+    Ok(())
+}
+
+/// Builds a stand-alone context for a vertex's first subtask. It owns all key groups, so it accepts any sample.
+fn context(flow: &Arc<Flow>, vertex: &JobVertex) -> TaskContext {
+    let first = ExecutionVertexId { vertex: vertex.id, subtask: SubtaskIndex(0) };
+    let (mailbox, mails) = bounded(1);
+    TaskContext::new(TaskEnvironment {
+        attempt: ExecutionAttemptId { job: JobId(Uuid::nil()), vertex: first, attempt: AttemptNumber(0) },
+        plan: Arc::clone(flow.plan()),
+        mailbox: mails,
+        progress: Arc::default(),
+        clock: ProcessingClock::System,
+        waker: TaskWaker::new(&Arc::new(mailbox)),
+        async_pool: Arc::default(),
+        aligned: None,
+        key_groups: KeyGroupRange(0..vertex.max_parallelism),
+        notices: Arc::default(),
+        checkpoints: None,
+    })
+}

@@ -1,0 +1,13 @@
+//! Threads, clocks, mailboxes and counters, which all running parts of a job use.
+
+pub mod any_batch;
+pub(crate) mod any_path;
+pub(crate) mod async_pool;
+pub mod clock;
+pub mod counter;
+pub mod instruments;
+pub(crate) mod mailbox;
+pub(crate) mod progress;
+pub(crate) mod role;
+pub mod spawn;
+pub(crate) mod watermark_group;

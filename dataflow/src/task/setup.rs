@@ -1,0 +1,206 @@
+//! Resources needed only to open a subtask's chain: restored state, channels, tables and side outputs.
+
+mod in_flight;
+mod restored;
+mod store;
+
+use std::any::Any;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tidemill_failpoint::FailPoint;
+use tidemill_model::execution::{Accumulators, Failure, FailureKind};
+use tidemill_model::id::{ExecutionVertexId, SubtaskIndex};
+use tidemill_model::key::Key;
+use tidemill_storage::JobStorage;
+
+pub(crate) use self::store::StatePlace;
+use super::context::{COUNTERS, TaskContext};
+use crate::checkpoint::{EarlierState, Origin, RestoredSnapshots};
+use crate::engine::snapshot::{StateId, StateType};
+use crate::engine::width::{BatchBytes, Width};
+use crate::id::{OperatorIndex, OutputPort};
+use crate::network::ChannelId;
+use crate::network::doorbell::ChannelRinger;
+use crate::network::local_channel::Producer;
+use crate::network::wiring::{ReceivingHalf, SendingHalf, Wiring};
+use crate::push::Stopped;
+use crate::record::{self, Control, Data};
+use crate::state::{KeyedTable, StateBackend};
+
+/// Opens the parts of one subtask's chain. It is dropped before the first record, and the restored snapshot with it.
+pub struct TaskSetup {
+    context: TaskContext,
+    wiring: Arc<Wiring>,
+    side_outputs: Arc<[SideOutput]>,
+    output_bytes: Option<usize>,
+    backend: StateBackend,
+    local_folder: PathBuf,
+    /// `None`: the subtask starts without state.
+    restored: Option<RestoredSnapshots>,
+}
+
+/// The executor's inputs to a [`TaskSetup`].
+pub(crate) struct TaskResources {
+    pub(crate) wiring: Arc<Wiring>,
+    pub(crate) side_outputs: Arc<[SideOutput]>,
+    /// The memory for each output's batches; `None` without managed memory.
+    pub(crate) output_bytes: Option<usize>,
+    pub(crate) state: StatePlace,
+    pub(crate) local_folder: PathBuf,
+    /// `None`: the subtask starts without state.
+    pub(crate) restore: Option<RestoreSource>,
+}
+
+/// The snapshots to restore, and their storage.
+pub(crate) struct RestoreSource {
+    pub(crate) earlier: Vec<EarlierState>,
+    pub(crate) storage: JobStorage,
+    pub(crate) origin: Origin,
+}
+
+/// The sending halves of one output edge.
+pub(crate) struct OutputEdge {
+    pub(crate) halves: Vec<(ChannelId, SendingHalf)>,
+    pub(crate) width: Width,
+    pub(crate) batch_bytes: BatchBytes,
+    /// How many of the first halves take records. The others take only control elements.
+    pub(crate) routed: usize,
+    /// Whether a downstream operator needs the records' event times.
+    pub(crate) timed: bool,
+    /// The consuming vertex's number of key groups.
+    pub(crate) max_parallelism: u32,
+}
+
+/// A side output that the program reads.
+pub(crate) struct SideOutput {
+    pub(crate) operator: OperatorIndex,
+    pub(crate) tag: String,
+    pub(crate) record_type: &'static str,
+    pub(crate) port: OutputPort,
+    pub(crate) open: OpenSidePort,
+}
+
+type OpenSidePort = fn(OutputPort, &TaskSetup) -> Result<Box<dyn SidePort>, Failure>;
+
+/// The type-erased sending end of a side output.
+pub(crate) trait SidePort {
+    fn control(&mut self, control: Control) -> Result<(), Stopped>;
+    fn flush(&mut self) -> Result<(), Stopped>;
+    fn as_any(&mut self) -> &mut dyn Any;
+}
+
+impl TaskSetup {
+    /// Opens the snapshot to restore and the store of keyed state.
+    pub(crate) fn open(context: &TaskContext, resources: TaskResources) -> Result<Self, Failure> {
+        let TaskResources { wiring, side_outputs, output_bytes, state, local_folder, restore } = resources;
+        let backend = StateBackend::heap(context.key_groups(), context.max_parallelism());
+        let mut setup = Self {
+            context: context.clone(),
+            wiring,
+            side_outputs,
+            output_bytes,
+            backend,
+            local_folder,
+            restored: None,
+        };
+        if let Some(source) = restore {
+            setup.open_snapshot(source)?;
+        }
+        setup.open_store(&state)?;
+        context.start(&setup.backend, setup.restored.as_ref().is_some_and(RestoredSnapshots::finished));
+        Ok(setup)
+    }
+
+    fn open_snapshot(&mut self, RestoreSource { earlier, storage, origin }: RestoreSource) -> Result<(), Failure> {
+        FailPoint::RestorePre.hit();
+        let context = &self.context;
+        let place = (context.subtask().0, context.parallelism());
+        let restored = RestoredSnapshots::open(earlier, &storage, place, origin)
+            .map_err(|error| context.restore_failure(&error))?;
+        self.check_in_flight(&restored).map_err(|error| context.restore_failure(&error))?;
+        self.restored = Some(restored);
+        if origin == Origin::Checkpoint {
+            for counted in self.restored_values::<Accumulators>(&context.first_uid().state(COUNTERS))? {
+                context.plan().counters.go_on(context.attempt(), counted);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a folder on the local disk for data that need not survive this process.
+    pub(crate) fn local_folder(&self) -> &Path {
+        &self.local_folder
+    }
+
+    /// Returns the context that the chain keeps while it runs.
+    #[must_use]
+    pub fn context(&self) -> &TaskContext {
+        &self.context
+    }
+
+    pub(crate) fn backend(&self) -> &StateBackend {
+        &self.backend
+    }
+
+    /// Opens the table of a keyed state and restores it.
+    pub(crate) fn open_table<K: Key, V: Data>(
+        &self,
+        id: &StateId,
+        wanted: StateType<'_>,
+    ) -> Result<KeyedTable<K, V>, Failure> {
+        let checked = record::check::<K>().and_then(|()| record::check::<V>());
+        checked.map_err(|error| self.context.failure(FailureKind::InvalidInput, None, error.to_string()))?;
+        let mut table = self.backend.table(id);
+        self.restore_keyed(id, wanted, |section| table.restore_section(section))?;
+        Ok(table)
+    }
+
+    pub(crate) fn side_outputs(&self, operator: OperatorIndex) -> impl Iterator<Item = &SideOutput> {
+        self.side_outputs.iter().filter(move |side| side.operator == operator)
+    }
+
+    /// Opens the receiving half of an input channel.
+    pub(crate) fn receiver(&self, channel: ChannelId, button: ChannelRinger) -> Result<ReceivingHalf, Failure> {
+        let producer =
+            ExecutionVertexId { vertex: self.context.plan().edge(channel.edge).source, subtask: channel.from };
+        self.wiring.receiver(channel, producer, button).map_err(|lost| self.context.connection_failure(&lost))
+    }
+
+    /// Opens a port's output channels, grouped by edge.
+    pub(crate) fn outputs(&self, port: OutputPort) -> Result<Vec<OutputEdge>, Failure> {
+        let vertex = self.context.attempt().vertex.vertex;
+        self.context.plan().output_edges(vertex, port).map(|index| self.output_edge(index)).collect()
+    }
+
+    fn output_edge(&self, index: u32) -> Result<OutputEdge, Failure> {
+        let edge = self.context.plan().edge(index);
+        let consumers = self.context.plan().consumers(index, self.context.subtask());
+        // An enumerator limits its queues by itself, and must neither block nor pause.
+        let width = Width(if self.context.plan().carries_splits(index) { 1 } else { consumers.len() });
+        let producer = Producer::new(width);
+        let half = |to| {
+            let channel = ChannelId { edge: index, from: self.context.subtask(), to };
+            let consumer = ExecutionVertexId { vertex: edge.target, subtask: to };
+            self.wiring.sender(channel, consumer, &producer).map(|half| (channel, half))
+        };
+        let halves = consumers.map(|to| half(SubtaskIndex(to)));
+        let mut halves: Vec<_> =
+            halves.collect::<Result<_, _>>().map_err(|lost| self.context.connection_failure(&lost))?;
+        let mut routed = halves.len();
+        if self.context.plan().shares_watermarks(index) {
+            halves.sort_by_key(|(channel, _)| channel.to != channel.from);
+            routed = 1;
+        }
+        let timed = self.context.plan().is_timed(index);
+        let max_parallelism = self.context.plan().max_parallelism(edge.target);
+        Ok(OutputEdge {
+            halves,
+            width,
+            batch_bytes: width.batch_bytes(self.output_bytes),
+            routed,
+            timed,
+            max_parallelism,
+        })
+    }
+}

@@ -1,0 +1,122 @@
+//! Reads the state that a subtask is restored from.
+
+use tidemill_model::execution::Failure;
+
+use super::TaskSetup;
+use crate::checkpoint::{EarlierFile, Error, Origin, RestoredSnapshots, StateName};
+use crate::engine::snapshot::{StateId, StateType};
+use crate::engine::state_shape::StateShape;
+use crate::record::{Data, END_OF_TIME, Timestamp};
+use crate::state::{KeptValue, Section};
+
+impl TaskSetup {
+    /// Returns a state's earlier parallelism, or `None` if it is unchanged or the state is absent.
+    pub(crate) fn other_parallelism(&self, id: &StateId) -> Option<u32> {
+        self.restored.as_ref().and_then(|restored| restored.other_parallelism(id))
+    }
+
+    /// Returns whether a restored value has the type `T`, by its name.
+    pub(crate) fn is_stored_as<T>(&self, id: &StateId) -> bool {
+        self.restored.as_ref().is_some_and(|restored| restored.is_stored_as::<T>(id))
+    }
+
+    /// Passes each restored section in this subtask's key groups to `take`.
+    pub(crate) fn restore_keyed(
+        &self,
+        id: &StateId,
+        wanted: StateType<'_>,
+        mut take: impl FnMut(&Section) -> Result<(), crate::record::Error>,
+    ) -> Result<(), Failure> {
+        let Some(restored) = &self.restored else { return Ok(()) };
+        let place = (&self.context.key_groups(), self.context.max_parallelism());
+        restored.sections(id, wanted, place, &mut take).map_err(|error| self.context.restore_failure(&error))
+    }
+
+    /// Returns a restored state's shape. `None` if the state is absent or has no recorded shape.
+    pub(crate) fn stored_shape(&self, id: &StateId) -> Option<StateShape> {
+        self.restored.as_ref().and_then(|restored| restored.shape(id)).cloned()
+    }
+
+    /// Returns a non-keyed state's values, one from each earlier subtask that this subtask inherits.
+    pub(crate) fn restored_values<T: Data>(&self, id: &StateId) -> Result<Vec<T>, Failure> {
+        self.decode_all(id, &self.kept_values(id, std::any::type_name::<T>())?)
+    }
+
+    /// Passes each inherited file to `take`, with the state value that names it.
+    pub(crate) fn restore_files<T: Data>(
+        &self,
+        id: &StateId,
+        mut take: impl FnMut(T, &EarlierFile<'_>) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let Some(restored) = &self.restored else { return Ok(()) };
+        let types = [std::any::type_name::<T>()];
+        for file in restored.files(id, &types).map_err(|error| self.context.restore_failure(&error))? {
+            take(file.value.decode().map_err(|source| self.unreadable(id, &types, source))?, &file)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the subtask's restored snapshots. `None` on a fresh start.
+    pub(crate) fn restored(&self) -> Option<&RestoredSnapshots> {
+        self.restored.as_ref()
+    }
+
+    /// Returns whether to ignore a savepoint's watermarks, because the program deliberately reads earlier records.
+    pub(crate) fn ignores_watermarks(&self) -> bool {
+        let of_savepoint = |restored: &RestoredSnapshots| restored.origin() != Origin::Checkpoint;
+        self.context.plan().ignores_watermarks && self.restored.as_ref().is_some_and(of_savepoint)
+    }
+
+    /// Returns the watermark from which an operator resumes, so late records stay late.
+    pub(crate) fn restored_watermark(&self, id: &StateId) -> Result<Timestamp, Failure> {
+        if self.ignores_watermarks() { Ok(Timestamp::MIN) } else { self.stored_watermark(id) }
+    }
+
+    /// Returns the highest event time that the inherited subtasks had reached.
+    pub(crate) fn restored_latest(&self, id: &StateId) -> Result<Timestamp, Failure> {
+        let times =
+            self.restored_values(id)?.into_iter().filter(|time| *time != END_OF_TIME && !self.ignores_watermarks());
+        Ok(times.max().unwrap_or(Timestamp::MIN))
+    }
+
+    /// Returns the watermark that an operator had sent. It sends that again, because gates start without watermarks.
+    pub(crate) fn sent_watermark(&self, id: &StateId) -> Result<Timestamp, Failure> {
+        let times = self.union_values(id)?.into_iter().filter(|_| !self.ignores_watermarks());
+        Ok(times.min().unwrap_or(Timestamp::MIN))
+    }
+
+    /// Returns an operator's minimum stored watermark over the restored subtasks, even if the program ignores
+    /// watermarks.
+    pub(crate) fn stored_watermark(&self, id: &StateId) -> Result<Timestamp, Failure> {
+        // Skip finished subtasks' watermarks, because there may be new input now.
+        let watermarks = self.union_values(id)?.into_iter().filter(|time| *time != END_OF_TIME);
+        Ok(watermarks.min().unwrap_or(Timestamp::MIN))
+    }
+
+    /// Returns this subtask's own restored value or, after rescaling, the values of all earlier subtasks.
+    pub(crate) fn union_values<T: Data>(&self, id: &StateId) -> Result<Vec<T>, Failure> {
+        let Some(restored) = &self.restored else { return Ok(Vec::new()) };
+        let values = restored.union_values(id, &[std::any::type_name::<T>()]);
+        self.decode_all(id, &values.map_err(|error| self.context.restore_failure(&error))?)
+    }
+
+    fn decode_all<T: Data>(&self, id: &StateId, values: &[KeptValue]) -> Result<Vec<T>, Failure> {
+        let types = [std::any::type_name::<T>()];
+        values.iter().map(|value| value.decode().map_err(|source| self.unreadable(id, &types, source))).collect()
+    }
+
+    /// Returns the inherited non-keyed values, still encoded.
+    pub(super) fn kept_values(&self, id: &StateId, value_type: &str) -> Result<Vec<KeptValue>, Failure> {
+        let Some(restored) = &self.restored else { return Ok(Vec::new()) };
+        restored.values(id, &[value_type]).map_err(|error| self.context.restore_failure(&error))
+    }
+
+    #[cold]
+    fn unreadable(&self, id: &StateId, types: &[&str], source: crate::record::Error) -> Failure {
+        let error = match &self.restored {
+            Some(restored) => restored.unreadable(id, types, source),
+            None => Error::Record { state: StateName(id.clone()), source },
+        };
+        self.context.restore_failure(&error)
+    }
+}

@@ -1,0 +1,89 @@
+//! Opens the RocksDB store of a subtask, with the files of the snapshot that it is restored from.
+
+use std::path::PathBuf;
+
+use tidemill_model::execution::Failure;
+#[cfg(feature = "rocksdb")]
+use tidemill_model::execution::FailureKind;
+use tidemill_model::job_graph::Partitioning;
+
+use super::TaskSetup;
+#[cfg(not(feature = "rocksdb"))]
+use crate::checkpoint::Error;
+#[cfg(feature = "rocksdb")]
+use crate::state::{RocksStore, StoreFolder};
+
+/// The location of a subtask's keyed state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum StatePlace {
+    /// In-memory tables.
+    Heap,
+    /// RocksDB, with a dedicated folder and a memory budget.
+    RocksDb { folder: PathBuf, memory_bytes: usize },
+}
+
+impl TaskSetup {
+    /// Returns whether the subtask has a hash-partitioned input.
+    fn is_keyed(&self) -> bool {
+        let mut edges = self.context.plan().input_edges(self.context.attempt().vertex.vertex);
+        edges.any(|index| self.context.plan().edge(index).partitioning == Partitioning::Hash)
+    }
+
+    /// Opens and restores the store, if the subtask has keyed state on disk.
+    ///
+    /// # Errors
+    /// The store cannot be opened or restored.
+    #[cfg(feature = "rocksdb")]
+    pub(super) fn open_store(&mut self, place: &StatePlace) -> Result<(), Failure> {
+        let StatePlace::RocksDb { folder, memory_bytes } = place else { return Ok(()) };
+        if !self.is_keyed() {
+            return Ok(());
+        }
+        let folder = StoreFolder::make(folder.clone()).map_err(|error| self.store_failure("open", &error))?;
+        let restored = &self.restored;
+        let range = self.context.key_groups();
+        let max_parallelism = self.context.max_parallelism();
+        let earlier = restored.as_ref().map(|restored| restored.stores(&range, max_parallelism)).unwrap_or_default();
+        let fetch = |store, folder: &std::path::Path| {
+            let fetched = restored.as_ref().map_or(Ok(()), |restored| restored.fetch(store, folder));
+            fetched.map_err(|error| self.context.restore_failure(&error))
+        };
+        // Reuse a single store with identical key groups. Otherwise, copy this subtask's key groups from each store.
+        let begin = match earlier.as_slice() {
+            [whole] if whole.range == range => {
+                fetch(whole, &folder.database())?;
+                (whole.states.clone(), whole.index.next_state)
+            }
+            _ => Default::default(),
+        };
+        let copied = if begin.0.is_empty() { earlier.as_slice() } else { &[] };
+        let store = RocksStore::open(folder, *memory_bytes, (range, max_parallelism), begin);
+        let store = store.map_err(|error| self.store_failure("open", &error))?;
+        for part in copied {
+            let folder = store.folder().earlier();
+            fetch(part, &folder)?;
+            store.take_over(&folder, &part.states).map_err(|error| self.store_failure("restore", &error))?;
+            std::fs::remove_dir_all(&folder).map_err(|error| self.store_failure("restore", &error))?;
+        }
+        self.backend.store_in(store);
+        Ok(())
+    }
+
+    /// Checks that the subtask needs no store, in a build without RocksDB.
+    ///
+    /// # Errors
+    /// The job requests RocksDB for a keyed subtask.
+    #[cfg(not(feature = "rocksdb"))]
+    pub(super) fn open_store(&mut self, place: &StatePlace) -> Result<(), Failure> {
+        match place {
+            StatePlace::RocksDb { .. } if self.is_keyed() => Err(self.context.restore_failure(&Error::NoRocksDb)),
+            StatePlace::RocksDb { .. } | StatePlace::Heap => Ok(()),
+        }
+    }
+
+    #[cfg(feature = "rocksdb")]
+    #[cold]
+    fn store_failure(&self, action: &str, error: &dyn std::fmt::Display) -> Failure {
+        self.context.failure(FailureKind::Io, None, format!("cannot {action} state: {error}"))
+    }
+}
