@@ -38,6 +38,7 @@ mod error;
 pub mod job_client;
 mod job_handle;
 mod notice;
+mod recovery_hints;
 mod result;
 mod role;
 pub mod savepoint;
@@ -46,7 +47,6 @@ pub mod state;
 pub mod stream;
 pub mod submission;
 pub mod testing;
-mod way_on;
 
 pub use environment::Environment;
 pub use environment_builder::EnvironmentBuilder;

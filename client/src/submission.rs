@@ -21,7 +21,7 @@ use uuid::Uuid;
 use self::following::{follow, taken_up};
 use crate::job_client::{self, JobClient, JobDetails};
 use crate::notice::find_leader;
-use crate::{cluster_defaults, savepoint, way_on};
+use crate::{cluster_defaults, recovery_hints, savepoint};
 
 /// The running executable, even if the file was renamed or replaced since startup.
 const OWN_EXECUTABLE: &str = "/proc/self/exe";
@@ -212,8 +212,8 @@ async fn interrupted() {
 }
 
 async fn outcome(client: &JobClient, end: JobDetails) -> Result<JobOutcome, Error> {
-    let logs = way_on::logs(&end);
-    let way_on = way_on::on_cluster(&end);
+    let logs = recovery_hints::logs(&end);
+    let hint = recovery_hints::on_cluster(&end);
     match end.status {
         JobStatus::Finished(result) => {
             let mut collected = Vec::with_capacity(result.collected.len());
@@ -226,7 +226,7 @@ async fn outcome(client: &JobClient, end: JobDetails) -> Result<JobOutcome, Erro
             if let Some(logs) = logs {
                 eprintln!("job {}: {logs}", end.id);
             }
-            Err(Error::JobFailed { job: end.id, failure: way_on::told(failure, way_on) })
+            Err(Error::JobFailed { job: end.id, failure: recovery_hints::told(failure, hint) })
         }
         JobStatus::Canceled => Err(Error::JobCanceled { job: end.id }),
         JobStatus::Created

@@ -15,7 +15,7 @@ use crate::job_client::{
     ClusterStatus, Consistency, Error, Freshness, JobDetails, JobSummary, KeptLog, LogText, MemberStatus,
     TaskManagerStatus,
 };
-use crate::way_on;
+use crate::recovery_hints;
 
 pub(super) use tidemill_model::visible::{visible, visible_lines};
 
@@ -89,10 +89,10 @@ pub(super) fn job(job: &JobDetails, now: Timestamp) -> String {
     if let Some(failure) = status_failure(&job.status) {
         field("Failure", failure.to_string());
     }
-    if let Some(logs) = way_on::logs(job) {
+    if let Some(logs) = recovery_hints::logs(job) {
         field("Logs", logs);
     }
-    if let Some(way_on) = way_on::on_cluster(job) {
+    if let Some(way_on) = recovery_hints::on_cluster(job) {
         field("Go on", way_on);
     }
     if let Some(reason) = &job.waiting_reason {

@@ -28,7 +28,7 @@ use self::task_manager::{EmbeddedTaskManager, Memory};
 use crate::job_client::JobSavepoint;
 use crate::notice::{restarted, tell};
 use crate::submission::{Error, JobOutcome, on_runtime};
-use crate::{savepoint, way_on};
+use crate::{recovery_hints, savepoint};
 
 /// Maximum wait for checkpoint clean-up after the job ends, in case the storage is unavailable.
 const CLEANING_MAX: Duration = Duration::from_secs(10);
@@ -123,13 +123,13 @@ async fn run_cluster(spec: JobSpec, flow: Arc<Flow>, remote: Option<Remote>) -> 
             Ok(JobOutcome::Finished { result, collected })
         }
         JobStatus::Failed(failure) => {
-            let way_on = leave_savepoint(&*log, job, &failure).await;
+            let hint = leave_savepoint(&*log, job, &failure).await;
             if failure.message == OUTPUT_CLOSED {
-                way_on.iter().for_each(|way_on| tell(job, way_on));
+                hint.iter().for_each(|hint| tell(job, hint));
                 drop(claims);
                 std::process::exit(EXIT_OUTPUT_CLOSED);
             }
-            Err(Error::JobFailed { job, failure: way_on::told(failure, way_on) })
+            Err(Error::JobFailed { job, failure: recovery_hints::told(failure, hint) })
         }
         JobStatus::Canceled
         | JobStatus::Created
@@ -207,7 +207,7 @@ async fn leave_savepoint(log: &dyn ReplicatedLog, job: JobId, failure: &Failure)
         log.state().read(|state| state.jobs.get(&job).cloned()).filter(|_| failure.kind != FailureKind::Restore)?;
     let newest = state.checkpoints.completed.values().next_back()?;
     match newest_checkpoint(&state).stay().await {
-        Ok(taken) => Some(way_on::in_process(newest.id, &taken.path, state.spec.settings.state_backend)),
+        Ok(taken) => Some(recovery_hints::in_process(newest.id, &taken.path, state.spec.settings.state_backend)),
         Err(error) => {
             tracing::warn!(job_id = %job, %error, "cannot keep the newest checkpoint as a savepoint");
             None

@@ -2,6 +2,7 @@
 
 #![cfg(feature = "raft")]
 
+mod address_check;
 mod admin;
 mod bootstrap;
 mod cut;
@@ -17,4 +18,3 @@ mod replication;
 mod services;
 mod storage;
 mod support;
-mod whereabouts;

@@ -7,7 +7,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 
 use crate::codec::{Carrier, Purpose, carrier};
 use crate::engine::channel_set::ChannelSet;
-use crate::engine::flight::ThroughputEstimate;
+use crate::engine::throughput_estimate::ThroughputEstimate;
 use crate::engine::width::BatchBytes;
 use crate::exchange::sending::{send_local, send_remote, travels};
 use crate::figures::Meter;

@@ -9,7 +9,7 @@
 
 mod backlog;
 mod contract;
-mod courier;
+mod delivery;
 mod overflow;
 mod recovery;
 
@@ -21,7 +21,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 
 use self::backlog::Backlog;
 pub use self::contract::{Gathering, MarkedSink, SinkStart};
-use self::courier::{DeliveryThread, Progress};
+use self::delivery::{DeliveryThread, Progress};
 pub(super) use self::recovery::UNWRITTEN;
 use self::recovery::{WriterState, writers};
 use super::Sink;

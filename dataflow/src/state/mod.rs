@@ -5,12 +5,12 @@ mod backend;
 #[cfg(feature = "rocksdb")]
 mod cache;
 mod descriptor;
+#[cfg(feature = "rocksdb")]
+mod dirty_entries;
 mod frozen;
 mod frozen_panes;
 mod frozen_timers;
 mod groups;
-#[cfg(feature = "rocksdb")]
-mod handed_over;
 mod huge_pages;
 mod join_slices;
 mod kept;

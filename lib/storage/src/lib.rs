@@ -15,8 +15,8 @@ mod location;
 mod metadata;
 #[cfg(feature = "s3")]
 mod parts;
-mod patience;
 mod pieces;
+mod retry_budget;
 #[cfg(feature = "s3")]
 mod s3;
 mod savepoint;
@@ -30,7 +30,7 @@ pub use folder::create_folder;
 pub use job::JobStorage;
 pub use local_copy::LocalCopy;
 pub use location::CheckpointStorage;
-pub use patience::RetryBudget;
+pub use retry_budget::RetryBudget;
 #[cfg(feature = "s3")]
 pub use s3::install_tls_provider;
 #[cfg(feature = "s3")]

@@ -18,11 +18,11 @@ use tracing::{debug, error, info, warn};
 use super::artifacts::Artifacts;
 use super::coordinators::Coordinators;
 use super::directory::Directory;
+use super::event_observer::EventObserver;
 use super::executor::{Connection, ExecutorHandle};
 use super::metrics::Metrics;
 use super::process::Spawner;
 use super::spawn::{TaskKind, spawn};
-use super::witness::EventObserver;
 use super::{clock, collected};
 use crate::engine::{Action, Admission, Agent, Event, ExecutorId, GenerationId, GenerationOverview, Handshake};
 

@@ -12,6 +12,7 @@ mod coordinators;
 mod data_port;
 mod directory;
 mod enrolment;
+mod event_observer;
 mod executor;
 mod executor_user;
 mod frame;
@@ -34,7 +35,6 @@ mod session;
 mod spawn;
 mod task_manager;
 mod usage_watch;
-mod witness;
 
 pub use directory::Error as DirectoryError;
 pub use executor_user::Error as ExecutorUserError;

@@ -29,13 +29,13 @@ use super::control_groups::DelegatedGroup;
 use super::coordinators::Coordinators;
 use super::directory::{self, Directory, LocalState};
 use super::enrolment::Enrolment;
+use super::event_observer::EventObserver;
 use super::executor_user::{self, ExecutorUser};
 use super::logs::Logs;
 use super::metrics::Metrics;
 use super::process::{ExecutorSettings, Spawner};
 use super::session::Sessions;
 use super::spawn::{TaskKind, failure, spawn};
-use super::witness::EventObserver;
 use super::{clock, data_port, http, machine};
 use crate::engine::{Agent, Settings};
 

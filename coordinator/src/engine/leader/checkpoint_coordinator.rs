@@ -11,9 +11,9 @@ mod expiry;
 mod history;
 mod participants;
 mod pending;
+mod request;
 mod savepoint;
 mod sweep;
-mod wish;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -34,8 +34,8 @@ pub(super) use self::copies::Copies;
 use self::history::History;
 pub(super) use self::participants::Participants;
 use self::pending::PendingCheckpoint;
+pub(super) use self::request::CheckpointRequest;
 use self::savepoint::SavepointRequestState;
-pub(super) use self::wish::CheckpointRequest;
 use crate::engine::replicated::{Checkpoints, CommandBody, Response};
 
 /// Number of ids reserved per log entry.

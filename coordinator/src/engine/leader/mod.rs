@@ -5,10 +5,10 @@ mod checkpoint_coordinator;
 mod job_master;
 mod leader_clock;
 mod message;
+mod panic_response;
 mod placement;
 mod resource_manager;
 mod slot_pool;
-mod succession;
 
 pub use checkpoint_coordinator::{CheckpointActivity, SavepointLease};
 pub use job_master::{
@@ -17,10 +17,10 @@ pub use job_master::{
 };
 pub use leader_clock::LeaderClock;
 pub use message::{JobReport, SessionId};
+pub use panic_response::{PanicResponse, calls_for_master};
 #[cfg(test)]
 pub(crate) use placement::place;
 pub use resource_manager::{
     DetectorSettings, ResourceManager, ResourceManagerAction, ResourceManagerEvent, TaskManagerObservation,
 };
 pub use slot_pool::{Grant, SlotPlacement, SlotPool, SlotRequestId};
-pub use succession::{PanicResponse, calls_for_master};

@@ -2,6 +2,7 @@
 //!
 //! Services only convert requests and responses. The engines make all decisions.
 
+mod address_check;
 mod admin;
 mod backup;
 mod blob_exchange;
@@ -37,7 +38,6 @@ mod status;
 mod task_manager_service;
 mod traces;
 mod upkeep;
-mod whereabouts;
 
 pub use backup::{Backup, Error as BackupError, Header as BackupHeader};
 pub use blob_store::{BlobStore, Error as BlobError};

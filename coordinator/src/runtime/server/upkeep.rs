@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::address_check::watch_address;
 use super::cluster_time::watch_clock;
 use super::comparison::compare_regularly;
 use super::disk_room::watch_room;
@@ -11,7 +12,6 @@ use super::node::Node;
 use super::operations::carry_out_operations;
 use super::silence::watch_silence;
 use super::traces::export_traces;
-use super::whereabouts::watch_address;
 use crate::runtime::spawn::spawn_vital;
 
 pub(super) async fn start_upkeep(node: Arc<Node>) {

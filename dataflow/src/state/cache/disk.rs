@@ -3,7 +3,7 @@
 use tidemill_model::key::KeyHash;
 
 use crate::state::FrozenState;
-use crate::state::handed_over::DirtyEntries;
+use crate::state::dirty_entries::DirtyEntries;
 use crate::user_error::UserError;
 
 /// The entries of one state on disk, by the hashes of their keys.

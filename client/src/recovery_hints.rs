@@ -37,9 +37,9 @@ pub(crate) fn in_process(newest: CheckpointId, folder: &str, backend: StateBacke
 }
 
 /// Appends the hint, if any, to the failure message.
-pub(crate) fn told(failure: Failure, way_on: Option<String>) -> Failure {
-    match way_on {
-        Some(way_on) => Failure { message: format!("{}; {way_on}", failure.message), ..failure },
+pub(crate) fn told(failure: Failure, hint: Option<String>) -> Failure {
+    match hint {
+        Some(hint) => Failure { message: format!("{}; {hint}", failure.message), ..failure },
         None => failure,
     }
 }
