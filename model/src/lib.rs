@@ -2,6 +2,7 @@
 //!
 //! Architecture invariant: this crate uses no clock, file, socket, randomness, hash order or wire type.
 
+pub mod backoff;
 pub mod checkpoint;
 pub mod config;
 pub mod event;

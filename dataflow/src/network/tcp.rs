@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidemill_model::backoff::Backoff;
 use tidemill_model::execution::{Schedule, TaskManagerLocation};
 use tidemill_model::id::{AttemptNumber, ClusterId, JobId, TaskManagerId};
 use tidemill_model::job_graph::JobGraph;
@@ -29,9 +30,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for a handshake answer. On expiry, the dialler drops the connection and dials again.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Initial pause between dials. It doubles up to `BACKOFF_MAX`.
-const BACKOFF_MIN: Duration = Duration::from_millis(10);
-const BACKOFF_MAX: Duration = Duration::from_millis(200);
+/// The pauses between dials.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(200));
 
 /// An executor's identity in handshakes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -252,13 +252,14 @@ fn start_writer(link: &Arc<Link>, stream: &TcpStream) -> io::Result<()> {
 /// process or task manager exits, the leader notices and cancels the waiting tasks.
 pub(super) fn dial(link: &Link, identity: Identity, peer_timeout: Duration) -> Result<TcpStream, Error> {
     let (mut unanswered, mut unreached) = (Stopwatch::start(), Stopwatch::start());
-    let mut pause = BACKOFF_MIN;
+    let mut backoff = BACKOFF;
     loop {
         let error = match dial_once(link, identity, peer_timeout) {
             Ok(stream) => return Ok(stream),
             Err(error @ (Error::Refused(_) | Error::GaveUp { .. })) => return Err(error),
             Err(error @ (Error::Io(_) | Error::Message(_) | Error::Link(_) | Error::NotYet(_))) => error,
         };
+        let pause = backoff.delay();
         tracing::debug!(task_manager_id = %link.peer().id, "retrying the connection in {pause:?}: {error}");
         let is_slow = matches!(&error, Error::Message(error) if error.is_time_out());
         if is_slow {
@@ -273,7 +274,7 @@ pub(super) fn dial(link: &Link, identity: Identity, peer_timeout: Duration) -> R
         if !link.dial_again_after(pause) {
             return Err(link::Error::Superseded.into());
         }
-        pause = (pause * 2).min(BACKOFF_MAX);
+        backoff.double();
     }
 }
 

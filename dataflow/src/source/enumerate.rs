@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use tidemill_model::backoff::Backoff;
 use tidemill_model::execution::Failure;
 
 use super::upgrade::EnumeratorPosition;
@@ -21,7 +22,7 @@ use crate::user_error::UserError;
 const WAITING_SPLITS_MAX: usize = 1;
 
 /// Initial and maximum back-off while no reader has capacity.
-const PAUSE: (Duration, Duration) = (Duration::from_micros(100), Duration::from_millis(10));
+const BACKOFF: Backoff = Backoff::new(Duration::from_micros(100), Duration::from_millis(10));
 
 /// Name of the enumerator's checkpointed state.
 const POSITION: &str = "position";
@@ -233,7 +234,7 @@ impl<E: SplitEnumerator<Split: Data>> Task for EnumeratorTask<E> {
             }
             self.send(RESUMES)?;
         }
-        let mut pause = PAUSE.0;
+        let mut backoff = BACKOFF;
         while !(self.done && self.found.is_empty() || self.context.is_draining()) {
             self.take_turn()?;
             if self.found.is_empty() {
@@ -241,11 +242,11 @@ impl<E: SplitEnumerator<Split: Data>> Task for EnumeratorTask<E> {
                     self.wait(time)?;
                 }
             } else if self.hand_out()? {
-                pause = PAUSE.0;
+                backoff.reset();
             } else {
                 // Poll, because a channel wakes its sender only if it was full.
-                self.wait(pause)?;
-                pause = (pause * 2).min(PAUSE.1);
+                self.wait(backoff.delay())?;
+                backoff.double();
             }
         }
         count_unread(&self.context, self.found.len());

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use sha2::{Digest, Sha256};
+use tidemill_model::backoff::Backoff;
 use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::BlobId;
 use tidemill_proto::{convert, pb};
@@ -15,7 +16,7 @@ use tokio::fs::{self, File};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tracing::{info, warn};
 
-use super::backoff::Backoff;
+use super::backoff::pause;
 use super::coordinators::Coordinators;
 use super::directory::Directory;
 use crate::engine::Event;
@@ -122,7 +123,7 @@ async fn cached_or_fetched(artifact: BlobId, coordinators: &Coordinators, direct
                 return Err(error);
             }
         }
-        backoff.pause().await;
+        pause(&mut backoff).await;
     }
 }
 

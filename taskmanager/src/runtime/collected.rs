@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
+use tidemill_model::backoff::Backoff;
 use tidemill_model::execution::{CollectedPart, Failure, FailureKind};
 use tidemill_model::id::{BlobId, ExecutionAttemptId};
 use tidemill_model::protocol::CollectedRecords;
@@ -12,7 +13,7 @@ use tidemill_proto::{convert, pb};
 use tokio_stream::StreamExt;
 use tracing::warn;
 
-use super::backoff::Backoff;
+use super::backoff::pause;
 use super::coordinators::Coordinators;
 use crate::engine::Event;
 
@@ -64,7 +65,7 @@ async fn put(blob: BlobId, records: &Bytes, coordinators: &Coordinators) -> Resu
                 Err(Refusal::Passing(reason)) => warn!(%blob, %address, "cannot store collected records: {reason}"),
             }
         }
-        backoff.pause().await;
+        pause(&mut backoff).await;
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidemill_failpoint::FailPoint;
+use tidemill_model::backoff::Backoff;
 use tidemill_model::config::{
     Configuration, TASKMANAGER_REGISTRATION_INITIAL_BACKOFF, TASKMANAGER_REGISTRATION_MAX_BACKOFF,
 };
@@ -25,7 +26,7 @@ use tracing::{debug, info, warn};
 
 use super::absence::LeaderAbsence;
 use super::agent_loop::{Input, SessionHandle, Status};
-use super::backoff::Backoff;
+use super::backoff::pause;
 use super::coordinators::Coordinators;
 use super::heartbeats::Heartbeats;
 use super::logs::Logs;
@@ -48,8 +49,8 @@ enum Error {
     Connect { address: String, reason: String },
     #[error("cannot register at coordinator {address}: {message}")]
     Refused { address: String, message: String, kind: pb::ErrorKind, leader: Option<String> },
-    #[error("cannot register at coordinator {address}: no answer within {patience:?}")]
-    NoWelcome { address: String, patience: Duration },
+    #[error("cannot register at coordinator {address}: no answer within {limit:?}")]
+    NoWelcome { address: String, limit: Duration },
     #[error("lost the leader {address}: {reason}")]
     Lost { address: String, reason: String },
     #[error("left coordinator {address}: the agent refused its leadership")]
@@ -88,7 +89,7 @@ impl Sessions {
         // out of reach.
         let (mut through, mut hinting, mut unreached) = (None, None, None);
         let mut misses = 0;
-        let mut patience = WELCOME_TIMEOUTS.0;
+        let mut welcome_timeout = Backoff::new(WELCOME_TIMEOUTS.0, WELCOME_TIMEOUTS.1);
         let mut told = BTreeSet::new();
         let mut absence = LeaderAbsence::new(clock::now());
         while !self.inbox.is_closed() {
@@ -104,7 +105,7 @@ impl Sessions {
                     addresses.get(turn).cloned().unwrap_or_default()
                 }
             };
-            let error = self.session(&address, is_forwarded, patience).await;
+            let error = self.session(&address, is_forwarded, welcome_timeout.delay()).await;
             // A leader that has just died is named only briefly, so forwarding waits for a second failure.
             if let Some(follower) = hinting.take()
                 && matches!(error, Error::Connect { .. } | Error::NoWelcome { .. })
@@ -128,10 +129,10 @@ impl Sessions {
                     self.backoff.reset();
                     absence = LeaderAbsence::new(clock::now());
                     told = BTreeSet::new();
-                    patience = WELCOME_TIMEOUTS.0;
+                    welcome_timeout.reset();
                     misses = 0;
                     (through, unreached) = (self.coordinators.way_in(), None);
-                    self.backoff.pause().await;
+                    pause(&mut self.backoff).await;
                 }
                 error @ Error::Refused { .. } if !followed => {
                     debug!("{error}");
@@ -152,24 +153,24 @@ impl Sessions {
             // Every coordinator is tried once before a pause.
             if misses >= count.max(1) {
                 misses = 0;
-                patience = (patience * 2).min(WELCOME_TIMEOUTS.1);
+                welcome_timeout.double();
                 let tasks = (self.status.borrow().slots_used > 0).then_some(self.orphan_timeout);
                 if let Some(line) = absence.line(clock::now(), &addresses, &reason, tasks) {
                     warn!("{line}");
                 }
                 through = through.or_else(|| self.coordinators.way_in().filter(|_| !is_forwarded));
-                self.backoff.pause().await;
+                pause(&mut self.backoff).await;
             }
         }
     }
 
     /// Registers with one coordinator and serves the session until it ends.
-    async fn session(&self, address: &str, is_forwarded: bool, patience: Duration) -> Error {
-        match timeout(patience, self.open(address, is_forwarded)).await {
+    async fn session(&self, address: &str, is_forwarded: bool, limit: Duration) -> Error {
+        match timeout(limit, self.open(address, is_forwarded)).await {
             Err(_) => {
                 // The agent may already consider the session open.
                 let _agent_ended = self.inbox.send(Input::Event(Event::SessionLost)).await;
-                Error::NoWelcome { address: address.to_owned(), patience }
+                Error::NoWelcome { address: address.to_owned(), limit }
             }
             Ok(Err(error)) => error,
             Ok(Ok(session)) => {

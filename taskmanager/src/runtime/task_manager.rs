@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use tidemill_event_log::EventLog;
+use tidemill_model::backoff::Backoff;
 use tidemill_model::config::{
     Configuration, EVENTS_DIR, EXECUTION_STATE_RECOVERY_FROM_LOCAL, TASK_CANCELLATION_TIMEOUT,
     TASKMANAGER_ARTIFACTS_MAX_SIZE, TASKMANAGER_BIND_HOST, TASKMANAGER_DATA_PORT, TASKMANAGER_DIR,
@@ -93,7 +94,7 @@ pub struct TaskManager {
     coordinators: Arc<Coordinators>,
     directory: Arc<Directory>,
     logs: Arc<Logs>,
-    backoff: super::backoff::Backoff,
+    backoff: Backoff,
     events: EventLog,
     enrolment: Enrolment,
     executors: ExecutorSettings,

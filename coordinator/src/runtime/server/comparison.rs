@@ -10,6 +10,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures::future::join_all;
+use tidemill_model::backoff::Backoff;
 use tidemill_model::id::NodeId;
 use tidemill_proto::pb;
 use tidemill_proto::pb::client_client::ClientClient;
@@ -90,13 +91,13 @@ pub(super) async fn compare_regularly(replica: Replica, channels: Channels, mut 
     if reading.is_err() || program() == 0 {
         return;
     }
-    let mut pause = FIRST_PAUSE;
+    let mut pause = Backoff::new(FIRST_PAUSE, PAUSE_MAX);
     while replica.log.failure().borrow().is_none() {
-        if tokio::time::timeout(pause, stopping.wait_for(|stopping| *stopping)).await.is_ok() {
+        if tokio::time::timeout(pause.delay(), stopping.wait_for(|stopping| *stopping)).await.is_ok() {
             return;
         }
         compare(&replica, &channels).await;
-        pause = PAUSE_MAX.min(pause * 2);
+        pause.double();
     }
 }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tidemill_metrics::free_bytes;
+use tidemill_model::backoff::Backoff;
 use tidemill_model::id::NodeId;
 use tidemill_proto::pb;
 use tidemill_security::Channels;
@@ -36,23 +37,23 @@ pub(super) async fn watch_room(
     channels: Channels,
     mut stopping: watch::Receiver<bool>,
 ) {
-    let mut pause = INTERVAL;
-    while tokio::time::timeout(pause, stopping.wait_for(|stopping| *stopping)).await.is_err() {
+    let mut pause = Backoff::new(INTERVAL, PAUSE_MAX);
+    while tokio::time::timeout(pause.delay(), stopping.wait_for(|stopping| *stopping)).await.is_err() {
         let Some(free) = free_bytes(&dir) else { continue };
         let reason = judge(&name, &dir, free);
         let low = reason.is_some();
         replica.log.note_concern(HealthAlarm::Room, reason);
         if !low || !replica.log.leads() {
-            pause = INTERVAL;
+            pause.reset();
         } else if let Some(successor) = with_room(&replica, &channels).await {
             tracing::warn!(node_id = %successor, "transferring leadership to a coordinator with more free disk space");
-            pause = match replica.log.transfer_leadership_to(Some(successor)).await {
-                Ok(_) => INTERVAL,
+            match replica.log.transfer_leadership_to(Some(successor)).await {
+                Ok(_) => pause.reset(),
                 Err(error) => {
                     tracing::warn!(%error, "cannot transfer leadership away from a nearly full disk");
-                    PAUSE_MAX.min(pause * 2)
+                    pause.double();
                 }
-            };
+            }
         }
     }
 }

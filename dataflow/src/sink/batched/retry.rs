@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use tidemill_model::backoff::Backoff;
+
 use super::contract::{Answer, BatchAnswer, BatchSink};
 use crate::support::clock::Stopwatch;
 use crate::support::progress::OutageReport;
 use crate::user_error::{UserError, failure_kind, permanent};
 
 /// The first and the longest pause between two requests.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 
 #[derive(Debug)]
 pub(super) struct Retry {
@@ -47,21 +49,22 @@ impl Retry {
         part: &mut Vec<F::Item>,
         skipped: &mut i64,
     ) -> Result<(), UserError> {
-        let (watch, mut pause) = (Stopwatch::start(), PAUSE.0);
+        let watch = Stopwatch::start();
+        let mut backoff = BACKOFF;
         loop {
             let answers = tokio::time::timeout(self.timeout, sink.send(part)).await;
             let answers = answers.unwrap_or_else(|_| Err(format!("no answer in {:?}", self.timeout).into()));
             let (reason, wanted) = match answers.map_err(|error| error.downcast::<BatchAnswer>().map(|whole| *whole)) {
-                Ok(answers) => (self.sort_out::<T, F>(part, answers, skipped)?, pause),
+                Ok(answers) => (self.sort_out::<T, F>(part, answers, skipped)?, backoff.delay()),
                 Err(Ok(BatchAnswer::Refused(_))) if part.len() > 1 => return Ok(()),
                 Err(Ok(BatchAnswer::Refused(reason))) => {
-                    (self.sort_out::<T, F>(part, vec![Answer::Refused(reason)], skipped)?, pause)
+                    (self.sort_out::<T, F>(part, vec![Answer::Refused(reason)], skipped)?, backoff.delay())
                 }
-                Err(Ok(BatchAnswer::Later(wanted, reason))) => (Some(reason), wanted.max(pause)),
+                Err(Ok(BatchAnswer::Later(wanted, reason))) => (Some(reason), wanted.max(backoff.delay())),
                 Err(Err(error)) if !failure_kind(error.as_ref()).recoverable() => return Err(error),
                 Err(Err(error)) => {
                     *sink = unused.clone();
-                    (Some(error.to_string()), pause)
+                    (Some(error.to_string()), backoff.delay())
                 }
             };
             let Some(reason) = reason else { return Ok(()) };
@@ -73,7 +76,7 @@ impl Retry {
             }
             self.outage.set(Some(format!("{}: {reason}; the request is repeated", self.operator)));
             tokio::time::sleep(wanted.min(left)).await;
-            pause = (pause * 2).min(PAUSE.1);
+            backoff.double();
         }
     }
 
