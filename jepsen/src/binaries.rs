@@ -23,19 +23,11 @@ pub struct Binaries {
 
 impl Binaries {
     /// Finds the binaries in `$TIDEMILL_BIN_DIR`, or by default next to this executable.
-    ///
-    /// # Errors
-    ///
-    /// A binary is missing.
     pub fn find() -> anyhow::Result<Self> {
         Self::with_job(None)
     }
 
     /// Finds the servers as [`find`](Self::find) does, for a user's program. `None` means `tidemill-jepsen-job`.
-    ///
-    /// # Errors
-    ///
-    /// A binary is missing.
     pub fn with_job(job: Option<PathBuf>) -> anyhow::Result<Self> {
         let folder = match std::env::var_os("TIDEMILL_BIN_DIR") {
             Some(folder) => PathBuf::from(folder),

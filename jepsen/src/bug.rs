@@ -55,10 +55,6 @@ impl DiskBug {
     }
 
     /// Configures the bug before the servers start.
-    ///
-    /// # Errors
-    ///
-    /// A control file is missing or cannot be written.
     pub fn before_boot(self, cluster: &Cluster) -> anyhow::Result<()> {
         self.on_each(cluster, |control| {
             control.only(self.files())?;
@@ -67,19 +63,11 @@ impl DiskBug {
     }
 
     /// Enables the bug at the start of a power-loss phase.
-    ///
-    /// # Errors
-    ///
-    /// A control file is missing or cannot be written.
     pub fn before_power_loss(self, cluster: &Cluster) -> anyhow::Result<()> {
         self.on_each(cluster, |control| control.set(Slot::SkipSync, 1))
     }
 
     /// Disables the bug after a power-loss phase. Returns the number of syncs skipped so far.
-    ///
-    /// # Errors
-    ///
-    /// A control file is missing or inaccessible.
     pub fn after_power_loss(self, cluster: &Cluster) -> anyhow::Result<u64> {
         let mut skipped = 0;
         self.on_each(cluster, |control| {

@@ -22,9 +22,6 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    /// # Errors
-    ///
-    /// The shell does not start.
     pub fn start(run: &str) -> anyhow::Result<Self> {
         // The pause lets a killed harness release its lock.
         let mut shell = Command::new("/bin/sh");
@@ -42,10 +39,6 @@ impl Drop for Watchdog {
 }
 
 /// Removes the leftovers of all dead runs and returns a summary line for each.
-///
-/// # Errors
-///
-/// A resource cannot be removed.
 pub fn all() -> anyhow::Result<Vec<String>> {
     let mut done = Vec::new();
     let mut runs: BTreeSet<String> = lock::runs().into_iter().collect();
@@ -109,10 +102,6 @@ fn processes() -> Vec<(String, u32)> {
 }
 
 /// Kills the processes of a run and returns their number.
-///
-/// # Errors
-///
-/// A process id is invalid.
 pub fn kill_processes(run: &str) -> anyhow::Result<usize> {
     let ids: Vec<u32> = processes().into_iter().filter(|(of, _)| of == run).map(|(_, id)| id).collect();
     for id in &ids {

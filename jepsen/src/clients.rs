@@ -23,10 +23,6 @@ pub struct Clients {
 
 impl Clients {
     /// Starts the runtime.
-    ///
-    /// # Errors
-    ///
-    /// The host's network cannot be entered.
     pub fn start(entrance: &NetworkAccess) -> anyhow::Result<Self> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         builder.worker_threads(THREADS).thread_name("jepsen-client").enable_all();
@@ -40,10 +36,6 @@ impl Clients {
     }
 
     /// Runs a future on the client host and blocks until it completes.
-    ///
-    /// # Errors
-    ///
-    /// The future panics.
     pub fn run<T: Send + 'static>(&self, what: impl Future<Output = T> + Send + 'static) -> anyhow::Result<T> {
         let (tell, told) = tokio::sync::oneshot::channel();
         // The receiver waits just below.
@@ -58,10 +50,6 @@ impl Clients {
 }
 
 /// Sends a GET request and returns the status and body.
-///
-/// # Errors
-///
-/// The request fails or times out.
 pub async fn http_get(address: Ipv4Addr, port: u16, path: &str) -> anyhow::Result<(u16, String)> {
     let ask = async {
         let mut stream = TcpStream::connect(SocketAddr::from((address, port))).await.context("connect")?;

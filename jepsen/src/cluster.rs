@@ -48,10 +48,6 @@ pub struct Folders {
 
 impl Folders {
     /// Creates the folders in a run's folder.
-    ///
-    /// # Errors
-    ///
-    /// The run's folder cannot be written.
     pub fn make(run: &Path) -> anyhow::Result<Self> {
         let make = |name: &str| {
             let path = run.join(name);
@@ -118,10 +114,6 @@ pub enum Containment {
 
 impl Cluster {
     /// Prepares the hosts without starting any server.
-    ///
-    /// # Errors
-    ///
-    /// The client host, the cgroups or the disks cannot be set up.
     pub fn new(plan: Plan, folders: Folders) -> anyhow::Result<Self> {
         let Plan { run, net, hosts, spare, access, containment, disk_faults, binaries } = plan;
         let clients = Clients::start(&net.entrance(Host::client()))?;
@@ -213,10 +205,6 @@ impl Cluster {
     }
 
     /// Starts the coordinators and initialises the cluster.
-    ///
-    /// # Errors
-    ///
-    /// A coordinator is not ready in time.
     pub fn boot_coordinators(&mut self) -> anyhow::Result<()> {
         self.prepare_keys()?;
         let coordinators = self.hosts(Role::Coordinator);
@@ -232,10 +220,6 @@ impl Cluster {
     }
 
     /// Starts the task managers and waits for their registration.
-    ///
-    /// # Errors
-    ///
-    /// A task manager is not ready in time.
     pub fn boot_task_managers(&mut self) -> anyhow::Result<()> {
         let task_managers = self.hosts(Role::TaskManager);
         for host in &task_managers {
@@ -247,10 +231,6 @@ impl Cluster {
     }
 
     /// Starts the next incarnation of a host's process.
-    ///
-    /// # Errors
-    ///
-    /// The host already has a process, or the start fails.
     pub fn start(&mut self, host: Host) -> anyhow::Result<()> {
         let mut program = match host.role {
             Role::Coordinator => self.coordinator(host),
@@ -282,10 +262,6 @@ impl Cluster {
     }
 
     /// Reads a process's standard error log.
-    ///
-    /// # Errors
-    ///
-    /// The log cannot be read.
     pub fn log(&self, process: &Process) -> anyhow::Result<String> {
         let path = self.folders.logs.join(format!("{}-{}.err", process.host, process.incarnation));
         std::fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))
@@ -324,10 +300,6 @@ impl Cluster {
     }
 
     /// Describes how a host's process exited, or returns `None` while it runs.
-    ///
-    /// # Errors
-    ///
-    /// The exit status cannot be queried.
     pub fn exited(&mut self, host: Host) -> anyhow::Result<Option<String>> {
         let Some(process) = self.processes.get_mut(&host) else { return Ok(Some("it was stopped".to_owned())) };
         Ok(process.exited()?.map(crate::process::ended))
@@ -345,20 +317,12 @@ impl Cluster {
     }
 
     /// Fetches the cluster status from the leader.
-    ///
-    /// # Errors
-    ///
-    /// No leader answers in time.
     pub fn leader_status(&self) -> anyhow::Result<ClusterStatus> {
         let client = self.client(Duration::from_secs(8));
         self.clients.run(async move { client.leader_status().await })?.context("ask the leader")
     }
 
     /// Returns the leader's host.
-    ///
-    /// # Errors
-    ///
-    /// No leader answers in time.
     pub fn leader(&self) -> anyhow::Result<Host> {
         let status = self.leader_status()?;
         let name = &status.leader().context("the leader names itself")?.name;
@@ -366,10 +330,6 @@ impl Cluster {
     }
 
     /// Waits until a host's server answers.
-    ///
-    /// # Errors
-    ///
-    /// The server exits, or the wait times out.
     pub fn until_healthy(&mut self, host: Host) -> anyhow::Result<()> {
         let address = self.net.listens(host);
         self.until(&format!("{host} is healthy"), |cluster| {
@@ -382,10 +342,6 @@ impl Cluster {
     }
 
     /// Polls until `look` returns a value.
-    ///
-    /// # Errors
-    ///
-    /// The wait times out, or `look` fails.
     pub fn until<T>(
         &mut self,
         what: &str,
@@ -404,10 +360,6 @@ impl Cluster {
     }
 
     /// Stops every process, trying SIGTERM first. Returns descriptions of the processes that remain.
-    ///
-    /// # Errors
-    ///
-    /// A process cannot be signalled.
     pub fn stop(&mut self) -> anyhow::Result<Vec<String>> {
         let order = [Role::Client, Role::TaskManager, Role::Coordinator];
         for role in order {

@@ -156,10 +156,6 @@ enum NetKind {
 }
 
 /// Runs the subcommand and returns the exit code.
-///
-/// # Errors
-///
-/// The harness itself fails.
 pub fn execute(arguments: &Arguments) -> anyhow::Result<u8> {
     match &arguments.command {
         Command::Doctor => Ok(doctor()),

@@ -26,10 +26,6 @@ pub struct Lock {
 
 impl Lock {
     /// Locks a new run name that has no lock file yet.
-    ///
-    /// # Errors
-    ///
-    /// The folder cannot be written, or every name is taken.
     pub fn fresh() -> anyhow::Result<Self> {
         let folder = folder();
         fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
@@ -46,10 +42,6 @@ impl Lock {
     }
 
     /// Takes the named run's lock, or returns `None` if the run is alive.
-    ///
-    /// # Errors
-    ///
-    /// The lock file cannot be opened or written.
     pub fn take(run: &str) -> anyhow::Result<Option<Self>> {
         let path = path(run);
         let mut file = File::options().create(true).append(true).open(&path).context("open a run's lock")?;
@@ -66,10 +58,6 @@ impl Lock {
     }
 
     /// Returns the absolute path of the run's folder: `given`, or else a free name in this user's folder.
-    ///
-    /// # Errors
-    ///
-    /// The given folder exists.
     pub fn new_folder(&self, given: Option<&Path>, suite: &str) -> anyhow::Result<PathBuf> {
         let Some(given) = given else {
             // An earlier run may have had the same name.

@@ -41,10 +41,6 @@ const MATRIX: [Row; 9] = [
 ];
 
 /// Injects the bugs one at a time. Returns exit code 0 if each is detected and its schedule passes without it.
-///
-/// # Errors
-///
-/// A bug name is unknown, or the harness fails.
 pub(crate) fn hunt(only: &[String], seed: u64, placement: &Placement) -> anyhow::Result<u8> {
     let known = |name: &&String| MATRIX.iter().any(|row| row.bug.to_string() == **name);
     if let Some(unknown) = only.iter().find(|name| !known(name)) {
@@ -77,10 +73,6 @@ pub(crate) fn hunt(only: &[String], seed: u64, placement: &Placement) -> anyhow:
 }
 
 /// Runs the negative control, adds its result to a suite's totals, and returns the combined exit code.
-///
-/// # Errors
-///
-/// The harness fails.
 pub(crate) fn with_negative_control(mut totals: Totals, seed: u64, placement: &Placement) -> anyhow::Result<u8> {
     let row = &UNSYNCED_LOG;
     println!("negative control: {} is put back, {} has to find it", row.bug, row.checker);

@@ -53,10 +53,6 @@ pub fn hosts(schedule: &Schedule) -> Vec<Host> {
 }
 
 /// Executes a schedule and records it in `run`, which keeps partial data after an error.
-///
-/// # Errors
-///
-/// The harness cannot continue. Misbehaviour of the cluster is recorded instead of returned.
 pub fn carry_out(setup: Setup, schedule: &Schedule, run: &mut Run) -> anyhow::Result<()> {
     process::adopt_orphans()?;
     let folder = setup.folder.clone();

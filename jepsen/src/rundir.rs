@@ -59,10 +59,6 @@ impl RunDir {
     }
 
     /// Creates the folder and stores the schedule and environment.
-    ///
-    /// # Errors
-    ///
-    /// The folder cannot be written.
     pub fn begin(&self, schedule: &Schedule, environment: &Environment) -> anyhow::Result<()> {
         fs::create_dir_all(&self.path).with_context(|| format!("make {}", self.path.display()))?;
         self.write("schedule.json", schedule)?;
@@ -70,10 +66,6 @@ impl RunDir {
     }
 
     /// Stores the recorded run.
-    ///
-    /// # Errors
-    ///
-    /// The folder cannot be written.
     pub fn store(&self, run: &Run) -> anyhow::Result<()> {
         self.lines("history.jsonl", &run.history)?;
         self.lines("statuses.jsonl", &run.statuses)?;
@@ -90,20 +82,12 @@ impl RunDir {
     }
 
     /// Stores the history in Jepsen's format.
-    ///
-    /// # Errors
-    ///
-    /// The folder cannot be written.
     pub fn export_edn(&self, run: &Run) -> anyhow::Result<()> {
         let path = self.file("history.edn");
         fs::write(&path, edn::write(&run.history)).with_context(|| format!("write {}", path.display()))
     }
 
     /// Loads the recorded run.
-    ///
-    /// # Errors
-    ///
-    /// A file is missing or malformed.
     pub fn load(&self) -> anyhow::Result<Run> {
         Ok(Run {
             history: self.read_lines("history.jsonl")?,
@@ -128,10 +112,6 @@ impl RunDir {
     }
 
     /// Reads the servers' event logs in time order. Ignores the unterminated last line of a killed process.
-    ///
-    /// # Errors
-    ///
-    /// A log is unreadable or malformed.
     pub fn events(&self) -> anyhow::Result<Vec<EventRecord>> {
         let folder = self.file("events");
         let mut events: Vec<EventRecord> = Vec::new();
@@ -147,10 +127,6 @@ impl RunDir {
     }
 
     /// Stores a value as JSON.
-    ///
-    /// # Errors
-    ///
-    /// The folder cannot be written.
     pub fn write<T: Serialize>(&self, name: &str, value: &T) -> anyhow::Result<()> {
         let path = self.file(name);
         let text = serde_json::to_string_pretty(value).with_context(|| format!("write {name} as JSON"))?;
@@ -158,10 +134,6 @@ impl RunDir {
     }
 
     /// Reads a JSON file.
-    ///
-    /// # Errors
-    ///
-    /// The file is missing or malformed.
     pub fn read<T: DeserializeOwned>(&self, name: &str) -> anyhow::Result<T> {
         let path = self.file(name);
         let text = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;

@@ -25,10 +25,6 @@ pub struct Control {
 
 impl Control {
     /// Creates a control file for the files under `prefix`, with no fault enabled.
-    ///
-    /// # Errors
-    ///
-    /// The control file cannot be written.
     pub fn make(path: &Path, prefix: &Path) -> anyhow::Result<Self> {
         let file = OpenOptions::new().create(true).truncate(true).read(true).write(true).open(path);
         let file = file.with_context(|| format!("make {}", path.display()))?;
@@ -39,10 +35,6 @@ impl Control {
     }
 
     /// Restricts faults to files whose path contains `part`.
-    ///
-    /// # Errors
-    ///
-    /// The control file cannot be written.
     pub fn only(&self, part: &str) -> anyhow::Result<()> {
         self.text(PART, BYTES, part)
     }
@@ -56,20 +48,12 @@ impl Control {
     }
 
     /// Sets a slot for every process that has mapped the file.
-    ///
-    /// # Errors
-    ///
-    /// The control file cannot be written.
     pub fn set(&self, slot: Slot, value: u64) -> anyhow::Result<()> {
         let written = self.file.write_all_at(&value.to_ne_bytes(), slot.offset() as u64);
         written.with_context(|| format!("write to {}", self.path.display()))
     }
 
     /// Reads a slot.
-    ///
-    /// # Errors
-    ///
-    /// The control file cannot be read.
     pub fn get(&self, slot: Slot) -> anyhow::Result<u64> {
         let mut bytes = [0; 8];
         let read = self.file.read_exact_at(&mut bytes, slot.offset() as u64);
@@ -86,10 +70,6 @@ impl Control {
 }
 
 /// Probes whether the library can be preloaded into a program.
-///
-/// # Errors
-///
-/// The library is missing, or the program does not load it.
 pub fn trial(program: &Path, library: &Path) -> anyhow::Result<()> {
     fs::metadata(library).with_context(|| {
         format!("find {}: build it by `cargo build -p tidemill-chaos`, beside the servers", library.display())

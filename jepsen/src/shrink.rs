@@ -15,10 +15,6 @@ use crate::schedule::{Entry, Minimum, Phase, Schedule};
 const GAP_MS: u64 = 4_000;
 
 /// Runs ever smaller parts of a stored run's schedule, and stores the smallest that fails as `shrunk.json`.
-///
-/// # Errors
-///
-/// The run has no violation, the violation does not return, or the harness fails.
 pub(crate) fn shrink(run: &Path, tries: u32, bug: Option<Bug>, placement: &Placement) -> anyhow::Result<u8> {
     let folder = RunDir::new(run);
     let schedule: Schedule = folder.read("schedule.json")?;

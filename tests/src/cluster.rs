@@ -31,19 +31,11 @@ pub struct TestCluster {
 
 impl TestCluster {
     /// Starts coordinators and task managers and waits until all slots are registered.
-    ///
-    /// # Errors
-    ///
-    /// A process fails to start.
     pub async fn start(coordinators: u32, task_managers: u32, slots: u32, settings: &[&str]) -> Result<Self> {
         Self::start_in(&[], coordinators, task_managers, slots, settings).await
     }
 
     /// Starts a cluster with extra environment variables for every server.
-    ///
-    /// # Errors
-    ///
-    /// A process fails to start.
     pub async fn start_in(
         environment: &[(String, String)],
         coordinators: u32,
@@ -57,10 +49,6 @@ impl TestCluster {
 
     /// Starts a cluster in which `who` sees a private, empty `checkpoints` folder, simulating a missing mount. Reports
     /// a skipped check and returns `None` if mounting is not permitted.
-    ///
-    /// # Errors
-    ///
-    /// A process fails to start.
     pub async fn start_apart(who: ProcessName, task_managers: u32, slots: u32) -> Result<Option<Self>> {
         if !is_root_or_skip() {
             return Ok(None);
@@ -121,10 +109,6 @@ impl TestCluster {
     }
 
     /// Starts a program in the client role and waits until its job is accepted.
-    ///
-    /// # Errors
-    ///
-    /// The program exits before submitting. The error includes its standard error.
     pub async fn submit(&self, program: &Path, arguments: &[&str]) -> Result<SubmittedProgram> {
         let mut command = Command::new(program);
         command.args(arguments).arg("--coordinators").arg(self.processes.addresses().join(","));
@@ -135,10 +119,6 @@ impl TestCluster {
     /// and the last few records for [`HeldJob::release`].
     ///
     /// The job therefore cannot finish before the test has observed it, even on a slow machine.
-    ///
-    /// # Errors
-    ///
-    /// The program exits before submitting. The error includes its standard error.
     pub async fn submit_held(&self, program: &Path, output: &str, numbers: Numbers) -> Result<HeldJob> {
         let gate = self.path(&format!("{output}.gate"));
         let output = self.path(output);
@@ -151,29 +131,17 @@ impl TestCluster {
     }
 
     /// Waits for a leader and returns its view of the cluster.
-    ///
-    /// # Errors
-    ///
-    /// The wait times out.
     pub async fn leader_status(&self) -> Result<ClusterStatus> {
         let client = self.client();
         until("a leader", || async { client.leader_status().await.ok() }).await
     }
 
     /// Waits for a leader and returns its process name.
-    ///
-    /// # Errors
-    ///
-    /// The wait times out.
     pub async fn leader(&self) -> Result<ProcessName> {
         self.leader_of(&self.leader_status().await?)
     }
 
     /// Returns the process name of the leader in `status`.
-    ///
-    /// # Errors
-    ///
-    /// The status names no leader from this cluster.
     pub fn leader_of(&self, status: &ClusterStatus) -> Result<ProcessName> {
         let address = status.leader().context("the leader names itself")?.client_address.clone();
         let addresses = self.processes.addresses();
@@ -182,10 +150,6 @@ impl TestCluster {
     }
 
     /// Waits until the job's details satisfy the condition.
-    ///
-    /// # Errors
-    ///
-    /// The wait times out.
     pub async fn until_job(
         &self,
         job: JobId,
@@ -197,10 +161,6 @@ impl TestCluster {
     }
 
     /// Waits until every attempt runs and at least this many records have flowed from the sources.
-    ///
-    /// # Errors
-    ///
-    /// The wait times out.
     pub async fn until_flowing(&self, job: JobId, records: u64) -> Result<JobDetails> {
         let flowing = |details: &JobDetails| {
             // A new leader adopts an attempt just before it notes the process id.
@@ -247,19 +207,11 @@ impl HeldJob {
     }
 
     /// Releases all records except the last few.
-    ///
-    /// # Errors
-    ///
-    /// The gate file cannot be written.
     pub fn go_on(&self) -> Result<()> {
         std::fs::write(self.gate.with_extension("half"), "").context("open the gate of the second half")
     }
 
     /// Releases all records and waits for the client to exit.
-    ///
-    /// # Errors
-    ///
-    /// A gate file cannot be written, or [`SubmittedProgram::wait`] fails.
     pub async fn release(self) -> Result<ProgramExit> {
         self.go_on()?;
         std::fs::write(self.gate.with_extension("end"), "").context("open the gate of the end")?;
@@ -296,10 +248,6 @@ impl SubmittedProgram {
     }
 
     /// Waits for the client to exit.
-    ///
-    /// # Errors
-    ///
-    /// The wait times out, or the client's output cannot be read.
     pub async fn wait(mut self) -> Result<ProgramExit> {
         let waiting = std::thread::spawn(move || -> Result<ProgramExit> {
             let mut stdout = String::new();

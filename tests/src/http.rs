@@ -10,10 +10,6 @@ use tokio::net::TcpStream;
 use crate::cluster::TestCluster;
 
 /// Sends a GET request to `host:port` and returns the raw response.
-///
-/// # Errors
-///
-/// The connection fails.
 pub async fn answer(address: &str, path: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address).await.with_context(|| format!("dial {address}"))?;
     let request = format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
@@ -24,10 +20,6 @@ pub async fn answer(address: &str, path: &str) -> Result<String> {
 }
 
 /// Sends a GET request and returns the response body.
-///
-/// # Errors
-///
-/// The connection fails, or the status is not 200.
 pub async fn get(address: &str, path: &str) -> Result<String> {
     let answer = answer(address, path).await?;
     let (head, body) = answer.split_once("\r\n\r\n").context("an HTTP answer")?;
@@ -36,10 +28,6 @@ pub async fn get(address: &str, path: &str) -> Result<String> {
 }
 
 /// Sets the action of a server's fail point.
-///
-/// # Errors
-///
-/// The server is unreachable or rejects the request.
 pub fn set_fail_point(cluster: &TestCluster, process: ProcessName, point: &str, action: &str) -> Result<()> {
     let address = cluster.processes.http_address(process)?;
     let mut stream = std::net::TcpStream::connect(&address).with_context(|| format!("connect to {process}"))?;

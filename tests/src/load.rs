@@ -43,10 +43,6 @@ impl Load {
     }
 
     /// Stops submitting and returns the accepted jobs.
-    ///
-    /// # Errors
-    ///
-    /// A submission failed despite a minute of retries.
     pub async fn stop(self) -> Result<Vec<JobId>> {
         self.stop.store(true, Ordering::Relaxed);
         self.submitting.await.context("submitting panicked")?

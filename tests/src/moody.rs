@@ -28,10 +28,6 @@ impl<'de> Deserialize<'de> for Moody {
 }
 
 /// Broadcasts `Moody(only)` from every subtask.
-///
-/// # Errors
-///
-/// The job failed.
 pub fn run(env: &Environment, only: u64) -> Result<()> {
     let numbers = env.generate_sequence(0..1_000, None).map(move |_| Moody(only)).name("Moody");
     numbers.broadcast().map(|number| number.0).name("Reader").discard();

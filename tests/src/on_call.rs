@@ -6,10 +6,6 @@ use anyhow::{Result, bail};
 use tidemill::{Environment, WatermarkStrategy, Windows};
 
 /// Runs one of the cases under a job name.
-///
-/// # Errors
-///
-/// Fails for an unknown case, or when the job ends.
 pub fn run(env: &Environment, case: &str, name: &str) -> Result<()> {
     let numbers = |rate: u64, name: &str| env.generate_sequence(0.., Some(rate)).name(name).uid(name);
     let times = || WatermarkStrategy::monotonous(|n: &u64| i64::try_from(*n * 5).unwrap_or(i64::MAX));

@@ -31,10 +31,6 @@ fn order(number: u64) -> Order {
 }
 
 /// Writes `count` lines into several files of a new folder.
-///
-/// # Errors
-///
-/// The folder or a file cannot be created.
 pub fn write_input(folder: &Path, count: u64, files: u64) -> Result<()> {
     std::fs::create_dir(folder).context("make the input's folder")?;
     for file in 0..files {
@@ -64,10 +60,6 @@ pub fn expected(count: u64) -> Vec<String> {
 }
 
 /// Compares `found` with the expected output for `count` input lines.
-///
-/// # Errors
-///
-/// Lines are missing or surplus. The error lists up to 20.
 pub fn check(found: &[String], count: u64) -> Result<()> {
     let expected = expected(count);
     if found == expected {
@@ -240,10 +232,6 @@ impl FromStr for Pace {
 const FIRST_MS: i64 = 15_000;
 
 /// Runs the job, throttled by `pace` until the release file exists.
-///
-/// # Errors
-///
-/// The job failed.
 pub fn run(env: &Environment, version: Version, input: &Path, pace: Pace, places: (PathBuf, PathBuf)) -> Result<()> {
     match version {
         Version::First => run_counting::<Seen>(env, input, pace, places, version),

@@ -38,10 +38,6 @@ pub struct OrdersCluster {
 
 impl OrdersCluster {
     /// Writes `lines` input lines and prepares to run `program` on the cluster.
-    ///
-    /// # Errors
-    ///
-    /// The input cannot be written.
     pub fn new(cluster: TestCluster, program: &str, task_managers: u32, lines: u64) -> Result<Self> {
         let checkpoints = cluster.path("checkpoints").to_str().context("a UTF-8 path")?.to_owned();
         let orders = Self {
@@ -76,28 +72,16 @@ impl OrdersCluster {
     }
 
     /// Returns a path in the test's folder as a string.
-    ///
-    /// # Errors
-    ///
-    /// The path is not UTF-8.
     pub fn text(&self, name: &str) -> Result<String> {
         Ok(self.cluster.path(name).to_str().context("a UTF-8 path")?.to_owned())
     }
 
     /// Submits the job with the extra settings in `more`.
-    ///
-    /// # Errors
-    ///
-    /// The job is not accepted.
     pub async fn submit(&self, output: &str, parallelism: u32, more: &[&str]) -> Result<SubmittedProgram> {
         self.submit_with(&self.cluster, output, parallelism, more, &[]).await
     }
 
     /// Submits the job to another cluster.
-    ///
-    /// # Errors
-    ///
-    /// The job is not accepted.
     pub async fn submit_to(
         &self,
         cluster: &TestCluster,
@@ -109,10 +93,6 @@ impl OrdersCluster {
     }
 
     /// Submits the job with `--detached`.
-    ///
-    /// # Errors
-    ///
-    /// The job is not accepted.
     pub async fn submit_detached(&self, output: &str, parallelism: u32, more: &[&str]) -> Result<SubmittedProgram> {
         self.submit_with(&self.cluster, output, parallelism, more, &["--detached"]).await
     }
@@ -140,10 +120,6 @@ impl OrdersCluster {
 
     /// Waits for a completed checkpoint newer than both `after` and the restored checkpoint. All attempts must also be
     /// running or finished.
-    ///
-    /// # Errors
-    ///
-    /// The wait times out.
     pub async fn until_checkpoint(&self, job: JobId, after: Option<CheckpointId>) -> Result<JobDetails> {
         let went_on = |details: &JobDetails| {
             let runs = |attempt: &AttemptDetails| matches!(attempt.report.state.name(), "RUNNING" | "FINISHED");
@@ -154,19 +130,11 @@ impl OrdersCluster {
     }
 
     /// Lets the job finish at full speed.
-    ///
-    /// # Errors
-    ///
-    /// The release file cannot be written.
     pub fn release(&self) -> Result<()> {
         std::fs::write(self.text("release")?, "").context("release the job")
     }
 
     /// Waits for the job and compares its output with a run without failures.
-    ///
-    /// # Errors
-    ///
-    /// The job did not succeed, or the output differs.
     pub async fn check_result(&self, submitted: SubmittedProgram, output: &str) -> Result<()> {
         let ended = submitted.wait().await?;
         ensure!(ended.code == Some(0), "{}", ended.stderr);
@@ -174,10 +142,6 @@ impl OrdersCluster {
     }
 
     /// Returns a task manager's process name.
-    ///
-    /// # Errors
-    ///
-    /// The task manager is not part of this cluster.
     pub fn task_manager(&self, name: &TaskManagerName) -> Result<ProcessName> {
         let mut processes = (1..=self.task_managers).map(ProcessName::TaskManager);
         processes.find(|process| process.to_string() == name.0).with_context(|| format!("which process is {name}?"))
@@ -185,10 +149,6 @@ impl OrdersCluster {
 }
 
 /// Sends SIGKILL to a process.
-///
-/// # Errors
-///
-/// The number is not a valid process id.
 pub fn kill_process(process_id: u32) -> Result<()> {
     let process = rustix::process::Pid::from_raw(i32::try_from(process_id)?).context("a process id")?;
     // The process may have exited already.

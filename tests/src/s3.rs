@@ -47,10 +47,6 @@ impl Drop for S3Server {
 
 impl S3Server {
     /// Starts the server and creates a bucket.
-    ///
-    /// # Errors
-    ///
-    /// The server or proxy fails to start.
     pub fn start(bucket: &str) -> Result<Self> {
         let mut command = Command::new("moto_server");
         command.args(["-H", "127.0.0.1", "-p", "0"]).stdout(Stdio::null()).stderr(Stdio::piped());
@@ -115,10 +111,6 @@ impl S3Server {
     }
 
     /// Lists a bucket's object keys, bypassing the proxy.
-    ///
-    /// # Errors
-    ///
-    /// The server is unreachable.
     pub fn keys(&self, bucket: &str) -> Result<Vec<String>> {
         let listed = self.request(&format!("GET /{bucket}?list-type=2"))?;
         let keys = listed.split("<Key>").skip(1).filter_map(|rest| rest.split_once("</Key>"));

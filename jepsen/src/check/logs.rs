@@ -15,10 +15,6 @@ const MARKS: [&str; 5] = ["panicked at", "assertion failed", "invariant", " FATA
 const LINES_MAX: usize = 50;
 
 /// Returns the lines of a folder's logs that indicate a defect, prefixed with the file name.
-///
-/// # Errors
-///
-/// A log cannot be read.
 pub fn complaints(folder: &Path) -> anyhow::Result<Vec<String>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))? {

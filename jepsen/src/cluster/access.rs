@@ -41,10 +41,6 @@ impl Cluster {
     }
 
     /// Gives a coordinator with an empty folder a new join token, if the cluster is secured.
-    ///
-    /// # Errors
-    ///
-    /// The cluster issues no token, or the file cannot be written.
     pub fn invite(&mut self, host: Host) -> anyhow::Result<()> {
         if self.access != Access::Tls {
             return Ok(());
@@ -74,20 +70,12 @@ impl Cluster {
     }
 
     /// Starts the command line on the client host.
-    ///
-    /// # Errors
-    ///
-    /// The command line does not start.
     pub fn command(&mut self, arguments: &[&str]) -> anyhow::Result<Process> {
         let program = self.command_line(arguments.iter().map(ToString::to_string).collect());
         self.begin(Host::client(), &program)
     }
 
     /// Waits for a command and returns its standard output.
-    ///
-    /// # Errors
-    ///
-    /// The command fails or does not end.
     pub fn answer(&mut self, mut command: Process) -> anyhow::Result<String> {
         let status = self.until("the command line ends", |_| command.exited())?;
         ensure!(status.success(), "the command line ended by {}: {}", ended(status), self.log(&command)?.trim());

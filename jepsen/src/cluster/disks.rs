@@ -55,10 +55,6 @@ pub(super) fn controls(hosts: &[Host], folder: &Path) -> anyhow::Result<Controls
 
 impl Cluster {
     /// Returns the control file of a host.
-    ///
-    /// # Errors
-    ///
-    /// The host has no control file.
     pub fn control(&self, host: Host) -> anyhow::Result<&Control> {
         let controls = self.controls.as_ref().map_err(|missing| anyhow!("control the syncs of {host}: {missing}"))?;
         controls.get(&host).with_context(|| format!("control the syncs of {host}: it runs no server"))
@@ -71,20 +67,12 @@ impl Cluster {
     }
 
     /// Returns the disk of a host.
-    ///
-    /// # Errors
-    ///
-    /// The host has no disk.
     pub fn disk(&mut self, host: Host) -> anyhow::Result<&mut Disk> {
         let disks = self.disks.as_mut().map_err(|missing| anyhow!("find the disk of {host}: {missing}"))?;
         disks.get_mut(&host).with_context(|| format!("find the disk of {host}: it runs no server"))
     }
 
     /// Kills all processes on a host and describes how its server exited.
-    ///
-    /// # Errors
-    ///
-    /// The host has no server, or a process survives.
     pub fn kill_all(&mut self, host: Host) -> anyhow::Result<String> {
         let mut process = self.take(host).with_context(|| format!("kill {host}: nothing runs there"))?;
         if let Some(cgroup) = self.cgroups.get(&host) {

@@ -11,10 +11,6 @@ const FOLLOW_LIMIT: Duration = Duration::from_secs(20);
 
 impl Cluster {
     /// Describes the servers that exited unexpectedly. Each exit is reported once.
-    ///
-    /// # Errors
-    ///
-    /// An exit status cannot be queried.
     pub fn ended_by_themselves(&mut self) -> anyhow::Result<Vec<String>> {
         let hosts: Vec<Host> = self.processes.keys().copied().filter(|host| host.role != Role::Client).collect();
         let mut ended = Vec::new();
@@ -31,10 +27,6 @@ impl Cluster {
 
     /// Waits until every coordinator knows a leader and reaches the currently highest applied index. Describes the
     /// coordinators that time out.
-    ///
-    /// # Errors
-    ///
-    /// The client task that queries the coordinators panics.
     pub fn that_do_not_follow(&self) -> anyhow::Result<Vec<String>> {
         let reached = self.applied()?.into_iter().filter_map(|(_, _, applied)| applied).max().unwrap_or_default();
         let deadline = clock::now() + clock::nanos(FOLLOW_LIMIT);

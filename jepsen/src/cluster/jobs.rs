@@ -13,10 +13,6 @@ use crate::process::procfs::{self, ProcessKey};
 
 impl Cluster {
     /// Starts the streaming job on every slot and waits until it is accepted.
-    ///
-    /// # Errors
-    ///
-    /// The job is not accepted.
     pub fn submit_stream(&mut self, rate: u64) -> anyhow::Result<JobId> {
         let slots = self.hosts(Role::TaskManager).len() * self.slots as usize;
         let output = self.folders.output.display().to_string();
@@ -24,10 +20,6 @@ impl Cluster {
     }
 
     /// Starts the job program and waits until the job is accepted. The program runs until its job ends.
-    ///
-    /// # Errors
-    ///
-    /// The job is not accepted, or the previous program does not exit.
     pub fn submit(&mut self, parallelism: usize, settings: &[String], arguments: &[String]) -> anyhow::Result<JobId> {
         // The program learns of its job's end slightly later than the executors do.
         self.until("the former job's program has ended", |cluster| {
@@ -67,20 +59,12 @@ impl Cluster {
     }
 
     /// Fetches the details of the job that was submitted last; `None` while no leader answers.
-    ///
-    /// # Errors
-    ///
-    /// No job was submitted.
     pub fn job_details(&self) -> anyhow::Result<Option<JobDetails>> {
         let (job, client) = self.job.clone().context("find the job: none was submitted")?;
         Ok(self.clients.run(async move { client.get_job(job).await })?.ok())
     }
 
     /// Waits until the job runs, and returns its task managers.
-    ///
-    /// # Errors
-    ///
-    /// The job ends, or the wait times out.
     pub fn workers(&mut self) -> anyhow::Result<Vec<Host>> {
         self.until("the job runs", |cluster| {
             let Some(details) = cluster.unended_job()?.filter(runs) else { return Ok(None) };
@@ -93,10 +77,6 @@ impl Cluster {
     }
 
     /// Waits for a host's executors. A killed executor may not have been replaced yet.
-    ///
-    /// # Errors
-    ///
-    /// The job ends, or the wait times out.
     pub fn executors(&mut self, host: Host) -> anyhow::Result<Vec<ProcessKey>> {
         let agent = self.process(host).with_context(|| format!("find the executors on {host}"))?.id;
         self.until(&format!("an executor runs on {host}"), |cluster| match procfs::children(agent) {

@@ -13,10 +13,6 @@ use crate::process::{Process, Program};
 const APART: [&str; 6] = ["--mount", "--propagation", "slave", "sh", "-c", r#"mount -t tmpfs tmpfs "$0" && exec "$@""#];
 
 /// Probes whether a program can run in its own mount namespace.
-///
-/// # Errors
-///
-/// `unshare` or the mount fails.
 pub(crate) fn trial() -> anyhow::Result<()> {
     let folder = std::env::temp_dir().display().to_string();
     crate::topo::command::run("unshare", &[&APART[..], &[&folder, "true"]].concat(), "").map(drop)
@@ -43,10 +39,6 @@ impl Cluster {
     }
 
     /// Starts a task manager that sees an empty checkpoint folder, and returns its process id.
-    ///
-    /// # Errors
-    ///
-    /// The host already has a process, or the shared folder is still visible.
     pub fn start_unmounted(&mut self, host: Host) -> anyhow::Result<u32> {
         let folder = self.checkpoints();
         let ordinary = self.task_manager(host);
@@ -65,10 +57,6 @@ impl Cluster {
     }
 
     /// Starts a second task manager on a host, with the same name as the first.
-    ///
-    /// # Errors
-    ///
-    /// The process does not start.
     pub fn start_second(&mut self, host: Host) -> anyhow::Result<Process> {
         let mut options = self.task_manager_options(host, &self.folders.data.join(format!("{host}-second")));
         let (data, http) = (DATA_PORTS[1], HTTP_PORTS[1]);
@@ -78,10 +66,6 @@ impl Cluster {
     }
 
     /// Waits until `process` is the only task manager registered under the host's name.
-    ///
-    /// # Errors
-    ///
-    /// The wait times out.
     pub fn until_registered(&mut self, host: Host, process: u32) -> anyhow::Result<()> {
         self.until(&format!("process {process} is registered as {host}"), |cluster| {
             let Ok(status) = cluster.leader_status() else { return Ok(None) };

@@ -48,10 +48,6 @@ enum State {
 
 impl Disk {
     /// Creates and formats `<folder>/tmj-<run>-<name>.img`, and mounts it at `<folder>/<name>`.
-    ///
-    /// # Errors
-    ///
-    /// The image cannot be created, formatted or mounted.
     pub fn make(run_id: &str, name: &str, folder: &Path) -> anyhow::Result<Self> {
         Self::sized(&format!("{}{name}", prefix(run_id)), name, folder, BYTES)
     }
@@ -76,10 +72,6 @@ impl Disk {
     }
 
     /// Cuts the power, which discards the unsynced writes of all processes.
-    ///
-    /// # Errors
-    ///
-    /// The kernel refuses, or the file system is still writable afterwards.
     pub fn cut_power(&mut self) -> anyhow::Result<()> {
         // The canary is never synced; its loss proves that the cut discarded data.
         let canary = self.mount.join(CANARY);
@@ -93,10 +85,6 @@ impl Disk {
     }
 
     /// Unmounts the file system after its processes have exited.
-    ///
-    /// # Errors
-    ///
-    /// The file system stays busy.
     pub fn unmount(&mut self) -> anyhow::Result<()> {
         if self.state != State::Unmounted {
             patiently(|| unmount(&self.mount))?;
@@ -106,10 +94,6 @@ impl Disk {
     }
 
     /// Restores power by mounting the file system, which replays its journal.
-    ///
-    /// # Errors
-    ///
-    /// The file system cannot be mounted or written.
     pub fn mount(&mut self) -> anyhow::Result<()> {
         self.unmount()?;
         patiently(|| {
@@ -128,10 +112,6 @@ impl Disk {
     }
 
     /// Verifies that the last power cut lost the canary, and describes the loss.
-    ///
-    /// # Errors
-    ///
-    /// The canary is intact or cannot be read.
     pub fn loss(&self) -> anyhow::Result<String> {
         let canary = self.mount.join(CANARY);
         let found = match fs::read(&canary) {
@@ -209,10 +189,6 @@ pub fn left_of(run_id: &str) -> Vec<String> {
 }
 
 /// Detaches all disks of a run, including a dead run, and returns their number. Keeps the images.
-///
-/// # Errors
-///
-/// A disk stays attached.
 pub fn remove_all(run_id: &str) -> anyhow::Result<usize> {
     let own: Vec<(String, String)> =
         attached().into_iter().filter(|(_, file)| file.starts_with(&prefix(run_id))).collect();
@@ -243,10 +219,6 @@ fn unescaped(field: &str) -> String {
 }
 
 /// Probes disk support by power-cycling a small disk.
-///
-/// # Errors
-///
-/// The machine does not support one of the steps.
 pub fn trial() -> anyhow::Result<()> {
     let folder = std::env::temp_dir().join(format!("tmjt-{}", std::process::id()));
     fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;

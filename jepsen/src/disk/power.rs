@@ -12,10 +12,6 @@ const SHUTDOWN: rustix::ioctl::Opcode = opcode::read::<u32>(b'X', 125);
 const NO_LOG_FLUSH: u32 = 2;
 
 /// Shuts down the file system that contains `folder`.
-///
-/// # Errors
-///
-/// The file system does not support the ioctl, or the kernel refuses.
 pub(super) fn cut(folder: &Path) -> io::Result<()> {
     let folder = File::open(folder)?;
     // SAFETY: the kernel reads one `u32` behind the pointer that `Setter` hands over, and writes nothing.

@@ -7,10 +7,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// Writes one item per line.
-///
-/// # Errors
-///
-/// The writer fails.
 pub fn write<'a, T: Serialize + 'a>(mut to: impl Write, items: impl IntoIterator<Item = &'a T>) -> anyhow::Result<()> {
     for item in items {
         serde_json::to_writer(&mut to, item).context("write a line of JSON")?;
@@ -20,10 +16,6 @@ pub fn write<'a, T: Serialize + 'a>(mut to: impl Write, items: impl IntoIterator
 }
 
 /// Reads the output of [`write()`]. Ignores an unterminated last line, which a killed writer may leave.
-///
-/// # Errors
-///
-/// A line cannot be read or parsed.
 pub fn read<T: DeserializeOwned>(mut from: impl BufRead) -> anyhow::Result<Vec<T>> {
     let mut items = Vec::new();
     let mut line = String::new();

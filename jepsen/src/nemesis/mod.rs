@@ -65,10 +65,6 @@ fn nemesis(fault: Fault, amount: i64) -> Box<dyn Nemesis> {
 }
 
 /// Carries out an entry. Returns the record of its fault, after that of its change, if any.
-///
-/// # Errors
-///
-/// The fault cannot be undone, or the change not completed. Either would invalidate the rest of the run.
 pub fn fire(
     cluster: &mut Cluster,
     phase: &str,
@@ -95,10 +91,6 @@ pub fn fire(
 }
 
 /// Injects a fault, waits for its duration, undoes it, and returns its record.
-///
-/// # Errors
-///
-/// The fault cannot be undone.
 pub fn inject(cluster: &mut Cluster, phase: &str, entry: &Entry, targets: Vec<Host>) -> anyhow::Result<FaultRecord> {
     around(cluster, phase, entry, targets, |_| {
         clock::pause(entry.lasts());
@@ -145,10 +137,6 @@ fn not_fired(phase: &str, entry: &Entry, proof: Proof) -> FaultRecord {
 }
 
 /// Chooses the hosts that a target stands for.
-///
-/// # Errors
-///
-/// There is no leader, or the job does not run.
 pub fn resolve(cluster: &mut Cluster, target: Target, chance: &mut Stream) -> anyhow::Result<Vec<Host>> {
     let coordinators = cluster.hosts(Role::Coordinator);
     Ok(match target {

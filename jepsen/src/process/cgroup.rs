@@ -24,10 +24,6 @@ pub struct Cgroup {
 
 impl Cgroup {
     /// Creates the cgroup `tmj-<run>/<name>`.
-    ///
-    /// # Errors
-    ///
-    /// Cgroup v2 is unavailable, is not writable, or lacks `cgroup.kill`.
     pub fn create(run: &str, name: &str) -> anyhow::Result<Self> {
         let mount = mount_point().context("find a cgroup file system of version 2")?;
         let path = mount.join(format!("tmj-{run}")).join(name);
@@ -51,10 +47,6 @@ impl Cgroup {
     }
 
     /// Kills all member processes.
-    ///
-    /// # Errors
-    ///
-    /// The kernel refuses.
     pub fn kill(&self) -> anyhow::Result<()> {
         fs::write(self.path.join("cgroup.kill"), "1").with_context(|| format!("kill cgroup {}", self.path.display()))
     }
@@ -69,10 +61,6 @@ impl Drop for Cgroup {
 }
 
 /// Removes all cgroups of a run, including a dead run, and returns their number.
-///
-/// # Errors
-///
-/// A cgroup cannot be removed.
 pub fn remove_all(run: &str) -> anyhow::Result<usize> {
     let Some(mount) = mount_point() else { return Ok(0) };
     let root = mount.join(format!("tmj-{run}"));

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use anyhow::Context;
-use rustix::process::{Pid, Signal, WaitOptions};
+use rustix::process::{Pid, Signal};
 
 use crate::clock;
 use crate::host::Host;
@@ -38,10 +38,6 @@ pub struct Process {
 
 impl Process {
     /// Starts a program on a host; its output goes to `logs/<host>-<incarnation>.{out,err}`.
-    ///
-    /// # Errors
-    ///
-    /// The program does not start.
     pub fn start(
         host: Host,
         incarnation: u32,
@@ -67,29 +63,17 @@ impl Process {
     }
 
     /// Returns the exit status, or `None` while the process runs.
-    ///
-    /// # Errors
-    ///
-    /// The status cannot be queried.
     pub fn exited(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         self.child.try_wait().with_context(|| format!("wait for process {}", self.id))
     }
 
     /// Sends a signal.
-    ///
-    /// # Errors
-    ///
-    /// The process no longer exists.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         let process_id = i32::try_from(self.id).ok().and_then(Pid::from_raw).context("a process id")?;
         rustix::process::kill_process(process_id, signal).with_context(|| format!("signal {} ({})", self.host, self.id))
     }
 
     /// Kills the process and waits for its exit status.
-    ///
-    /// # Errors
-    ///
-    /// The process cannot be killed.
     pub fn kill(&mut self) -> anyhow::Result<ExitStatus> {
         self.child.kill().with_context(|| format!("kill {} ({})", self.host, self.id))?;
         self.child.wait().with_context(|| format!("wait for {} ({})", self.host, self.id))
@@ -114,20 +98,7 @@ pub fn ended(status: ExitStatus) -> String {
 }
 
 /// Makes the harness the subreaper of the run's orphaned processes.
-///
-/// # Errors
-///
-/// The kernel refuses.
 pub fn adopt_orphans() -> anyhow::Result<()> {
     let own = rustix::process::getpid();
     rustix::process::set_child_subreaper(Some(own)).context("become the reaper of orphans")
-}
-
-/// Reaps all exited children and returns their number. Call only when no [`Process`] is left.
-pub fn reap() -> usize {
-    let mut reaped = 0;
-    while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG) {
-        reaped += 1;
-    }
-    reaped
 }

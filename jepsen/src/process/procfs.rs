@@ -36,10 +36,6 @@ impl ProcessKey {
     }
 
     /// Waits until the process is in a state, such as `T` (stopped). `None` means that it has exited.
-    ///
-    /// # Errors
-    ///
-    /// The process exits instead, or the wait times out.
     pub fn until_state(self, wanted: Option<char>) -> anyhow::Result<()> {
         let deadline = clock::now() + clock::nanos(SIGNAL_LIMIT);
         loop {

@@ -23,10 +23,6 @@ pub(crate) const STYLE: &str = "body{font-family:sans-serif;margin:20px;max-widt
     pre{background:#f4f4f4;padding:8px;font-size:12px;overflow-x:auto}svg{display:block}";
 
 /// Writes `report.html` for a checked run.
-///
-/// # Errors
-///
-/// The run has not been checked, or the folder cannot be written.
 pub fn write(folder: &RunDir) -> anyhow::Result<()> {
     let html = html(&folder.load()?, &folder.read("result.json")?, &folder.read("env.json")?);
     let path = folder.file("report.html");

@@ -51,10 +51,6 @@ pub struct SequenceDriver {
 
 impl SequenceDriver {
     /// Starts watching the output, without submitting a job.
-    ///
-    /// # Errors
-    ///
-    /// The folders cannot be created.
     pub fn new(cluster: &Cluster, run: &Path, phase: &Phase, form: Form) -> anyhow::Result<Self> {
         let folder = SequenceRecord::folder(run, &phase.name);
         let output = cluster.stored(&phase.name);
@@ -81,10 +77,6 @@ impl SequenceDriver {
     }
 
     /// Submits the first job and waits until it has some checkpoints.
-    ///
-    /// # Errors
-    ///
-    /// The job is not accepted.
     pub fn begin(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         let job = match self.record.form {
             Form::Finished => self.submit(cluster, PARALLELISM, Some(RECORDS), None, "FINISHED")?,
@@ -98,10 +90,6 @@ impl SequenceDriver {
     }
 
     /// Ends the jobs as the phase specifies, and waits for their cleanup or a timeout.
-    ///
-    /// # Errors
-    ///
-    /// The cluster cannot be queried. Misbehaviour of the jobs is recorded instead of returned.
     pub fn end(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         if let Some(job) = self.record.jobs.last().map(|job| job.job) {
             match self.record.form {

@@ -44,10 +44,6 @@ impl Note {
 
     /// Appends the note to this process's file in `folder`. Uses one write, so a line is partial only if the process
     /// dies during it.
-    ///
-    /// # Errors
-    ///
-    /// The folder cannot be written.
     pub fn write(self, folder: &Path) -> std::io::Result<()> {
         std::fs::create_dir_all(folder)?;
         let mut line = serde_json::to_string(&self).map_err(std::io::Error::other)?;
@@ -58,10 +54,6 @@ impl Note {
 }
 
 /// Reads all notes in a folder, in time order.
-///
-/// # Errors
-///
-/// A file is unreadable or malformed.
 pub fn read_all(folder: &Path) -> anyhow::Result<Vec<Note>> {
     let mut notes: Vec<Note> = Vec::new();
     for (name, text) in super::record::read_files(folder)? {

@@ -96,10 +96,6 @@ impl SequenceRecord {
     }
 
     /// Loads the committed output and the notes from the run's folder.
-    ///
-    /// # Errors
-    ///
-    /// A file cannot be read.
     pub fn read_output(&mut self, run: &Path) -> anyhow::Result<()> {
         let folder = Self::folder(run, &self.phase);
         self.numbers = committed(&folder.join(NUMBERS))?;
@@ -110,19 +106,11 @@ impl SequenceRecord {
 }
 
 /// Reads the files of a folder, except hidden files.
-///
-/// # Errors
-///
-/// A file cannot be read.
 pub fn committed(folder: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     Ok(read_files(folder)?.into_iter().filter(|(name, _)| !name.starts_with('.')).collect())
 }
 
 /// Reads all files of a folder, skipping concurrently deleted files. A missing folder counts as empty.
-///
-/// # Errors
-///
-/// A file cannot be read.
 pub fn read_files(folder: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     let mut files = BTreeMap::new();
     for name in names(folder)? {
@@ -137,10 +125,6 @@ pub fn read_files(folder: &Path) -> anyhow::Result<BTreeMap<String, String>> {
 }
 
 /// Lists the names in a folder. A missing folder counts as empty.
-///
-/// # Errors
-///
-/// The folder cannot be listed.
 pub fn names(folder: &Path) -> anyhow::Result<Vec<String>> {
     let entries = match fs::read_dir(folder) {
         Ok(entries) => entries,

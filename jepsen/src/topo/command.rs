@@ -7,10 +7,6 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, bail};
 
 /// Runs a program with `input` on its standard input, and returns its standard output.
-///
-/// # Errors
-///
-/// The program does not start, or fails. A failure includes the program's standard error.
 pub fn run<S: AsRef<OsStr>>(program: &str, arguments: &[S], input: &str) -> anyhow::Result<String> {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());

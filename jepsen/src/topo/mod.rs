@@ -29,10 +29,6 @@ pub enum NetworkAccess {
 
 impl NetworkAccess {
     /// Runs `work` on a new thread in the host's network. Its threads, sockets and processes stay in that network.
-    ///
-    /// # Errors
-    ///
-    /// The namespace cannot be entered, or `work` fails or panics.
     pub fn within<T: Send>(&self, work: impl FnOnce() -> anyhow::Result<T> + Send) -> anyhow::Result<T> {
         let done = std::thread::scope(|scope| scope.spawn(|| self.enter().and_then(|()| work())).join());
         done.map_err(|_| anyhow::anyhow!("a thread in a host's network panicked"))?
@@ -64,43 +60,23 @@ pub trait Net: Send {
     fn entrance(&self, host: Host) -> NetworkAccess;
 
     /// Blocks traffic from one host to another until [`heal`](Self::heal).
-    ///
-    /// # Errors
-    ///
-    /// The link cannot be cut.
     fn cut(&mut self, from: Host, to: Host) -> anyhow::Result<()>;
 
     /// Returns the running count of packets or messages blocked on the way to a host, as evidence of a cut.
-    ///
-    /// # Errors
-    ///
-    /// The counter cannot be read.
     fn lost(&self, at: Host) -> anyhow::Result<u64>;
 
     /// Degrades all traffic of a host until [`heal`](Self::heal).
-    ///
-    /// # Errors
-    ///
-    /// The link cannot be degraded.
     fn degrade(&mut self, host: Host, shape: Shape) -> anyhow::Result<()>;
 
     /// Returns the running count of packets or messages that degraded links have delayed or dropped.
     fn degraded(&self) -> u64;
 
     /// Restores all links.
-    ///
-    /// # Errors
-    ///
-    /// A link cannot be restored.
     fn heal(&mut self) -> anyhow::Result<()>;
 
     /// Registers a host's process, so that the proxy network can attribute connections to hosts.
     fn started(&mut self, host: Host, process_id: u32);
 
     /// Tears down the network.
-    ///
-    /// # Errors
-    ///
-    /// A resource cannot be removed.
     fn remove(&mut self) -> anyhow::Result<()>;
 }

@@ -137,10 +137,6 @@ impl Connection {
 
 impl ProxyNet {
     /// Starts the proxies for all hosts, in the first free subnet from `subnet` on.
-    ///
-    /// # Errors
-    ///
-    /// The addresses of every subnet are in use.
     pub fn build(subnet: u8, hosts: &[Host]) -> anyhow::Result<Self> {
         let in_subnet = |offset: u8| Self::in_subnet(subnet.wrapping_add(offset), hosts);
         (1..=u8::MAX).fold(in_subnet(0), |built, offset| built.or_else(|_| in_subnet(offset)))

@@ -40,10 +40,6 @@ pub struct VethNet {
 
 impl VethNet {
     /// Builds the network of a run.
-    ///
-    /// # Errors
-    ///
-    /// The kernel refuses a step. The partial network is then removed.
     pub fn build(run: &str, subnet: u8, hosts: &[Host]) -> anyhow::Result<Self> {
         let (run, hosts) = (run.to_owned(), hosts.to_vec());
         let mut net = Self { run, subnet, hosts, cables: Vec::new(), degraded: Arc::default() };
@@ -100,10 +96,6 @@ fn prefix(run: &str) -> String {
 }
 
 /// Removes all namespaces of a run, including a dead run, and returns their number.
-///
-/// # Errors
-///
-/// A namespace cannot be removed.
 pub fn remove_all(run_id: &str) -> anyhow::Result<usize> {
     let Ok(entries) = std::fs::read_dir(NAMESPACES) else { return Ok(0) };
     let mut removed = 0;

@@ -1,5 +1,7 @@
 //! The demo: kills the leader of three coordinators during a word count, and verifies the takeover and the output.
 
+#![allow(clippy::missing_errors_doc, reason = "test tools only report their errors")]
+
 pub mod observe;
 mod text;
 mod verdict;
@@ -41,10 +43,6 @@ struct JobObservation {
 
 impl Demo {
     /// Runs the demo.
-    ///
-    /// # Errors
-    ///
-    /// A step or a check fails.
     pub async fn run(&self) -> Result<()> {
         let input = self.dir.join("text");
         let text = text::write(&input, &self.example("generate_text"))?;

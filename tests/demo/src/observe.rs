@@ -12,10 +12,6 @@ const LIMIT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(25);
 
 /// Waits until `poll` returns a value.
-///
-/// # Errors
-///
-/// The wait times out.
 pub async fn until<T, F: Future<Output = Option<T>>>(what: &str, poll: impl Fn() -> F) -> Result<T> {
     let wait = async {
         loop {
@@ -36,10 +32,6 @@ pub fn is_alive(process_id: u32) -> bool {
 }
 
 /// Returns the sorted lines of all files of an output.
-///
-/// # Errors
-///
-/// The output is missing or is not text.
 pub fn sorted_lines(output: &Path) -> Result<Vec<String>> {
     let mut files = vec![output.to_owned()];
     if output.is_dir() {
@@ -56,10 +48,6 @@ pub fn sorted_lines(output: &Path) -> Result<Vec<String>> {
 
 /// Measures the time from `since` until any coordinator acknowledges a write. Probes each coordinator continuously with
 /// new clients to exclude client back-off.
-///
-/// # Errors
-///
-/// No write is acknowledged within two minutes.
 pub async fn first_write(coordinators: &[String], since: Instant) -> Result<Duration> {
     let mut probes = tokio::task::JoinSet::new();
     for address in coordinators {

@@ -159,10 +159,6 @@ impl World {
     }
 
     /// Restores a task from a checkpoint, or starts it with empty state if `from` is `None`.
-    ///
-    /// # Errors
-    ///
-    /// When files are missing. That is legal only for an attempt replaced before its deployment arrived.
     pub(super) fn restore(&mut self, task: &mut Task, from: Option<&RestoreFrom>) -> Result<(), Failure> {
         let attempt = task.attempt;
         let named = from.and_then(|from| Some((from.checkpoint, from.states.get(&attempt.vertex)?)));

@@ -164,10 +164,6 @@ impl Storage {
     }
 
     /// Reads a snapshot.
-    ///
-    /// # Errors
-    ///
-    /// The path of a missing file.
     pub(crate) fn load(&self, job: JobId, state: &SubtaskState) -> Result<Option<Snapshot>, String> {
         let mut first = None;
         for handle in &state.0 {

@@ -53,10 +53,6 @@ pub struct ControlBench {
 
 impl ControlBench {
     /// Runs the selected parts, prints their results and returns a one-line summary.
-    ///
-    /// # Errors
-    ///
-    /// A cluster misbehaves, which invalidates the measurement.
     pub async fn run(&self) -> Result<String> {
         std::fs::create_dir_all(&self.dir).with_context(|| format!("make {}", self.dir.display()))?;
         let mut summary = Vec::new();

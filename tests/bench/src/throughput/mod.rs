@@ -41,10 +41,6 @@ pub struct Bench {
 
 impl Bench {
     /// Runs everything, and prints each run's line of JSON and the table.
-    ///
-    /// # Errors
-    ///
-    /// A run failed, or its digest is wrong.
     pub async fn run(&self) -> Result<()> {
         std::fs::create_dir_all(&self.dir)?;
         let mut runs = Vec::new();
@@ -79,10 +75,6 @@ impl Bench {
     }
 
     /// Checks that Tidemill and its peers compute the same results for each workload.
-    ///
-    /// # Errors
-    ///
-    /// A run failed, or its results are empty or differ.
     pub fn compare_results(&self, events: u64) -> Result<()> {
         for name in &self.workloads {
             let workload = Workload { events, ..Workload::named(name, self.small)? };

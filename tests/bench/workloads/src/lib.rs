@@ -2,6 +2,8 @@
 //!
 //! `docs/performance.md` defines the workloads.
 
+#![allow(clippy::missing_errors_doc, reason = "test tools only report their errors")]
+
 pub mod digest;
 pub mod events;
 pub mod options;

@@ -29,9 +29,6 @@ pub struct Options {
 
 impl Options {
     /// Parses the arguments that follow the program's name.
-    ///
-    /// # Errors
-    /// An argument is unknown or lacks a valid value.
     pub fn parse(arguments: &[String]) -> Result<Self, String> {
         let (workload, mut rest) = arguments.split_first().ok_or("name a workload: docs/performance.md lists them")?;
         let mut options = Self {

@@ -35,9 +35,6 @@ pub trait OrdersJob {
 }
 
 /// Runs a job on the input that the arguments name, and prints its report.
-///
-/// # Errors
-/// The arguments are wrong, or the job fails.
 pub fn run<J: OrdersJob>() -> Result<(), Error> {
     let env = Environment::from_args()?;
     let options = Options::parse(env.args()).map_err(Error::Arguments)?;

@@ -77,9 +77,6 @@ pub trait Driver {
 }
 
 /// Runs the workload that the options name.
-///
-/// # Errors
-/// The workload is not keyed.
 pub fn run(options: &Options, driver: impl Driver) -> Result<Digest, String> {
     let keys = options.keys;
     let keyed = move |number: u64| events::keyed(number, keys);
