@@ -22,6 +22,33 @@
 //!
 //! By default, the program runs in an embedded cluster in its own process. With `--coordinators host:port,...`, the
 //! program submits itself to a cluster. See [`Environment`].
+//!
+//! # Where to look
+//!
+//! | to | start at |
+//! | --- | --- |
+//! | read files, collections or sockets | [`Environment::read_csv`], [`Environment::from_collection`], [`Files`] |
+//! | transform and partition records | [`DataStream`], [`KeyedStream`] |
+//! | use event time and windows | [`WatermarkStrategy`], [`Windows`], [`WindowedStream`] |
+//! | combine streams | [`JoinedStreams`], [`IntervalJoinedStreams`], [`ConnectedStreams`] |
+//! | keep state and set timers | [`state`], [`KeyedProcessFunction`] |
+//! | write results | [`DataStream::write_as_csv`], [`DataStream::collect`], [`SinkFunction`] |
+//! | build a chain at run time | [`BoxedStream`] |
+//! | write a connector | [`Source`], [`MarkedSink`], [`BatchSink`] |
+//! | test a job | [`testing`] |
+//! | manage jobs and clusters | [`job_client`] |
+//!
+//! Connectors are separate crates: `tidemill-kafka`, `tidemill-postgres`, `tidemill-files` (Parquet, Avro, S3),
+//! `tidemill-formats` (schema registries), `tidemill-http`, `tidemill-redis` and `tidemill-nats`.
+//!
+//! # Features
+//!
+//! | feature | adds |
+//! | --- | --- |
+//! | `rocksdb` | state on disk |
+//! | `s3` | checkpoints in S3 |
+//! | `tls` | connections to a secured cluster without `tidemill run` |
+//! | `cli` | the command line `tidemill` |
 
 #![deny(missing_docs)]
 
@@ -38,6 +65,7 @@ mod error;
 pub mod job_client;
 mod job_handle;
 mod notice;
+pub mod pipes;
 mod recovery_hints;
 mod result;
 mod role;
@@ -86,6 +114,8 @@ pub use tidemill_dataflow::source::{
 pub use tidemill_dataflow::support::counter::Counter;
 pub use tidemill_dataflow::support::instruments::{Gauge, Histogram};
 pub use tidemill_derive::Key;
+pub use tidemill_model::execution::Accumulators;
+pub use tidemill_model::id::JobId;
 pub use tidemill_model::job::{JobStatus, RuntimeMode, StopMode};
 pub use tidemill_model::key::{Key, KeyBytes};
 
@@ -102,7 +132,7 @@ struct Programs;
 /// Doc tests for the guide to watching jobs.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/watching.md")]
-struct Watching;
+struct WatchingPage;
 
 /// Doc tests for the guide to files.
 #[cfg(doctest)]

@@ -33,6 +33,14 @@ pub struct BackupSummary {
 impl JobClient {
     /// Writes the cluster's state and blobs to a file. The file appears only when complete and verified.
     ///
+    /// ```no_run
+    /// # async fn example(client: tidemill::job_client::JobClient)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// client.backup("/backup/monday".as_ref()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`Error::File`] when the file exists, cannot be written or was damaged in transit.

@@ -27,6 +27,15 @@ enum Source {
 impl JobClient {
     /// Uploads bytes, unless the cluster has them. On success, a majority of coordinators has the blob on disk.
     ///
+    /// ```no_run
+    /// # async fn example(client: tidemill::job_client::JobClient)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let id = client.put_blob("content".into()).await?;
+    /// assert_eq!(client.get_blob(id).await?, "content");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`Error::Refused`] when the blob is larger than `blob.max-size`.

@@ -14,6 +14,16 @@ const NAMED_MAX: usize = 3;
 
 impl JobClient {
     /// Queries every coordinator's status concurrently, without retries.
+    ///
+    /// ```no_run
+    /// # async fn example(client: tidemill::job_client::JobClient)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// for (address, status) in client.cluster_status().await {
+    ///     println!("{address} answers: {}", status.is_ok());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn cluster_status(&self) -> Vec<(String, Result<ClusterStatus, Error>)> {
         let ask = |address: &String| {
             let address = address.clone();

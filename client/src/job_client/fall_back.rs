@@ -103,6 +103,15 @@ impl JobClient {
     /// Copies the older checkpoint to `folder` as a savepoint, verifying every byte. `typed` must match the plan's
     /// [`phrase`](FallBack::phrase), which confirms that the user accepts duplicate output.
     ///
+    /// ```no_run
+    /// # async fn example(client: tidemill::job_client::JobClient, job: tidemill::JobId)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let plan = client.plan_fall_back(job, tidemill::job_client::CheckpointId(41)).await?;
+    /// client.fall_back(&plan, "/backup/older", &plan.phrase()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// The phrase does not match, this checkpoint is also damaged, or the folder cannot be written.

@@ -62,6 +62,15 @@ impl JobClient {
 
     /// Adds the waiting coordinator at `raft_address` as a voter. Returns when it has the log and every blob.
     ///
+    /// ```no_run
+    /// # async fn example(client: tidemill::job_client::JobClient)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// client.add_member("c4:6124").await?;
+    /// client.remove_member("c1").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`Error::Refused`], with the reason, when the coordinator cannot be added. The call is safe to retry.

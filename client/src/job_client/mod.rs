@@ -28,7 +28,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use tidemill_model::id::JobId;
+pub use tidemill_model::id::{BlobId, CheckpointId, ClusterId, JobId};
 use tidemill_model::job::JobSpec;
 pub use tidemill_model::status::{
     AttemptDetails, Cause, CauseKind, CheckpointActivity, CheckpointFailure, CheckpointOverview, ClusterStatus,

@@ -79,6 +79,14 @@ pub enum PendingSinksError {
 impl JobClient {
     /// Lists the sink transactions in the newest completed checkpoint whose commit is unconfirmed.
     ///
+    /// ```no_run
+    /// # async fn example(client: tidemill::job_client::JobClient, job: tidemill::JobId)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// println!("{:?}", client.pending_sinks(job).await?);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// There is no such job, or its checkpoint cannot be read.

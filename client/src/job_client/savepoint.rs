@@ -137,6 +137,14 @@ impl JobClient {
     /// Triggers a savepoint and copies it to `folder` while the job keeps running. The copy is self-contained. Another
     /// job can start from it, even with a different parallelism.
     ///
+    /// ```no_run
+    /// # async fn example(client: tidemill::job_client::JobClient, job: tidemill::JobId)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// client.take_savepoint(job, "/backup/monday").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// The job takes no checkpoints, has no slots yet or ends first, or the folder cannot be written.

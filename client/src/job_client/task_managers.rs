@@ -31,6 +31,14 @@ impl JobClient {
     /// Drains a task manager, by id or name. It receives no new work, and its tasks relocate once other task managers
     /// have free slots. Returns when the request is committed, before any task has moved.
     ///
+    /// ```no_run
+    /// # async fn example(client: tidemill::job_client::JobClient)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// client.drain("worker-3:6121").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`Error::NotFound`] when no task manager has this id or name.
