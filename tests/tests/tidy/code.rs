@@ -23,6 +23,20 @@ pub(crate) fn code_only(text: &str) -> String {
     code
 }
 
+/// Returns each ordinary string literal's position and content.
+pub(crate) fn literals(text: &str) -> Vec<(usize, &str)> {
+    let mut found = Vec::new();
+    let mut position = 0;
+    while let Some(first) = text[position..].chars().next() {
+        let length = non_code(&text[position..], text[..position].chars().last()).max(first.len_utf8());
+        if first == '"' {
+            found.push((position, text[position..position + length].trim_matches('"')));
+        }
+        position += length;
+    }
+    found
+}
+
 /// Returns the byte length of a leading comment, string or character literal; 0 if `rest` starts with code.
 fn non_code(rest: &str, before: Option<char>) -> usize {
     let until = |start: usize, end: &str| rest[start..].find(end).map_or(rest.len(), |at| start + at + end.len());
