@@ -53,7 +53,7 @@ enum Error {
     NoWelcome { address: String, limit: Duration },
     #[error("lost the leader {address}: {reason}")]
     Lost { address: String, reason: String },
-    #[error("left coordinator {address}: the agent refused its leadership")]
+    #[error("refused coordinator {address}: the agent does not accept its leadership")]
     Left { address: String },
 }
 
