@@ -210,7 +210,7 @@ mod tests {
             builder.end_in_sink(vertex, numbers, FileSink::new(output, TextFormat, sink));
             unseen_output("watch", &builder.build(RuntimeMode::Automatic).unwrap())
         };
-        assert!(output(true).is_some_and(|warning| warning.contains("\"Sink: text\" (/out); to see it")));
+        assert!(output(true).is_some_and(|warning| warning.contains("\"Sink: text\" (/out); to see output")));
         assert_eq!(output(false), None);
     }
 }

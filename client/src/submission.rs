@@ -385,7 +385,7 @@ mod tests {
         });
         let error = run(submission(&standins, false)).unwrap_err();
         assert!(matches!(&error, Error::JobFailed { failure, .. } if failure.message == "no such word"), "{error}");
-        assert!(error.to_string().ends_with("it failed: panic in operator \"Map\": no such word"), "{error}");
+        assert!(error.to_string().ends_with(" failed: panic in operator \"Map\": no such word"), "{error}");
         assert!(matches!(run(submission(&standins, true)), Ok(JobOutcome::Detached { .. })));
         *standins.world.fate.lock().unwrap() = Status::Canceled(pb::Empty {});
         assert!(matches!(run(submission(&standins, false)), Err(Error::JobCanceled { .. })));

@@ -331,7 +331,7 @@ mod tests {
                 std::panic::resume_unwind(Box::new("outer"));
             }));
             assert!(outer.is_err());
-            assert!(text.ends_with("Failing that cannot be shown"), "{text}");
+            assert!(text.ends_with("FailingRecord that cannot be shown"), "{text}");
         }
     }
 }

@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn invalid_id_error_gives_the_expected_form() {
         let error = "zz".parse::<JobId>().expect_err("not hexadecimal");
-        assert_eq!(error.to_string(), "parse job id \"zz\": expected 32 hexadecimal digits");
+        assert_eq!(error.to_string(), "cannot parse job id \"zz\": expected 32 hexadecimal digits");
         assert!("ab".parse::<BlobId>().is_err());
     }
 }

@@ -94,7 +94,7 @@ mod tests {
         assert_eq!(call(None), Ok(()));
         assert_eq!(call(Some("1")), Ok(()));
         let refused = call(Some("2")).expect_err("newer");
-        assert!(refused.contains("version 2") && refused.contains("upgrade this process"), "{refused}");
+        assert!(refused.contains("version is 2") && refused.contains("upgrade coordinators first"), "{refused}");
         assert!(call(Some("x")).is_err());
     }
 

@@ -84,7 +84,7 @@ fn panic_names_operator_subtask_and_borrowed_record() {
             let numbers = env.generate_sequence(0..10_000, None).map(|number| number).name("Passed on");
             numbers.rebalance().partition_custom(choose).discard().end();
         }),
-        ("Sink: text", "Shy(4321)", |env| {
+        ("Sink: text", "PanickingRecord(4321)", |env| {
             let path = std::env::temp_dir().join(format!("tidemill-bad-input-{}", std::process::id()));
             env.generate_sequence(0..10_000, None)
                 .map(PanickingRecord)
@@ -93,7 +93,7 @@ fn panic_names_operator_subtask_and_borrowed_record() {
                 .name("Sink: text")
                 .end();
         }),
-        ("Print", "Shy(4321)", |env| {
+        ("Print", "PanickingRecord(4321)", |env| {
             env.generate_sequence(BAD..BAD + 1, None).map(PanickingRecord).print().name("Print").end();
         }),
     ];

@@ -205,7 +205,7 @@ fn empty_files_have_no_records_and_missing_ones_are_named() {
     let failure = failure(env.execute("missing"));
     assert_eq!((failure.kind, failure.operator.as_deref()), (FailureKind::InvalidInput, Some("Source: JSON lines")));
     let expected =
-        format!("cannot discover splits of \"Source: JSON lines\": list {}: No such file", missing.display());
+        format!("cannot discover splits of \"Source: JSON lines\": cannot list {}: No such file", missing.display());
     assert!(failure.message.starts_with(&expected), "{}", failure.message);
 }
 
@@ -285,7 +285,7 @@ fn a_socket_is_read_line_by_line_over_several_connections() {
     let failure = failure(env.execute("socket"));
     sender.join().unwrap();
     assert_eq!(failure.operator.as_deref(), Some("Source: socket"));
-    assert!(failure.message.starts_with(&format!("connect to 127.0.0.1:{port}: ")), "{}", failure.message);
+    assert!(failure.message.starts_with(&format!("cannot connect to 127.0.0.1:{port}: ")), "{}", failure.message);
     assert_eq!(*seen.lock().unwrap(), ["one", "tw", "o", "three", "four"]);
 }
 

@@ -59,7 +59,7 @@ fn api_misuse_errors_name_the_mistake() {
     env.from_collection(vec!["x".to_owned()]).try_map(|text| text.parse::<u8>()).discard();
     assert!(error().contains("cannot map the record \"x\": invalid digit"));
     timed(env.from_collection(vec![(10, 1)])).window_all(Windows::custom(|_| TimeWindow::new(0, 10))).count().discard();
-    assert!(error().contains("for the time 10 does not contain it"));
+    assert!(error().contains("does not contain the record's time 10"));
     env.from_collection(vec![1]).boxed().set_parallelism(2).discard();
     assert!(error().contains("before boxed()"));
     env.from_stream(|| futures::stream::iter([1])).followed_by(env.from_iter(|| [2])).discard();

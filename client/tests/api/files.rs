@@ -101,12 +101,12 @@ fn invalid_value_error_has_position_and_helpful_option() {
 fn options_that_make_no_sense_are_refused_before_the_job_starts() {
     type Read = fn(&Environment);
     let cases: [(Read, &str); 4] = [
-        (|env| drop(env.read_text_file(Files::new("x").encoding("latin-0")).discard()), "is called \"latin-0\""),
+        (|env| drop(env.read_text_file(Files::new("x").encoding("latin-0")).discard()), "unknown encoding \"latin-0\""),
         (|env| drop(env.read_text_file(Files::of([""; 0])).discard()), "no file is named"),
         (|env| drop(env.read_csv_with::<Order>("x", CsvOptions::default().delimiter('"')).discard()), "be a delimiter"),
         (
             |env| drop(env.read_csv_with::<Order>("x", CsvOptions::default().date_format("%d. %B %Y")).discard()),
-            "%B is not known",
+            "%B is unknown",
         ),
     ];
     for (read, reason) in cases {

@@ -29,7 +29,9 @@ fn dropping_the_handle_ends_an_embedded_job() {
     let env = environment("streaming", 2);
     let numbers = env.generate_sequence(0.., Some(1000)).receiver();
     let mut job = env.execute_async("numbers").unwrap();
-    assert!(job.stop_at_savepoint("/nowhere").unwrap_err().to_string().contains("checkpoints are disabled"));
+    assert!(
+        job.stop_at_savepoint("/nowhere").unwrap_err().to_string().contains("has no execution.checkpointing.interval")
+    );
     numbers.recv().unwrap();
     drop(job);
     numbers.iter().for_each(drop);

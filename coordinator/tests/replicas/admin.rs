@@ -71,7 +71,7 @@ async fn bad_query_and_unjoined_coordinator_return_errors() {
     let mut cluster = Cluster::of(1);
     cluster.run_all().await;
     let waiting = cluster.http(0, "/raft").await;
-    assert!(waiting.starts_with("HTTP/1.1 503") && waiting.contains("waits"), "{waiting}");
+    assert!(waiting.starts_with("HTTP/1.1 503") && waiting.contains("has not joined"), "{waiting}");
     cluster.init(0).await.expect("alone is enough");
     let wrong = cluster.http(0, "/raftlog?from=first").await;
     assert!(wrong.starts_with("HTTP/1.1 400") && wrong.contains("from=first"), "{wrong}");

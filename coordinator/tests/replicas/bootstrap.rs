@@ -77,7 +77,7 @@ async fn a_wiped_directory_only_waits() {
     cluster.run(wiped).await;
 
     let refused = cluster.init(wiped).await.expect_err("its place is not free");
-    assert!(refused.message().contains("has forgotten that member's votes"), "{refused}");
+    assert!(refused.message().contains("has forgotten its votes"), "{refused}");
     let other = (wiped + 1) % 3;
     assert_eq!(cluster.init(other).await.expect("it is made"), id);
     cluster.submit().await;

@@ -62,7 +62,7 @@ async fn log_request_names_a_task_manager_that_serves_none() {
     assert_eq!(listed.len(), 2);
     assert_eq!((&listed[0].task_manager[..], &listed[0].logs[..]), ("new", &[log][..]));
     let reason = listed[1].unavailable.as_deref().unwrap_or_default();
-    assert!(listed[1].task_manager == "old" && reason.contains("earlier release"), "{listed:?}");
+    assert!(listed[1].task_manager == "old" && reason.contains("serves no logs"), "{listed:?}");
 
     let request =
         |name: &str| pb::ReadLogRequest { job_id: job_id.clone(), task_manager: name.to_owned(), place: Some(place) };

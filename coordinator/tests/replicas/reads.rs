@@ -137,5 +137,5 @@ async fn newer_client_protocol_is_refused_with_a_reason() {
     let mut client = ClientClient::with_interceptor(channel(&cluster.places[0].client_address()), newer);
     let refused = client.submit_job(pb::SubmitJobRequest { spec: Some(job().into()) }).await.expect_err("newer");
     assert_eq!(kind(&refused), ErrorKind::User);
-    assert!(refused.message().contains("upgrade this process"), "{refused}");
+    assert!(refused.message().contains("upgrade coordinators first"), "{refused}");
 }

@@ -79,12 +79,12 @@ impl<T: DeserializeOwned + 'static> Decode<T> for Json<T> {
     fn decode(&mut self, bytes: &[u8]) -> Result<Option<T>, DecodeError> {
         let has_decimals = *self.has_decimals.get_or_insert_with(may_have_decimals::<T>);
         let exact = if has_decimals { with_exact_decimals::<T>(bytes) } else { Ok(None) };
-        let exact = exact.map_err(|reason| DecodeError::Malformed(format!("cannot read JSON: {reason}")))?;
+        let exact = exact.map_err(|reason| DecodeError::Malformed(format!("invalid JSON: {reason}")))?;
         let bytes = exact.as_ref().map_or(bytes, String::as_bytes);
         // serde_json accepts any bytes in a string that the type skips.
         let record =
             simdutf8::basic::from_utf8(bytes).map_or_else(|_| serde_json::from_slice(bytes), quick_json::from_str);
-        record.map(Some).map_err(|error| DecodeError::Malformed(format!("cannot read JSON: {error}")))
+        record.map(Some).map_err(|error| DecodeError::Malformed(format!("invalid JSON: {error}")))
     }
 }
 

@@ -286,7 +286,7 @@ fn commands_that_are_for_another_executor_end_it() {
     let start = pb::ExecutorStart::default();
     assert_eq!(
         error(vec![Command::Start(start)]),
-        "cannot read command of the task manager: decode ExecutorCommand.command: start occurs twice"
+        "cannot read command of the task manager: cannot decode ExecutorCommand.command: start occurs twice"
     );
 }
 
@@ -379,7 +379,7 @@ fn relative_path_is_refused_without_the_clients_folder() {
     let absolute = built("/input.txt");
     let failure = of_client(&relative, "/no/such/folder").expect("a failure");
     assert_eq!(failure.kind, FailureKind::InvalidInput);
-    assert!(failure.message.starts_with("open input.txt: the folder /no/such/folder, "), "{}", failure.message);
+    assert!(failure.message.starts_with("cannot open input.txt: the folder /no/such/folder, "), "{}", failure.message);
     assert_eq!(of_client(&absolute, "/no/such/folder"), None);
     assert_eq!(of_client(&relative, "/"), None);
 }

@@ -86,21 +86,21 @@ fn invalid_value_errors_give_the_allowed_form() {
     ];
     let refusals: Vec<String> = cases.iter().map(|(scope, overrides)| refusal(*scope, overrides)).collect();
     expect![[r#"
-        read option "heartbeat.intervall": there is no such option; did you mean heartbeat.interval or heartbeat.grace?
-        read option "number-of-beans": there is no such option; docs/configuration.md lists them all
-        read override "parallelism.default": write it as key=value
-        read option parallelism.default: "0" is not allowed; write a whole number from 1 to 32768
-        read option execution.runtime-mode: "sometimes" is not allowed; write automatic or batch or streaming
-        read option coordinator.addresses: "localhost" is not allowed; write host:port pairs with commas between them, each once, such as a:6123,b:6123
-        read option executor.memory.limit: "1 kb" is not allowed; write a size of at least 16 mb, with its unit (b, kb, mb, gb or tb), such as 512 mb
-        read option coordinator.client.port: "70000" is not allowed; write a port from 1 to 65535, or 0 to let the system choose
-        check option heartbeat.timeout (500 ms): it must be longer than heartbeat.interval (500 ms)
-        check option heartbeat.timeout (3 s): it must be longer than heartbeat.grace (3 s)
-        check option coordinator.raft.election-timeout-max (200 ms): it must be longer than coordinator.raft.election-timeout-min (200 ms)
-        check option coordinator.raft.election-timeout-min (100 ms): it must be longer than coordinator.raft.heartbeat-interval (100 ms)
-        check option coordinator.raft.port (6123): coordinator.client.port has the same port; each needs its own
-        check option taskmanager.orphan-timeout (12 s): it must be at least heartbeat.timeout + coordinator.reconcile-timeout (13 s)
-        check option taskmanager.registration.max-backoff (10 ms): it must be at least taskmanager.registration.initial-backoff (20 ms)
+        unknown option "heartbeat.intervall"; did you mean heartbeat.interval or heartbeat.grace?
+        unknown option "number-of-beans"; docs/configuration.md lists them all
+        invalid override "parallelism.default"; write key=value
+        invalid value "0" for option parallelism.default; write a whole number from 1 to 32768
+        invalid value "sometimes" for option execution.runtime-mode; write automatic or batch or streaming
+        invalid value "localhost" for option coordinator.addresses; write host:port pairs with commas between them, each once, such as a:6123,b:6123
+        invalid value "1 kb" for option executor.memory.limit; write a size of at least 16 mb, with its unit (b, kb, mb, gb or tb), such as 512 mb
+        invalid value "70000" for option coordinator.client.port; write a port from 1 to 65535, or 0 to let the system choose
+        invalid option heartbeat.timeout (500 ms): the value must be longer than heartbeat.interval (500 ms)
+        invalid option heartbeat.timeout (3 s): the value must be longer than heartbeat.grace (3 s)
+        invalid option coordinator.raft.election-timeout-max (200 ms): the value must be longer than coordinator.raft.election-timeout-min (200 ms)
+        invalid option coordinator.raft.election-timeout-min (100 ms): the value must be longer than coordinator.raft.heartbeat-interval (100 ms)
+        invalid option coordinator.raft.port (6123): coordinator.client.port has the same port; each needs its own
+        invalid option taskmanager.orphan-timeout (12 s): the value must be at least heartbeat.timeout + coordinator.reconcile-timeout (13 s)
+        invalid option taskmanager.registration.max-backoff (10 ms): the value must be at least taskmanager.registration.initial-backoff (20 ms)
     "#]].assert_eq(&(refusals.join("\n") + "\n"));
 }
 
@@ -194,8 +194,8 @@ fn each_option_without_effect_gets_one_warning() {
     expect![[r#"
         option s3.secret-key has no effect: set the AWS_ variables in the servers' environment
         option taskmanager.dir has no effect: give it to the task manager
-        option execution.checkpointing.dir has no effect: it needs execution.checkpointing.interval
-        option restart-strategy.fixed-delay.attempts has no effect: it needs restart-strategy.type=fixed-delay"#]]
+        option execution.checkpointing.dir has no effect: this option needs execution.checkpointing.interval
+        option restart-strategy.fixed-delay.attempts has no effect: this option needs restart-strategy.type=fixed-delay"#]]
     .assert_eq(&parse(Scope::Job, &shared, &given).unwrap().warnings().join("\n"));
 }
 

@@ -125,7 +125,7 @@ fn co_located_vertices_share_slots_and_have_equal_parallelism() {
     check(
         &bad,
         expect![[
-            r#"check job graph: vertices v1 and v2 are co-located by "pair", but their slot sharing groups are "wide" and "default"; put both into one"#
+            r#"invalid job graph: vertices v1 and v2 are co-located by "pair", but their slot sharing groups are "wide" and "default"; put both into one"#
         ]],
     );
     let mut bad = grouped();
@@ -133,7 +133,7 @@ fn co_located_vertices_share_slots_and_have_equal_parallelism() {
     check(
         &bad,
         expect![[
-            r#"check job graph: vertices v1 and v2 are co-located by "pair", but their parallelism is 3 and 4; give both the same"#
+            r#"invalid job graph: vertices v1 and v2 are co-located by "pair", but their parallelism is 3 and 4; give both the same"#
         ]],
     );
 }

@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn an_id_of_the_wrong_length_names_the_field() {
         let error = job_id(&Bytes::from_static(b"short"), "JobSpec.id").expect_err("5 bytes");
-        assert_eq!(error.to_string(), "decode JobSpec.id: 5 bytes, expected 16");
+        assert_eq!(error.to_string(), "cannot decode JobSpec.id: 5 bytes, expected 16");
         let error = BlobId::try_from(pb::BlobId { id: Bytes::from(vec![0; 33]) }).expect_err("33 bytes");
         assert_eq!(error, Error::Length { field: "BlobId.id", actual: 33, expected: 32 });
     }

@@ -78,6 +78,6 @@ mod tests {
         aborted.abort();
         assert!(aborted.await.is_err());
         assert!(spawn(TaskKind::Transfer, "fetch", async { panic!("a defect") }).await.is_err());
-        assert!(failure().await.starts_with("its task \"fetch\" has panicked"));
+        assert!(failure().await.starts_with("the task manager's task \"fetch\" panicked"));
     }
 }

@@ -67,7 +67,7 @@ async fn the_kernel_enforces_the_limits() {
     let files = "dd if=/dev/zero of=/dev/shm/limits bs=1M count=100";
     let threads = "for n in 1 2 3 4 5 6 7 8; do sleep 1000 & done";
     for (name, script, option, words) in [
-        ("memory", files, "taskmanager.memory.process.size=128 mb", "it reached its memory limit of 64 mb"),
+        ("memory", files, "taskmanager.memory.process.size=128 mb", "reached its memory limit of 64 mb"),
         ("threads", threads, "taskmanager.executor.max-threads=6", "7 threads with its children, and 6 are allowed"),
     ] {
         let Some(folder) = delegated(name) else { return };

@@ -45,7 +45,7 @@ async fn limits_count_all_processes_of_a_job() {
     // Each `dd` fills a buffer of 30 MB, and waits for its reader.
     let script = "sh for n in 1 2 3; do dd if=/dev/zero bs=30M count=1 | sleep 1000 & done";
     for (option, words) in [
-        ("taskmanager.memory.process.size=128 mb", "it reached its memory limit of 64 mb"),
+        ("taskmanager.memory.process.size=128 mb", "reached its memory limit of 64 mb"),
         ("taskmanager.executor.max-threads=6", "threads with its children, and 6 are allowed"),
     ] {
         let mut leader = Coordinator::leader().await;

@@ -61,7 +61,7 @@ async fn newer_task_manager_wins_a_duplicate_name() -> Result<()> {
     let newer = Server::start(&Programs::find()?.task_manager, &dir, &settings)?;
     serving(newer.0.id()).await?;
     let log = cluster.processes.dir().join("logs/taskmanager-1.log");
-    let refused = "has the name taskmanager-1, too";
+    let refused = "also has the name taskmanager-1";
     until("the former one is told why", || async { text(&log).contains(refused).then_some(()) }).await?;
     serving(newer.0.id()).await?;
     assert_eq!(text(&log).matches(refused).count(), 1, "told once");

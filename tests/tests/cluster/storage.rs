@@ -153,7 +153,7 @@ async fn leader_with_a_nearly_full_disk_transfers_leadership() -> Result<()> {
     let address = cluster.processes.addresses()[usize::try_from(number)? - 1].clone();
     let says = |alarm: &String| alarm.contains("MiB left");
     let alarm = until("an alarm", || async { alarms(&client, &address).await.into_iter().find(says) }).await?;
-    anyhow::ensure!(alarm.contains(&dir.display().to_string()) && alarm.contains("make room"), "{alarm}");
+    anyhow::ensure!(alarm.contains(&dir.display().to_string()) && alarm.contains("free some space"), "{alarm}");
     until("another one leads", || async { (cluster.leader().await.ok()? != low).then_some(()) }).await
 }
 
@@ -207,7 +207,7 @@ async fn apart(who: ProcessName, role: &str) -> Result<()> {
     let details = orders.cluster.until_job(submitted.job, "a checkpoint fails", failed).await?;
     let failure = activity(&details).and_then(|activity| activity.last_failure).context("the last failure")?;
     let reason = format!("{role}{who} sees a different folder at {}", orders.text("checkpoints")?);
-    anyhow::ensure!(failure.reason.starts_with(&reason) && failure.reason.contains("mounted"), "{failure:?}");
+    anyhow::ensure!(failure.reason.starts_with(&reason) && failure.reason.contains("mount the"), "{failure:?}");
     anyhow::ensure!(details.latest_checkpoint.is_none(), "{details:?}");
     Ok(())
 }

@@ -57,7 +57,7 @@ fn text_shows_retained_pending_and_failed_checkpoints() {
         RETAINED  TRIGGERED (UTC)          TOOK    SIZE   NOTIFIED
         9         2023-11-14 22:13:27.900  100 ms  3 MiB  yes
 
-        Last failure: checkpoint 8: it took too long; not acknowledged by v1[0]; held up by Sum
+        Last failure: checkpoint 8: the checkpoint timed out; not acknowledged by v1[0]; held up by Sum
 
         In progress: checkpoint 10 for 70 ms; held up by Sum
 
@@ -70,15 +70,15 @@ fn text_shows_retained_pending_and_failed_checkpoints() {
 
 #[test]
 fn text_without_checkpoints_blames_no_single_setting() {
-    expect![[r"
-        job 01900000000070008000000000000001 takes no checkpoints: it was submitted without execution.checkpointing.interval, or runs as a batch job, which execution.runtime-mode=streaming prevents
-    "]]
+    expect![[r#"
+        job 01900000000070008000000000000001 takes no checkpoints: the job has no execution.checkpointing.interval, or runs in batch mode without execution.runtime-mode=streaming
+    "#]]
     .assert_eq(&text(&details(JobStatus::Running), NOW));
 }
 
 #[test]
 fn json_shows_retained_pending_and_failed_checkpoints() {
-    expect![[r#"{"activity":{"failed":2,"last_failure":{"held_up_by":[{"subtask":0,"vertex":1},{"subtask":0,"vertex":1}],"id":8,"reason":"it took too long; not acknowledged by v1[0]"},"newest":9,"newest_subtasks":[{"duration_ms":80,"size_bytes":3145728,"subtask":0,"vertex":1}],"pending":[{"age_ms":70,"id":10,"missing":[{"subtask":0,"vertex":1}]}]},"checkpointing":true,"completed":7,"directory":"file:///checkpoints","interval_ms":1000,"job":"01900000000070008000000000000001","newest_age_ms":2000,"overdue":false,"recoverable":true,"retained":[{"completed_ms":1700000008000,"id":9,"notified":true,"size_bytes":3145728,"triggered_ms":1700000007900}]}"#]].assert_eq(&value(&job(), NOW).to_string());
+    expect![[r#"{"activity":{"failed":2,"last_failure":{"held_up_by":[{"subtask":0,"vertex":1},{"subtask":0,"vertex":1}],"id":8,"reason":"the checkpoint timed out; not acknowledged by v1[0]"},"newest":9,"newest_subtasks":[{"duration_ms":80,"size_bytes":3145728,"subtask":0,"vertex":1}],"pending":[{"age_ms":70,"id":10,"missing":[{"subtask":0,"vertex":1}]}]},"checkpointing":true,"completed":7,"directory":"file:///checkpoints","interval_ms":1000,"job":"01900000000070008000000000000001","newest_age_ms":2000,"overdue":false,"recoverable":true,"retained":[{"completed_ms":1700000008000,"id":9,"notified":true,"size_bytes":3145728,"triggered_ms":1700000007900}]}"#]].assert_eq(&value(&job(), NOW).to_string());
     let without = value(&details(JobStatus::Running), NOW);
     assert_eq!(without["checkpointing"], false);
 }

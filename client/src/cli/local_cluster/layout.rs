@@ -282,7 +282,7 @@ mod tests {
         }
         let newer = toml::to_string(&Layout { version: 2, ..layout() }).unwrap();
         fs::write(dir.path().join(FILE_NAME), newer).unwrap();
-        assert!(Layout::load(dir.path()).unwrap_err().to_string().contains("version is 2"));
+        assert!(Layout::load(dir.path()).unwrap_err().to_string().contains("has version 2"));
     }
 
     #[test]

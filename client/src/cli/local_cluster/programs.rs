@@ -64,14 +64,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let told = || find_in(SERVERS, vec![dir.path().to_owned()]).unwrap_err().to_string();
         let both = told();
-        assert!(both.starts_with("find tidemill-taskmanager and tidemill-coordinator: not in /"), "{both}");
+        assert!(both.starts_with("cannot find tidemill-taskmanager and tidemill-coordinator: not in /"), "{both}");
         assert!(both.contains(dir.path().to_str().unwrap()) && both.contains("TIDEMILL_BIN_DIR"), "{both}");
         // The test binary was built from the checkout, so the commands refer to the checkout.
         let command = |line: &str, folder: &str| line.starts_with("  cargo ") && line.contains(folder);
         assert!(both.lines().any(|line| command(line, "/taskmanager/Cargo.toml")), "{both}");
         std::fs::write(dir.path().join(TASK_MANAGER.name), "").unwrap();
         let one = told();
-        assert!(one.starts_with("find tidemill-coordinator: ") && !one.contains("taskmanager"), "{one}");
+        assert!(one.starts_with("cannot find tidemill-coordinator: ") && !one.contains("taskmanager"), "{one}");
         assert!(one.lines().any(|line| command(line, "/coordinator/Cargo.toml --features raft")), "{one}");
         std::fs::write(dir.path().join(COORDINATOR.name), "").unwrap();
         assert!(find_in(SERVERS, vec![dir.path().to_owned()]).is_ok());

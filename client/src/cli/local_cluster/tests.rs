@@ -69,7 +69,7 @@ async fn cluster_start_initializes_once_and_waits_for_slots() {
 async fn a_process_that_ends_at_once_is_reported_with_its_log() {
     let dir = tempfile::tempdir().unwrap();
     let error = LocalCluster::start(spec(dir.path(), "echo port taken >&2; exit 7")).await.unwrap_err().to_string();
-    assert!(error.starts_with("start coordinator-1: the process ended with exit status: 7"), "{error}");
+    assert!(error.starts_with("cannot start coordinator-1: the process ended with exit status: 7"), "{error}");
     assert!(error.ends_with("\n  port taken"), "{error}");
 }
 

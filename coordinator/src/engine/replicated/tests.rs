@@ -370,7 +370,7 @@ fn operations_have_version_4() {
 fn damaged_durable_bytes_are_refused_by_name() {
     let bytes = codec::encode(&Log::led().state);
     let error = |bytes: &[u8]| codec::decode::<ClusterState>("snapshot", bytes).expect_err("damaged").to_string();
-    assert!(error(&[]).starts_with("decode snapshot: it is empty"));
+    assert!(error(&[]).starts_with("cannot decode snapshot: the value is empty"));
     assert!(error(&[9, 0]).contains("format version 9 is newer than 4"));
-    assert!(error(&bytes[..bytes.len() - 1]).starts_with("decode snapshot: "));
+    assert!(error(&bytes[..bytes.len() - 1]).starts_with("cannot decode snapshot: "));
 }

@@ -284,7 +284,10 @@ mod tests {
         let panics = services.run("sweep", async { panic!("a defect") });
         panics.await.expect("the supervising task survives");
         let reason = ended.borrow_and_update().clone().expect("it is said");
-        assert!(reason.starts_with("its service sweep is over: ") && reason.contains("a defect"), "{reason}");
+        assert!(
+            reason.starts_with("the coordinator's service sweep stopped: ") && reason.contains("a defect"),
+            "{reason}"
+        );
 
         stop.send_replace(true);
         services.run("serve", async {}).await.expect("it ends");

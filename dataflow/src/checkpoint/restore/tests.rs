@@ -65,12 +65,12 @@ fn state_of_another_kind_is_refused() {
         assert_eq!(open(list.clone(), &["list", "u8", "Sale"], StateKind::List), Ok(()));
         assert_eq!(
             open(list, &["map", "u8", "u8", "Sale"], StateKind::Map).unwrap_err(),
-            "restore state \"state\" of operator \"totals\": the stored list cannot be converted to map; rename the state, or change the operator's uid"
+            "cannot restore state \"state\" of operator \"totals\": the stored list cannot be converted to map; rename the state, or change the operator's uid"
         );
         // An earlier release's format, which has no shape.
         let value = || kept(None, &["value with time to live", "u8", "Sale"], form);
         assert_eq!(open(value(), &["value", "u8", "Sale"], StateKind::Value), Ok(()));
-        assert!(open(value(), &["list", "u8", "Sale"], StateKind::List).unwrap_err().contains("wants list"));
+        assert!(open(value(), &["list", "u8", "Sale"], StateKind::List).unwrap_err().contains("converted to list"));
         assert_eq!(open(kept(None, &["u8", "Sale"], form), &["u8", "Sale"], StateKind::Reducing), Ok(()));
     }
 }

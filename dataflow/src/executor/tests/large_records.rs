@@ -79,7 +79,7 @@ fn records_that_are_too_many_for_a_frame_travel_in_several() {
 fn oversized_record_fails_the_job_permanently() {
     let failure = run(strings(1, MAX_PAYLOAD_BYTES)).unwrap_err();
     assert_eq!(failure.kind, FailureKind::InvalidInput, "{failure}");
-    assert!(failure.message.contains("at most 67108864 are allowed"), "{failure}");
+    assert!(failure.message.contains("exceed the limit of 67108864"), "{failure}");
 }
 
 #[test]

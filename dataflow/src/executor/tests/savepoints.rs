@@ -229,7 +229,7 @@ fn missing_staged_files_fail_the_restore_clearly() {
     let (_executor, events, _) = resume(folder.path(), 1, &fallen_back_to);
     let Failure { kind, message, .. } = failure(&events);
     assert_eq!(kind, FailureKind::Restore, "{message}");
-    assert!(message.contains("/1: it is gone"), "{message}");
+    assert!(message.contains("/1: the staged file was deleted"), "{message}");
 }
 
 #[test]

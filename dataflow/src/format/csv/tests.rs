@@ -115,7 +115,10 @@ fn invalid_value_error_has_column_and_helpful_option() {
     let error = read::<Order>(&headed(), "item,price\ntea,\"1,5\"").unwrap_err();
     assert_eq!(error, "\"price\": invalid float literal: \"1,5\"; for a decimal comma, call decimal_comma(true)");
     let error = read::<Order>(&headed(), "item,paid\ntea,18.12.2026").unwrap_err();
-    assert!(error.starts_with("\"paid\": ") && error.contains(": \"18.12.2026\"; for dates"), "{error}");
+    assert!(
+        error.starts_with("\"paid\": ") && error.contains(": \"18.12.2026\"; for another form of dates"),
+        "{error}"
+    );
     let error = read::<Order>(&CsvLines { delimiter: 'x', ..headed() }, "item;price").unwrap_err();
     assert!(error.contains("is the delimiter ';'?"), "{error}");
     let format = CsvLines { values: Values { date_format: Some("%d".into()), ..Values::default() }, ..headed() };

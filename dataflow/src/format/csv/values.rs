@@ -154,6 +154,6 @@ mod tests {
         assert_eq!(parse_date("18.12.2026 ", "%d.%m.%Y"), None);
         assert_eq!(parse_date("18-12-2026", "%d.%m.%Y"), None);
         assert!(check_date_format("%d.%m").unwrap_err().contains("a year"));
-        assert!(check_date_format("%d.%b.%Y").unwrap_err().contains("%b is not known"));
+        assert!(check_date_format("%d.%b.%Y").unwrap_err().contains("%b is unknown"));
     }
 }

@@ -80,7 +80,7 @@ async fn state_of_many_pieces_is_copied_whole_or_not_at_all() {
     // Damages the last piece, so the error occurs after the earlier pieces are written.
     let mut damaged = all.clone();
     damaged[3 + part.len() - 1] ^= 1;
-    for (bytes, damage) in [(damaged.as_slice(), "it is damaged"), (&all[..part.len()], "it was truncated")] {
+    for (bytes, damage) in [(damaged.as_slice(), "checksum"), (&all[..part.len()], "ends before byte")] {
         fs::write(path.join("7/process"), bytes).unwrap();
         let mut target = storage.create("other").await.unwrap();
         let error = storage.copy_to(&mut target, &handle).await.unwrap_err().to_string();
@@ -146,7 +146,7 @@ async fn a_folder_that_cannot_be_deleted_is_named_with_the_reason() {
     let (_folder, storage, path) = storage();
     fs::write(&path, "a file where the folder should be").unwrap();
     let error = storage.delete_all().await.unwrap_err();
-    assert!(error.to_string().starts_with("delete file:///") && error.is_transient(), "{error}");
+    assert!(error.to_string().starts_with("cannot delete file:///") && error.is_transient(), "{error}");
 }
 
 #[tokio::test]

@@ -60,7 +60,7 @@ fn a_lower_attempt_number_is_refused() {
     check(
         bench.deploy(2, &[0, 1]),
         expect![
-            "refuse: deploy attempt 2 of job 00000000000000000000000000000004: attempt 3 of subtask v0[0] is or was here\n"
+            "refuse: cannot deploy attempt 2 of job 00000000000000000000000000000004: attempt 3 of subtask v0[0] is or was here\n"
         ],
     );
 }
@@ -71,7 +71,7 @@ fn a_deployment_without_a_slot_here_is_refused() {
     let mut deployment = deployment(0, &[0]);
     deployment.schedule.attempts.get_mut(&vertex(0)).expect("scheduled").slot.task_manager = ELSEWHERE;
     let text = bench.directed(TaskManagerCommand::Deploy { spec: Box::new(spec()), deployment });
-    assert!(text.starts_with("refuse: deploy job") && text.contains("has no slot here"), "{text}");
+    assert!(text.starts_with("refuse: cannot deploy job") && text.contains("has no slot here"), "{text}");
 }
 
 #[test]

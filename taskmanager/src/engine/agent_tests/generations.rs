@@ -133,14 +133,14 @@ fn acknowledged_attempt_of_a_removed_generation_is_not_rerun() {
     check(
         bench.deploy(0, &[0]),
         expect![[r#"
-        refuse: deploy attempt 0 of job 00000000000000000000000000000004: attempt 0 of subtask v0[0] is or was here
-    "#]],
+            refuse: cannot deploy attempt 0 of job 00000000000000000000000000000004: attempt 0 of subtask v0[0] is or was here
+        "#]],
     );
     check(
         bench.deploy(0, &[1]),
         expect![[r#"
-        refuse: deploy attempt 0 of job 00000000000000000000000000000004: attempt 1 of subtask v0[1] is or was here
-    "#]],
+            refuse: cannot deploy attempt 0 of job 00000000000000000000000000000004: attempt 1 of subtask v0[1] is or was here
+        "#]],
     );
     check(
         bench.directed(TaskManagerCommand::Cancel { attempts: vec![id(0, 0)] }),
@@ -165,8 +165,8 @@ fn a_lower_number_of_another_region_is_deployed_beside_a_higher_one() {
     check(
         bench.deploy(3, &[0]),
         expect![[r#"
-        refuse: deploy attempt 3 of job 00000000000000000000000000000004: attempt 4 of subtask v0[0] is or was here
-    "#]],
+            refuse: cannot deploy attempt 3 of job 00000000000000000000000000000004: attempt 4 of subtask v0[0] is or was here
+        "#]],
     );
 }
 

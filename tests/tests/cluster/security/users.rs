@@ -121,7 +121,9 @@ async fn secret_opens_only_for_its_owners_jobs_and_stays_off_disk() -> Result<()
     site.run("ann", &format!("cancel {job}"))?;
     let ended = site.client().watch_job(gift, |_| {}).await?;
     let JobStatus::Finished(result) = ended.status else { panic!("{ended:?}") };
-    assert!(String::from_utf8_lossy(&site.client().get_blob(result.collected[0].blob).await?).contains("has none"));
+    assert!(
+        String::from_utf8_lossy(&site.client().get_blob(result.collected[0].blob).await?).contains("has no secret")
+    );
     site.run("ann", "secret remove shop-db")?;
     site.refused("ann", "secret remove shop-db", "has no secret")
 }

@@ -137,7 +137,7 @@ fn mistakes_are_named_with_their_remedy() {
     assert_fails(parquet("relative"), &["use an absolute path"]);
     assert_fails(parquet(&folder.path("absent")), &["absent has no files"]);
     assert_fails(parquet(&text), &["/text: Parquet error", "check the format"]);
-    assert_fails(read(FolderSource::new(&text, Lines::new(Json::<u8>::new()))), &["/text, line 3", "read JSON"]);
+    assert_fails(read(FolderSource::new(&text, Lines::new(Json::<u8>::new()))), &["/text, line 3", "invalid JSON"]);
     let sink = FolderSink::new(folder.path("out"), Parquet::new());
     assert_fails(write(sink.clone().folder_by_date(), sales()), &["assign event times"]);
     assert_fails(write(sink.folder(|_, _| "../beside".into()), sales()), &["chose \"../beside\""]);

@@ -79,7 +79,7 @@ fn a_bounded_source_awaits_open_transactions_and_reads_no_aborted_one() {
 fn a_bad_record_fails_the_job_or_is_counted_or_diverted() {
     let source = new_topic("bad", 2).bounded();
     BROKER.fill("bad", [(1, 1, "1"), (1, 1, "two"), (1, 1, "3")]);
-    assert_fails(read(source.clone()), &["topic \"bad\", partition 1, offset 1: read JSON", "skip_bad_records"]);
+    assert_fails(read(source.clone()), &["topic \"bad\", partition 1, offset 1: invalid JSON", "skip_bad_records"]);
     let (env, tag) = (embedded(1), OutputTag::new("bad"));
     let good = env.from_source(source.clone().skip_bad_records(env.counter("bad")).values(Json::<u8>::new())).collect();
     let diverting = env.from_source(source.divert_bad_records(&tag).values(Json::<u8>::new()));

@@ -195,7 +195,7 @@ fn newer_task_manager_wins_a_duplicate_name() {
     manager.step(at(0), hello(1, 1));
     assert_eq!(manager.refusal(&greeting(11, 2)), None, "a task manager that is started again is a new one");
     manager.step(at(1), hello(11, 2));
-    let refusal = "cannot register task manager: the newer one at 127.0.0.1:7011 has the name tm-1, like this one at 127.0.0.1:7001; give each its own taskmanager.resource-id";
+    let refusal = "cannot register task manager: the newer one at 127.0.0.1:7011 also has the name tm-1, like this one at 127.0.0.1:7001; give each its own taskmanager.resource-id";
     assert_eq!(manager.refusal(&greeting(1, 3)).as_deref(), Some(refusal));
     assert_eq!(manager.refusal(&greeting(11, 3)), None);
     manager.step(at(2), hello(21, 3));

@@ -62,7 +62,7 @@ async fn a_log_with_a_hole_or_a_lost_end_is_refused() {
     let delete = |index: u64| database.delete_cf(&family, index.to_be_bytes()).expect("write");
     delete(8);
     let lost = log.verify(None).expect_err("a committed end is gone").to_string();
-    assert!(lost.contains("key 8 of log") && lost.contains("missing"), "{lost}");
+    assert!(lost.contains("key 8 of log") && lost.contains("disappeared"), "{lost}");
     delete(4);
     let hole = log.verify(None).expect_err("a hole").to_string();
     assert!(hole.contains("key 4 of log"), "{hole}");
