@@ -149,7 +149,10 @@ test("a stop takes no older savepoint for its own, and can be repeated", async (
   const targetDirectory = `${cluster.dir}/stops`;
   const old = await trigger("savepoints", { triggerId: "3".repeat(32), targetDirectory });
   await cp(old.location, old.location.replace(/3{32}$/, "4".repeat(32)), { recursive: true });
-  assert.match(JSON.stringify(await trigger("stop", { triggerId: "4".repeat(32), targetDirectory })), /already holds a savepoint/);
+  assert.match(
+    JSON.stringify(await trigger("stop", { triggerId: "4".repeat(32), targetDirectory })),
+    /already holds a savepoint/,
+  );
   assert.equal((await cluster.job(id)).status, "RUNNING");
 
   const { location } = await trigger("stop", {});
