@@ -6,6 +6,7 @@ mod access;
 mod code;
 mod compile_units;
 mod crates;
+mod figures;
 mod gate;
 mod guarantees;
 mod imports;
