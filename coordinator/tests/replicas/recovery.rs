@@ -1,4 +1,4 @@
-//! Tests of recovery from a survivor's data directory after an interrupted recovery.
+//! Tests of recovery from a survivor's data directory.
 
 use std::fs;
 use std::path::Path;
@@ -34,4 +34,14 @@ async fn interrupted_recovery_can_be_repeated() {
     assert_eq!(cluster.init(0).await.expect("it is made"), begun.cluster);
     let leader = cluster.leader().await;
     assert!(cluster.has_job(leader, job));
+}
+
+#[tokio::test]
+async fn recovery_of_a_wrong_path_creates_no_file() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    for dir in [folder.path().to_owned(), folder.path().join("mistyped")] {
+        let Err(error) = RecoveryPlan::recover(&dir, &Default::default()).await else { panic!("no survivor is here") };
+        assert!(error.to_string().contains("not a member of a cluster"), "{error}");
+        assert_eq!(fs::read_dir(folder.path()).expect("readable").count(), 0);
+    }
 }

@@ -92,6 +92,11 @@ impl DataDirectory {
         Ok(Self { path: path.to_owned(), identity, lock: Some(lock) })
     }
 
+    /// Returns whether opening `path` would create a new identity there.
+    pub(super) fn lacks_identity(path: &Path) -> bool {
+        matches!(path.join("IDENTITY").try_exists(), Ok(false))
+    }
+
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.identity

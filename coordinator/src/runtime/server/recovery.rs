@@ -96,8 +96,11 @@ impl Plan {
     ///
     /// Fails if the directory is not a member, is in use, or is damaged.
     pub async fn recover(dir: &Path, choices: &JobChoices) -> Result<Self, Error> {
-        let directory = DataDirectory::open(dir)?;
         let no_member = || Error::NoMember { dir: dir.to_owned() };
+        if DataDirectory::lacks_identity(dir) {
+            return Err(no_member());
+        }
+        let directory = DataDirectory::open(dir)?;
         let (cluster, node) = directory.identity().member.ok_or_else(no_member)?;
         put_back(dir, &directory.raft_path(), (cluster, node))?;
         let mut survivor = Survivor::read(&directory.raft_path(), cluster, node).await?;
