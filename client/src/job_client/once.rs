@@ -81,6 +81,20 @@ pub struct ChaosAnswer {
 /// Client of one coordinator that never retries, for history checkers that must record every request.
 ///
 /// Programs use [`JobClient`](super::JobClient) instead.
+///
+/// ```no_run
+/// # async fn example(job: tidemill::JobId) {
+/// use std::time::Duration;
+/// use tidemill::job_client::OnceClient;
+///
+/// let client = OnceClient::new("c1:6123".to_owned(), Duration::from_secs(2));
+/// match client.cancel_job(job).await {
+///     Ok(answer) => println!("cancelled at log index {}", answer.log_index),
+///     Err(error) if error.surely_without_effect() => println!("not cancelled: {error}"),
+///     Err(error) => println!("possibly cancelled: {error}"),
+/// }
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct OnceClient {
     address: String,
