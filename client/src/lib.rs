@@ -50,7 +50,7 @@
 //! | `tls` | connections to a secured cluster without `tidemill run` |
 //! | `cli` | the command line `tidemill` |
 
-#![deny(missing_docs)]
+#![deny(missing_docs, clippy::missing_errors_doc)]
 
 mod arguments;
 

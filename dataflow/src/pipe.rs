@@ -19,15 +19,9 @@ pub trait Pipe: Send + Sync + Sized + 'static {
     type Placed: Pipe<Out = Self::Out>;
 
     /// Fuses this pipe and `next` into a task for the current thread.
-    ///
-    /// # Errors
-    /// An input or output cannot be opened.
     fn fuse<N: Push<Self::Out> + 'static>(&self, next: N, setup: &TaskSetup) -> Result<Box<dyn Task>, Failure>;
 
     /// Checks that the chain's operators can restore the state in `setup`, without running the chain.
-    ///
-    /// # Errors
-    /// An operator cannot restore its state.
     fn check_state(&self, setup: &TaskSetup) -> Result<(), Failure>;
 
     /// Sets the last operator's parallelism, which may move the operator to a new vertex.

@@ -27,9 +27,6 @@ pub trait Push<T> {
     fn push(&mut self, record: T, time: Timestamp) -> Result<(), Stopped>;
 
     /// Processes a batch. The caller discards what remains in it.
-    ///
-    /// # Errors
-    /// The task was stopped.
     #[inline]
     fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), Stopped>
     where
@@ -43,15 +40,9 @@ pub trait Push<T> {
     }
 
     /// Handles a control event.
-    ///
-    /// # Errors
-    /// The task was stopped.
     fn control(&mut self, control: Control) -> Result<(), Stopped>;
 
     /// Sends partially filled batches. Called when the task temporarily runs out of input.
-    ///
-    /// # Errors
-    /// The task was stopped.
     fn flush(&mut self) -> Result<(), Stopped>;
 }
 

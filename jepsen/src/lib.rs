@@ -3,8 +3,6 @@
 //!
 //! `topo`, `process` and `nemesis` act on the machine; `check`, `export` and `report` are pure functions of a run's folder.
 
-#![allow(clippy::missing_errors_doc, reason = "test tools only report their errors")]
-
 pub mod binaries;
 pub mod bug;
 pub mod caps;

@@ -40,10 +40,6 @@ sockopt_impl!(
 );
 
 /// Sets blocking mode, whatever the previous owner chose. Also enables `TCP_NODELAY` and [`watch_peer`].
-///
-/// # Errors
-///
-/// Fails if the socket is closed.
 pub fn prepare(stream: &TcpStream, peer_timeout: Duration) -> io::Result<()> {
     stream.set_nonblocking(false)?;
     stream.set_nodelay(true)?;
@@ -53,10 +49,6 @@ pub fn prepare(stream: &TcpStream, peer_timeout: Duration) -> io::Result<()> {
 }
 
 /// Makes the connection fail once the peer has acknowledged nothing for `peer_timeout`, and recover quickly before that.
-///
-/// # Errors
-///
-/// Fails if the socket is closed.
 pub fn watch_peer(stream: &impl AsFd, peer_timeout: Duration) -> io::Result<()> {
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, PROBE_INTERVAL)?;

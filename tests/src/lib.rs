@@ -1,7 +1,5 @@
 //! Shared code of cluster tests, the simulation and benchmarks.
 
-#![allow(clippy::missing_errors_doc, reason = "test tools only report their errors")]
-
 pub mod cluster;
 pub mod http;
 pub mod invariants;

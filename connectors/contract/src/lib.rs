@@ -2,7 +2,7 @@
 //!
 //! A fixture tells the checks how to reach the connector's system. Each check panics with the rule that is broken.
 
-#![deny(missing_docs)]
+#![deny(missing_docs, clippy::missing_errors_doc)]
 
 mod batches;
 mod by_hand;

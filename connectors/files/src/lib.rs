@@ -2,7 +2,7 @@
 //!
 //! The manual is `docs/connectors/files.md`.
 
-#![deny(missing_docs)]
+#![deny(missing_docs, clippy::missing_errors_doc)]
 
 mod format;
 mod journal;

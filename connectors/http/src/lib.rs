@@ -1,6 +1,6 @@
 //! An HTTP sink for Tidemill. The manual is `docs/connectors/http.md`.
 
-#![deny(missing_docs)]
+#![deny(missing_docs, clippy::missing_errors_doc)]
 
 use std::error::Error;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! A NATS JetStream sink for Tidemill. The manual is `docs/connectors/nats.md`.
 
-#![deny(missing_docs)]
+#![deny(missing_docs, clippy::missing_errors_doc)]
 
 use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};

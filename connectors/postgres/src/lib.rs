@@ -2,7 +2,7 @@
 //!
 //! The manual is `docs/connectors/postgres.md`.
 
-#![deny(missing_docs)]
+#![deny(missing_docs, clippy::missing_errors_doc)]
 
 mod capture;
 mod change;

@@ -1,6 +1,6 @@
 //! A Redis sink for Tidemill. The manual is `docs/connectors/redis.md`.
 
-#![deny(missing_docs)]
+#![deny(missing_docs, clippy::missing_errors_doc)]
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -90,10 +90,6 @@ impl AuditTrail {
     }
 
     /// Returns the lines since `since`. Blocks.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a file cannot be read.
     pub fn read(&self, since: Timestamp) -> io::Result<Vec<AuditLine>> {
         let texts = [self.texts(COMMANDS)?, self.texts(REFUSALS)?];
         Ok(texts.iter().flatten().flat_map(|text| parse(text)).filter(|line| line.time_ms >= since.0).collect())

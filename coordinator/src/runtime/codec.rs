@@ -71,10 +71,6 @@ fn encode_as<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
 }
 
 /// Decodes a value; `what` names it in errors.
-///
-/// # Errors
-///
-/// When the bytes are empty, of a newer version, or damaged.
 pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, Error> {
     match bytes.split_first() {
         None => Err(Error::Empty { what }),
@@ -86,10 +82,6 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
 }
 
 /// Reverses [`encode_state`].
-///
-/// # Errors
-///
-/// As [`decode`].
 pub fn decode_state(what: &'static str, bytes: &[u8]) -> Result<ClusterState, Error> {
     if bytes.first() == Some(&OPERATIONS) {
         let (state, security, operations) = decode(what, bytes)?;

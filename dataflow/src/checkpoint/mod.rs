@@ -151,9 +151,6 @@ impl fmt::Display for StateName {
 
 impl Checkpointing {
     /// Opens a job's checkpoint storage.
-    ///
-    /// # Errors
-    /// The folder's URL is invalid or unsupported by this program.
     pub(crate) fn open(settings: &CheckpointSettings, job: JobId) -> Result<Self, Error> {
         let storage = CheckpointStorage::open(&settings.directory)?.job(job);
         Ok(Self { settings: settings.clone(), storage })

@@ -116,9 +116,6 @@ pub(crate) struct EarlierStore<'a> {
 
 impl RestoredSnapshots {
     /// Reads the snapshots' indexes.
-    ///
-    /// # Errors
-    /// An index cannot be read.
     pub(crate) fn open(
         earlier: Vec<EarlierState>,
         storage: &JobStorage,
@@ -140,9 +137,6 @@ impl RestoredSnapshots {
     }
 
     /// Opens one subtask's final snapshot.
-    ///
-    /// # Errors
-    /// The snapshot cannot be read.
     pub(crate) fn of_one(state: SubtaskState, storage: &JobStorage) -> Result<Self, Error> {
         Self::open(vec![EarlierState { subtask: 0, parallelism: 1, state }], storage, (0, 1), Origin::Checkpoint)
     }
@@ -197,9 +191,6 @@ impl RestoredSnapshots {
     }
 
     /// Passes a keyed state's sections in `range` to `take`, loading one at a time.
-    ///
-    /// # Errors
-    /// A section cannot be read, the state is incompatible, or `take` fails.
     pub(crate) fn sections(
         &self,
         id: &StateId,
@@ -270,9 +261,6 @@ impl RestoredSnapshots {
     }
 
     /// Creates `folder` and downloads a store's files into it. Blocks until done.
-    ///
-    /// # Errors
-    /// A file cannot be read or written.
     #[cfg(feature = "rocksdb")]
     pub(crate) fn fetch(&self, store: &EarlierStore<'_>, folder: &std::path::Path) -> Result<(), Error> {
         use futures::{StreamExt, TryStreamExt};
@@ -295,18 +283,12 @@ impl RestoredSnapshots {
     }
 
     /// Returns a state's value from each snapshot that this subtask inherits.
-    ///
-    /// # Errors
-    /// A value cannot be read, or the state is incompatible.
     pub(crate) fn values(&self, id: &StateId, types: &[&str]) -> Result<Vec<KeptValue>, Error> {
         self.check_values(id, types)?;
         self.values_of_any_type(id)
     }
 
     /// Returns a state's value from every snapshot, regardless of owner.
-    ///
-    /// # Errors
-    /// A value cannot be read, or the state is incompatible.
     pub(crate) fn union_values(&self, id: &StateId, types: &[&str]) -> Result<Vec<KeptValue>, Error> {
         self.check_values(id, types)?;
         self.values_of(id, self.snapshots.iter())
@@ -317,9 +299,6 @@ impl RestoredSnapshots {
     }
 
     /// Returns the inherited values without a type check, for callers that already know the type.
-    ///
-    /// # Errors
-    /// A value cannot be read, or the state is keyed.
     pub(crate) fn values_of_any_type(&self, id: &StateId) -> Result<Vec<KeptValue>, Error> {
         self.values_of(id, self.snapshots.iter().filter(|snapshot| self.owns(snapshot)))
     }

@@ -17,9 +17,6 @@ pub(crate) struct SavepointSource {
 
 impl SavepointSource {
     /// Reads the savepoint's metadata. Blocks until done.
-    ///
-    /// # Errors
-    /// The savepoint cannot be read.
     pub(crate) fn open(restore: &SavepointRestore) -> Result<Self, Error> {
         let storage = CheckpointStorage::open_savepoint(&restore.path)?.folder();
         let savepoint = waiting_runtime()?.block_on(storage.read_savepoint())?;

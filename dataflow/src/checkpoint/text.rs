@@ -31,9 +31,6 @@ impl KeptText {
 }
 
 /// Copies a text to its own file. The text may be large, so `is_awaited` is checked before each piece.
-///
-/// # Errors
-/// Reading or writing fails, or `is_awaited` returns false.
 pub(super) async fn keep(
     FileText { path, length }: &FileText,
     mut file: CheckpointFile,

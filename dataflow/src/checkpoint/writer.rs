@@ -62,9 +62,6 @@ pub(crate) struct SnapshotWriter {
 impl SnapshotWriter {
     /// Starts the thread. It holds `threads` until it ends, so files that it still needs are not deleted. `process`
     /// must be unique among the processes that checkpoint this job.
-    ///
-    /// # Errors
-    /// The thread or its runtime cannot be created.
     pub(crate) fn start(
         checkpointing: Checkpointing,
         process: String,

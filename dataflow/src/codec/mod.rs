@@ -48,9 +48,6 @@ where
 }
 
 /// Decodes the output of [`encode_list`].
-///
-/// # Errors
-/// The bytes do not encode a `B`.
 pub(crate) fn decode_list<B: DeserializeOwned>(bytes: &[u8]) -> Result<B, Error> {
     if is_named(bytes) { named::decode(&bytes[1..]) } else { decode_value(bytes) }
 }
@@ -89,18 +86,12 @@ fn by_position<B: Serialize + DeserializeOwned>(value: &impl Serialize, carrier:
 }
 
 /// Appends a value by the position of its fields.
-///
-/// # Errors
-/// bitcode cannot serialize the value.
 pub(crate) fn encode_by_position(value: &impl Serialize, mut bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
     bytes.extend(bitcode::serialize(value).map_err(Error::custom)?);
     Ok(bytes)
 }
 
 /// Decodes the output of [`encode_value`] or [`encode_by_position`].
-///
-/// # Errors
-/// The bytes do not encode a `T`.
 pub(crate) fn decode_value<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     bitcode::deserialize(bytes).map_err(Error::custom)
 }

@@ -173,9 +173,6 @@ mod kind {
 
 impl Frame {
     /// Returns the header and the payload, which shares the batch's buffer.
-    ///
-    /// # Errors
-    /// [`Error::TooLarge`], when the payload is beyond the limit.
     pub fn encode(&self) -> Result<([u8; HEADER_BYTES], Bytes), Error> {
         const NO_CHANNEL: ChannelId = ChannelId { edge: 0, from: SubtaskIndex(0), to: SubtaskIndex(0) };
         let (kind, channel, sequence, payload) = match self {
@@ -220,9 +217,6 @@ impl Default for FrameDecoder {
 
 impl FrameDecoder {
     /// Takes bytes from the front of `input` until a frame is complete (then there may be more) or `input` is empty.
-    ///
-    /// # Errors
-    /// The frame is malformed, which makes the stream unusable.
     pub fn decode(&mut self, input: &mut &[u8]) -> Result<Option<Frame>, Error> {
         if self.header_filled < HEADER_BYTES {
             let taken = take(input, HEADER_BYTES - self.header_filled);

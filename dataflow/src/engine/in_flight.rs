@@ -39,9 +39,6 @@ pub struct InFlight {
 
 impl InFlight {
     /// Appends a channel's next element.
-    ///
-    /// # Errors
-    /// The element is too large for a frame.
     pub fn push(&mut self, channel: ChannelId, element: WireElement) -> Result<(), Error> {
         let next = self.next.entry(channel).or_default();
         let (header, payload) = Frame::Element { channel, sequence: *next, element }.encode()?;
@@ -70,9 +67,6 @@ impl InFlight {
     }
 
     /// Decodes the output of [`into_bytes`](Self::into_bytes), preserving each channel's order.
-    ///
-    /// # Errors
-    /// The bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Vec<(ChannelId, WireElement)>, Error> {
         let mut decoder = FrameDecoder::default();
         let mut input = bytes;

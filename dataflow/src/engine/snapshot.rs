@@ -215,9 +215,6 @@ pub enum Error {
 
 impl SnapshotIndex {
     /// Encodes the index for storage.
-    ///
-    /// # Errors
-    /// The index is too large.
     pub fn encode(&self) -> Result<Vec<u8>, Error> {
         let failed = |error: postcard::Error| Error::Encode(error.to_string());
         let has_pages = self.states.iter().any(|state| state.id.name.starts_with(PAGES));
@@ -231,9 +228,6 @@ impl SnapshotIndex {
     }
 
     /// Decodes the output of [`encode`](Self::encode).
-    ///
-    /// # Errors
-    /// The index is damaged or has an unsupported version.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let body = match bytes.split_first() {
             Some((&(VERSION | VERSION_WITH_PAGES), body)) => body,

@@ -153,9 +153,6 @@ impl FlowBuilder {
     }
 
     /// Builds the executable flow.
-    ///
-    /// # Errors
-    /// The program does not form a valid graph.
     pub fn build(mut self, mode: RuntimeMode) -> Result<Flow, Error> {
         if !self.defects.is_empty() {
             return Err(self.defects.swap_remove(0));

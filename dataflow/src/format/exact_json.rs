@@ -25,9 +25,6 @@ pub(super) fn may_have_decimals<T: DeserializeOwned>() -> bool {
 }
 
 /// Returns the document with quotes around the long numbers that reach a `Decimal`, or `None` if it has none.
-///
-/// # Errors
-/// A `Decimal` cannot hold its number.
 #[inline]
 pub(super) fn with_exact_decimals<T: DeserializeOwned>(json: &[u8]) -> Result<Option<String>, String> {
     let has_suspect = json.split(|byte| !matches!(byte, b'0'..=b'9' | b'.' | b'-' | b'e' | b'E')).any(is_suspect);

@@ -49,17 +49,11 @@ pub enum Learned {
 /// Decodes the records of one file.
 pub trait LineDecoder<T> {
     /// Inspects a leading line, or the error from reading it, if the format needs this.
-    ///
-    /// # Errors
-    /// No record of the file can be read.
     fn learn(&mut self, _line: Result<&[u8], BadLine>) -> Result<Learned, BadLine> {
         Ok(Learned::Record)
     }
 
     /// Decodes a line. Returns `None` if it holds no record, such as an empty line.
-    ///
-    /// # Errors
-    /// The line is malformed.
     fn decode(&mut self, line: &[u8]) -> Result<Option<T>, BadLine>;
 }
 

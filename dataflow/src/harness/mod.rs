@@ -192,9 +192,6 @@ impl Harness {
     }
 
     /// Ends all tasks, and starts them from the last [`checkpoint`](Self::checkpoint), or else as at first.
-    ///
-    /// # Errors
-    /// A task cannot restore its state.
     pub fn restart(&mut self) -> Result<(), Error> {
         // The order matters: dropping the threads waits for the old tasks.
         (self.executor, self.deployment, self.events, self.threads) = executor(&self.flow, &self.settings, &self.clock);
@@ -212,9 +209,6 @@ impl Harness {
     }
 
     /// Feeds a record with its event time, and waits until it is fully processed.
-    ///
-    /// # Errors
-    /// A task failed, the input has ended, or the flow does not become idle.
     pub fn push<T: 'static>(&mut self, feeder: &Feeder<T>, record: T, time: Option<Timestamp>) -> Result<(), Error> {
         self.open_input(feeder)?;
         feeder.feed(FedElement::Record(record, time.unwrap_or(NO_TIME)))?;
@@ -222,9 +216,6 @@ impl Harness {
     }
 
     /// Feeds a control event and waits like [`push`](Self::push). The final watermark is sent before the end of input.
-    ///
-    /// # Errors
-    /// The same as for `push`.
     pub fn control<T: 'static>(&mut self, feeder: &Feeder<T>, control: Control) -> Result<(), Error> {
         let index = self.open_input(feeder)?;
         if control == Control::EndOfInput {
@@ -237,9 +228,6 @@ impl Harness {
     }
 
     /// Sets the clock and waits until all due work is done.
-    ///
-    /// # Errors
-    /// A task failed, or the flow does not become idle.
     pub fn set_processing_time(&mut self, time: Timestamp) -> Result<(), Error> {
         self.clock.store(time, Ordering::Relaxed);
         self.settle()

@@ -66,9 +66,6 @@ impl Harness {
     }
 
     /// Writes a savepoint of the flow's current state. The folder must not already contain a savepoint.
-    ///
-    /// # Errors
-    /// A task failed or has ended, or the folder cannot be written.
     pub fn save(&mut self, path: &str) -> Result<(), Error> {
         let checkpoints = self.snapshot()?;
         let savepoint = self.savepoint(CheckpointId(self.mark))?;
@@ -80,9 +77,6 @@ impl Harness {
     }
 
     /// Saves the state to which [`restart`](Self::restart) returns.
-    ///
-    /// # Errors
-    /// A task failed or has ended.
     pub fn checkpoint(&mut self) -> Result<(), Error> {
         let path = self.folder.path(&self.mark.to_string());
         self.save(&path)?;
@@ -91,9 +85,6 @@ impl Harness {
     }
 
     /// Counts the keys of the keyed states with this name, or `None` if no operator has one.
-    ///
-    /// # Errors
-    /// A task failed or has ended.
     pub fn count(&mut self, name: &str) -> Result<Option<u64>, Error> {
         let (storage, saved) = (self.snapshot()?, &self.saved);
         let count = |state: &SubtaskState| Ok(RestoredSnapshots::of_one(state.clone(), &storage)?.count(name));

@@ -81,9 +81,6 @@ impl TryFrom<pb::DataHandshake> for Handshake {
 
 impl Handshake {
     /// Decodes a handshake message.
-    ///
-    /// # Errors
-    /// The message is malformed or has another protocol version.
     pub fn decode(bytes: &[u8]) -> Result<Self, HandshakeError> {
         <pb::DataHandshake as prost::Message>::decode(bytes)?.try_into()
     }

@@ -42,15 +42,9 @@ pub struct ConnectionLost {
 /// An executor's connections to the other executors of its job and attempt number.
 pub trait Network: Send + Sync {
     /// Opens a channel to a subtask on `peer` without blocking. Credits become available once the peer is connected.
-    ///
-    /// # Errors
-    /// The job has no such channel to this peer, the channel is already open, or the connection is lost.
     fn sender(&self, peer: TaskManagerId, channel: ChannelId) -> Result<RemoteSender, ConnectionLost>;
 
     /// Opens a channel from a subtask on `peer` without blocking.
-    ///
-    /// # Errors
-    /// The job has no such channel from this peer, the channel is already open, or the connection is lost.
     fn receiver(&self, peer: TaskManagerId, channel: ChannelId) -> Result<RemoteReceiver, ConnectionLost>;
 }
 

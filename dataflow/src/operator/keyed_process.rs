@@ -75,9 +75,6 @@ impl<T: Data, S: KeySelector<T>, F: KeyedProcessFunction<S::Key, T>> Pipe for Ke
 }
 
 /// Opens a function to register its states, and checks that they can be restored from `setup`.
-///
-/// # Errors
-/// The stored state is unreadable or incompatible.
 pub(super) fn check_states<K: Key, F>(
     (mut function, open): (F, impl FnOnce(&mut F, &mut StateRegistry<'_, K>) -> Result<(), UserError>),
     operator: OperatorIndex,

@@ -89,9 +89,6 @@ pub struct ExecutorRole {
 /// A process is an executor if descriptor 3 is a Unix socket that starts with [`MAGIC`]. This overrides all arguments
 /// and environment variables. An executor dies with its task manager, runs at a lower priority and obeys the job's
 /// memory limit. The OOM killer prefers it to servers. Child processes do not inherit the descriptors.
-///
-/// # Errors
-/// Fails if an executor's descriptors or limits cannot be set up, or if the role was already taken.
 pub fn detect() -> Result<Option<ExecutorRole>, Error> {
     let Some(Descriptors { control, connections }) = descriptor::inherited()? else { return Ok(None) };
     let role = ExecutorRole::new(control, connections)?;

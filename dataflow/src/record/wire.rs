@@ -8,26 +8,17 @@ use crate::engine::frame::MAX_PAYLOAD_BYTES;
 use crate::erased;
 
 /// Encodes records in the wire form, which never outlives the job.
-///
-/// # Errors
-/// The type cannot be encoded.
 pub fn encode<T: Data>(records: &Vec<T>) -> Result<Bytes, Error> {
     let bytes = codec::encode_list::<Vec<T>>(records, carrier(records.iter())?, Purpose::Kept);
     bytes.map(Bytes::from).map_err(|error| not_encoded::<T>(&error))
 }
 
 /// Decodes the output of [`encode`].
-///
-/// # Errors
-/// The bytes do not encode records of this type.
 pub fn decode<T: Data>(bytes: &[u8]) -> Result<Vec<T>, Error> {
     codec::decode_list(bytes).map_err(|error| not_decoded::<T>(&error))
 }
 
 /// Encodes a batch into parts that each fit a frame. The wire form never outlives the job.
-///
-/// # Errors
-/// The type cannot be encoded, or a record is too large.
 pub fn encode_batch<T: Data>(batch: &Batch<T>) -> Result<Vec<Bytes>, Error> {
     encode_batch_for(batch, carrier(batch.records.iter())?, Purpose::Sent)
 }
@@ -67,9 +58,6 @@ fn encode_parts<T: Data>(
 }
 
 /// Decodes one part from [`encode_batch`].
-///
-/// # Errors
-/// The bytes do not encode a batch of this type.
 pub fn decode_batch<T: Data>(bytes: &[u8]) -> Result<Batch<T>, Error> {
     let (records, times): (Vec<T>, Vec<Timestamp>) =
         codec::decode_list(bytes).map_err(|error| not_decoded::<T>(&error))?;

@@ -144,9 +144,6 @@ impl<T: Data> Push<T> for CollectWriter<T> {
 }
 
 /// Decodes one subtask's collected records.
-///
-/// # Errors
-/// The bytes are damaged, or of another record type.
 pub fn read_collected<T: Data>(mut bytes: Bytes) -> Result<Vec<T>, Error> {
     let mut records = Vec::new();
     while !bytes.is_empty() {

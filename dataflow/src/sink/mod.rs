@@ -33,15 +33,9 @@ pub trait Sink<T>: Clone + Send + Sync + 'static {
     type Writer: Push<T> + 'static;
 
     /// Opens the output of one subtask.
-    ///
-    /// # Errors
-    /// The output is not usable.
     fn open(&self, setup: &TaskSetup) -> Result<Self::Writer, Failure>;
 
     /// Checks that the sink can restore its state, without opening the output.
-    ///
-    /// # Errors
-    /// The state cannot be restored.
     fn check_state(&self, _setup: &TaskSetup) -> Result<(), Failure> {
         Ok(())
     }

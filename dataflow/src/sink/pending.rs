@@ -27,9 +27,6 @@ pub fn writes_later(index: &SnapshotIndex, uid: &str) -> bool {
 }
 
 /// Decodes the pending transactions in a state's `value`. Returns `None` if the state is not a sink's.
-///
-/// # Errors
-/// The value cannot be decoded, for example because another release wrote it.
 pub fn pending_transactions(
     state: &StateIndex,
     value: &[u8],

@@ -43,9 +43,6 @@ pub trait PlainSource: Clone + Send + Sync + 'static {
     type Reader: PlainReader<Self::Out> + 'static;
 
     /// Opens one subtask's share of the unread input.
-    ///
-    /// # Errors
-    /// The input cannot be opened.
     fn open(
         &self,
         context: &TaskContext,
@@ -92,8 +89,5 @@ pub trait PlainReader<T> {
     ///
     /// # To ensure correctness
     /// This method must not block. Return [`Reading::Wait`] to make the task wait.
-    ///
-    /// # Errors
-    /// The task was stopped, or the source failed it.
     fn read<N: Push<T>>(&mut self, next: &mut N, context: &TaskContext) -> Result<Reading, Stopped>;
 }

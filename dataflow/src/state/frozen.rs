@@ -34,9 +34,6 @@ pub trait FrozenState: Send {
 
     /// Appends the entries of the group at `index` in [`groups`](Self::groups), encoded in `form`. Returns the number
     /// of entries.
-    ///
-    /// # Errors
-    /// A key or value cannot be encoded.
     fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error>;
 
     /// Returns the state's location in the subtask's store, whose files a checkpoint can copy instead of encoding

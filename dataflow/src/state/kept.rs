@@ -47,9 +47,6 @@ impl Form {
     }
 
     /// Decodes the output of [`encode`](Self::encode), possibly written by another version of the type.
-    ///
-    /// # Errors
-    /// The bytes do not encode a `T`.
     pub(crate) fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, Error> {
         let value = match self {
             Self::Wire => codec::decode_value(bytes),
@@ -75,9 +72,6 @@ impl Form {
     }
 
     /// Decodes the output of [`encode_entries`](Self::encode_entries), possibly written by other versions of the types.
-    ///
-    /// # Errors
-    /// The bytes do not encode entries of these types.
     pub(crate) fn decode_entries<K: Key, V: Data>(self, bytes: &[u8]) -> Result<Vec<(K, V)>, Error> {
         let entries = match self {
             Self::Wire => codec::decode_list(bytes),
@@ -134,9 +128,6 @@ pub(crate) struct KeptValue {
 
 impl KeptValue {
     /// Decodes the value.
-    ///
-    /// # Errors
-    /// The bytes do not encode a `T`.
     pub(crate) fn decode<T: DeserializeOwned>(&self) -> Result<T, Error> {
         self.form.decode(&self.bytes)
     }

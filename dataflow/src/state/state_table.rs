@@ -54,9 +54,6 @@ pub trait StateTable<K, V>: 'static {
     fn freeze(&mut self) -> Box<dyn FrozenState>;
 
     /// Restores a snapshot section for one of the subtask's key groups.
-    ///
-    /// # Errors
-    /// The section is damaged or has different types.
     fn restore(&mut self, section: &Section) -> Result<(), record::Error>;
 
     /// Bulk-loads values for keys that are not yet present.
@@ -111,9 +108,6 @@ pub trait MapTable<K, U, V>: 'static {
     fn freeze(&mut self) -> Box<dyn FrozenState>;
 
     /// Restores a snapshot section for one of the subtask's key groups.
-    ///
-    /// # Errors
-    /// The section is damaged or has different types.
     fn restore(&mut self, section: &Section) -> Result<(), record::Error>;
 
     /// Returns whether entries are stored with their last access time.

@@ -13,9 +13,6 @@ pub struct StoreFiles {
 
 impl StoreFiles {
     /// Takes ownership of a folder of files. `next_state` is the first unused state number.
-    ///
-    /// # Errors
-    /// The folder cannot be read.
     #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "only backends on disk do this"))]
     pub(crate) fn take_over(folder: PathBuf, next_state: u32) -> std::io::Result<Self> {
         let mut files = Self { folder, names: Vec::new(), next_state };

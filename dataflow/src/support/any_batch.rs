@@ -22,9 +22,6 @@ pub trait AnyBatch: Any + Send {
     fn part(&mut self, kept: usize) -> Box<dyn AnyBatch>;
 
     /// Encodes the batch in wire form for a snapshot.
-    ///
-    /// # Errors
-    /// The type cannot be encoded, or a record is too large.
     fn encode(&self) -> Result<Vec<Bytes>, Error>;
 }
 

@@ -17,9 +17,6 @@ pub(crate) struct AsyncPool {
 
 impl AsyncPool {
     /// Spawns a future outside the task threads. Aborting it or dropping the pool cancels the future.
-    ///
-    /// # Errors
-    /// The runtime cannot start, for example because no more threads can be created.
     pub(crate) fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) -> Result<AbortHandle, String> {
         let start = || {
             let mut builder = Builder::new_multi_thread();

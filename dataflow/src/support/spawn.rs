@@ -17,9 +17,6 @@ pub enum TaskKind {
 }
 
 /// Starts a thread.
-///
-/// # Errors
-/// The operating system cannot create a thread.
 pub fn spawn<F>(kind: TaskKind, name: &str, body: F) -> io::Result<JoinHandle<()>>
 where
     F: FnOnce() + Send + 'static,
@@ -48,9 +45,6 @@ impl<F: FnMut()> Drop for PanicHook<F> {
 }
 
 /// Starts a thread that holds `threads` until `body` has ended and everything that it owns is dropped.
-///
-/// # Errors
-/// The operating system cannot create a thread.
 pub(crate) fn spawn_awaited<F>(kind: TaskKind, name: &str, threads: WaitGroup, body: F) -> io::Result<JoinHandle<()>>
 where
     F: FnOnce() + Send + 'static,

@@ -156,9 +156,6 @@ impl TaskContext {
     }
 
     /// Handles one pending mail, if any, without blocking.
-    ///
-    /// # Errors
-    /// The task was cancelled.
     #[inline]
     pub fn poll(&self) -> Result<(), Stopped> {
         match self.mailbox().try_recv() {

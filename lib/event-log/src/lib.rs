@@ -59,10 +59,6 @@ impl EventLog {
     }
 
     /// Opens this process's log file in `dir`, creating the folder if needed. `None` disables the log.
-    ///
-    /// # Errors
-    ///
-    /// The file cannot be created.
     pub fn open(dir: Option<&Path>, role: EventRole, name: &str) -> Result<Self, Error> {
         let Some(dir) = dir else { return Ok(Self::off()) };
         let process = EventProcess {

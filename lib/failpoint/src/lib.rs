@@ -107,10 +107,6 @@ points! {
 
 impl FailPoint {
     /// Looks up a fail point by name.
-    ///
-    /// # Errors
-    ///
-    /// The name is unknown.
     pub fn named(name: &str) -> Result<Self, Error> {
         let found = Self::ALL.iter().find(|point| point.name() == name).copied();
         found.ok_or_else(|| Error::Unknown { name: name.to_owned() })
@@ -133,10 +129,6 @@ impl FailPoint {
     }
 
     /// Replaces the action of this fail point.
-    ///
-    /// # Errors
-    ///
-    /// The action is invalid, or the build has no fail points.
     pub fn set(self, action: &str) -> Result<(), Error> {
         let refused = |reason| Error::Action { name: self.name(), action: action.to_owned(), reason };
         active::set(self, action).map_err(refused)
@@ -144,10 +136,6 @@ impl FailPoint {
 }
 
 /// Sets the actions listed in `FAILPOINTS`. Does nothing in a build without fail points.
-///
-/// # Errors
-///
-/// The variable contains an invalid assignment, name or action.
 pub fn set_from_environment() -> Result<(), Error> {
     if !ENABLED {
         return Ok(());

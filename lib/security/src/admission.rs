@@ -84,10 +84,6 @@ impl From<Refusal> for Status {
 
 impl Guard {
     /// Decides on a request for `path`.
-    ///
-    /// # Errors
-    ///
-    /// Fails unless the access table admits the caller.
     pub fn admit(
         &self,
         peer: &Peer,

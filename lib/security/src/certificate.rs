@@ -26,16 +26,10 @@ const POINT_BYTES: usize = 65;
 pub struct PrivateKey(pub(crate) Vec<u8>);
 
 impl PrivateKey {
-    /// # Errors
-    ///
-    /// Fails if the system provides no random bytes.
     pub fn generate() -> Result<Self, Error> {
         Ok(Self(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?.serialize_der()))
     }
 
-    /// # Errors
-    ///
-    /// Fails if the key is damaged.
     pub fn public(&self) -> Result<PublicKey, Error> {
         Ok(PublicKey(self.pair()?.der_bytes().to_vec()))
     }

@@ -42,10 +42,6 @@ impl Channels {
     }
 
     /// Returns the shared channel to `address`.
-    ///
-    /// # Errors
-    ///
-    /// Fails if `address` is not `host:port`.
     pub fn shared(&self, address: &str) -> Result<Channel, Status> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(channel) = known.get(address) {
@@ -57,10 +53,6 @@ impl Channels {
     }
 
     /// Creates a channel with a connection of its own.
-    ///
-    /// # Errors
-    ///
-    /// Fails if `address` is not `host:port`.
     pub fn dedicated(&self, address: &str) -> Result<Channel, Status> {
         self.dial(address, KEEP_ALIVE_TIMEOUT)
     }

@@ -38,9 +38,6 @@ impl ClusterKey {
         Self(random())
     }
 
-    /// # Errors
-    ///
-    /// Fails if the file is unreadable or holds no key.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let bytes = BASE64_STANDARD.decode(files::ascii(&files::read(path)?).trim()).unwrap_or_default();
         let wrong =
@@ -48,9 +45,6 @@ impl ClusterKey {
         bytes.try_into().map(Self).map_err(wrong)
     }
 
-    /// # Errors
-    ///
-    /// Fails if the file cannot be written.
     pub fn write(&self, path: &Path) -> Result<(), Error> {
         files::write(path, format!("{}\n", BASE64_STANDARD.encode(self.0)).as_bytes())
     }
@@ -66,9 +60,6 @@ impl ClusterKey {
         Sealed([&nonce[..], &body].concat())
     }
 
-    /// # Errors
-    ///
-    /// Fails if `sealed` was changed, or was sealed with another key or purpose.
     pub fn open(&self, purpose: &str, sealed: &Sealed) -> Result<Vec<u8>, Error> {
         let (nonce, body) = sealed.0.split_first_chunk().ok_or(Error::WrongKey)?;
         let mut body = body.to_vec();

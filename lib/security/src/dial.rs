@@ -21,10 +21,6 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 impl Guard {
     /// Connects to a member, with TLS if this process has a certificate. Until the guard is closed, a failed handshake
     /// falls back to a plain connection: the peer may not have its certificate yet.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the peer is unreachable or is not the expected member.
     pub async fn connect(&self, address: &str, expected: &ExpectedMember) -> io::Result<Stream> {
         let failure = match self.tls() {
             Some(tls) => match handshake(tcp(address).await?, address, &tls, expected).await {

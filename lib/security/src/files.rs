@@ -17,10 +17,6 @@ const VERSION: u8 = 1;
 const BYTES_MAX: u64 = 1 << 20;
 
 /// Writes a private file durably.
-///
-/// # Errors
-///
-/// Fails if the folder is missing or not writable.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     let temporary = path.with_extension("new");
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -85,10 +81,6 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 }
 
 /// Reads an [`encode`]d value. Returns `None` if the file does not exist.
-///
-/// # Errors
-///
-/// Fails if the file is unreadable or damaged.
 pub fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Error> {
     if !path.try_exists().map_err(Error::io("find", path))? {
         return Ok(None);

@@ -34,10 +34,6 @@ pub struct Keyring {
 
 impl Keyring {
     /// Creates a CA and a join secret, sealed with `cluster_key`.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the system provides no random bytes.
     pub fn generate(cluster_key: ClusterKey) -> Result<Self, Error> {
         let cluster = format!("{:016x}", u64::from_le_bytes(random()));
         let authority = Authority { cluster: &cluster, generation: 1, key: PrivateKey::generate()? };
@@ -53,38 +49,24 @@ impl Keyring {
         Ok(Self { cluster_key, keys, first_admin: None })
     }
 
-    /// # Errors
-    ///
-    /// Fails if `cluster_key` does not open `keys`.
     pub fn open(cluster_key: ClusterKey, keys: Keys) -> Result<Self, Error> {
         cluster_key.open(AUTHORITY, &keys.authority_key)?;
         Ok(Self { cluster_key, keys, first_admin: None })
     }
 
     /// Reads the keyring in a coordinator's directory. Returns `None` if there is none.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a file is unreadable or damaged.
     pub fn load(dir: &Path) -> Result<Option<Self>, Error> {
         let Some((keys, first_admin)) = files::load(&dir.join(KEYS_FILE))? else { return Ok(None) };
         let cluster_key = ClusterKey::read(&dir.join(ClusterKey::FILE))?;
         Ok(Some(Self { first_admin, ..Self::open(cluster_key, keys)? }))
     }
 
-    /// # Errors
-    ///
-    /// Fails if the directory is not writable.
     pub fn save(&self, dir: &Path) -> Result<(), Error> {
         self.cluster_key.write(&dir.join(ClusterKey::FILE))?;
         files::write(&dir.join(KEYS_FILE), &files::encode(&(&self.keys, self.first_admin)))
     }
 
     /// Returns a member's certificate chain, valid until the Unix time `expires`.
-    ///
-    /// # Errors
-    ///
-    /// Fails if `host` is not ASCII.
     pub fn certify(
         &self,
         member: &Member,
@@ -97,10 +79,6 @@ impl Keyring {
     }
 
     /// Returns keys with a new CA. The current CA remains trusted beside it.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the cluster key does not fit.
     pub fn with_new_authority(&self) -> Result<Keys, Error> {
         let old = self.authority()?;
         let new = Authority { cluster: old.cluster, generation: old.generation + 1, key: PrivateKey::generate()? };
@@ -120,10 +98,6 @@ impl Keyring {
     }
 
     /// Returns a join token's secret: its expiry, and a MAC of expiry and role. Issuing a token thus writes nothing.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the cluster key does not fit.
     pub fn join_secret(&self, role: MemberRole, now: Duration) -> Result<Vec<u8>, Error> {
         let expires = match role {
             MemberRole::Coordinator => (now + COORDINATOR_TOKEN_LIFETIME).as_secs().to_be_bytes(),

@@ -101,10 +101,6 @@ pub struct AcceptedConnection {
 
 impl AcceptedConnection {
     /// Opens a connection for records. Returns `None` if the peer left without sending anything.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the TLS handshake fails.
     pub async fn open_for_records(self) -> io::Result<Option<(Stream, Peer)>> {
         self.open(Protocol::Records).await
     }

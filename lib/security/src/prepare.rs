@@ -22,9 +22,6 @@ pub enum CoordinatorJoin {
 }
 
 impl CoordinatorJoin {
-    /// # Errors
-    ///
-    /// Fails if the file is unreadable, or holds neither a token nor keys.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let path = join_file(path, MemberRole::Coordinator);
         files::warn_if_public(&path);
@@ -45,10 +42,6 @@ pub fn join_file(path: &Path, role: MemberRole) -> PathBuf {
 }
 
 /// Creates a CA, both join files and an administrator's token in `dir`. Returns `false` if they exist already.
-///
-/// # Errors
-///
-/// Fails if the folder cannot be written.
 pub fn prepare(dir: &Path, coordinators: &[String]) -> Result<bool, Error> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(Error::io("create", dir))?;
     let keyring_file = join_file(dir, MemberRole::Coordinator);

@@ -43,10 +43,6 @@ impl Default for Settings {
 
 impl Settings {
     /// Reads the options of a server that binds to `bind_host` and advertises `host`.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a certificate lacks its key or CA.
     pub fn new(configuration: &Configuration, insecure: bool, bind_host: &str, host: &str) -> Result<Self, Error> {
         let path = |option: &ConfigOption<Option<String>>| configuration.get(option).map(PathBuf::from);
         let own = [&config::SECURITY_CERTIFICATE, &config::SECURITY_KEY, &config::SECURITY_CA];

@@ -34,19 +34,12 @@ impl Tls {
         Self { trust: Arc::new(trust), own: None }
     }
 
-    /// # Errors
-    ///
-    /// Fails if `key` does not belong to the chain's first certificate.
     pub fn member(trust: Trust, chain: &[Vec<u8>], key: &PrivateKey) -> Result<Self, Error> {
         let chain = chain.iter().cloned().map(Into::into).collect();
         Ok(Self { trust: Arc::new(trust), own: Some(certified(chain, PrivateKeyDer::Pkcs8(key.0.clone().into()))?) })
     }
 
     /// Creates the identity of a process that asks for its first certificate.
-    ///
-    /// # Errors
-    ///
-    /// Fails if `key` is damaged.
     pub fn applicant(trust: Trust, key: &PrivateKey) -> Result<Self, Error> {
         Self::member(trust, &[key.self_signed()?], key)
     }

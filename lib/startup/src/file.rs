@@ -17,10 +17,6 @@ pub enum Error {
 }
 
 /// Builds a configuration from a file, if there is one, and `key=value` overrides.
-///
-/// # Errors
-///
-/// Fails if the file is unreadable or malformed, or an option is invalid.
 pub fn configuration(scope: Scope, file: Option<&Path>, overrides: &[String]) -> Result<Configuration, Error> {
     let mut repeated = Vec::new();
     let pairs =

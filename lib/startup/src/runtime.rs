@@ -11,10 +11,6 @@ const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 ///
 /// Tokio panics when the system refuses a thread for blocking work, unless it has one already. Then the work waits. So
 /// this runtime starts such a thread at once, and retains its threads.
-///
-/// # Errors
-///
-/// Fails if the system refuses a descriptor or a thread.
 pub fn server_runtime() -> io::Result<Runtime> {
     let runtime = Builder::new_multi_thread().thread_keep_alive(FOREVER).enable_all().build()?;
     runtime.block_on(runtime.spawn_blocking(|| ()))?;

@@ -21,9 +21,6 @@ pub struct FoundCheckpoints {
 
 impl JobStorage {
     /// Writes the metadata file into the checkpoint's folder.
-    ///
-    /// # Errors
-    /// The file cannot be written.
     pub async fn describe_checkpoint(&self, checkpoint: &Savepoint) -> Result<(), Error> {
         self.write_description(&description(checkpoint.checkpoint), checkpoint, PathBase::FolderAbove).await
     }
@@ -42,9 +39,6 @@ impl JobStorage {
     }
 
     /// Finds the job's newest checkpoints that have valid metadata and all their files, up to `most`.
-    ///
-    /// # Errors
-    /// Listing or reading fails.
     pub async fn find_checkpoints(&self, most: usize) -> Result<FoundCheckpoints, Error> {
         let files: BTreeMap<String, u64> = self.list().await?.into_iter().collect();
         let id = |path: &String| path.split_once('/')?.0.parse().ok().map(CheckpointId);

@@ -5,10 +5,6 @@ use std::io;
 use std::path::Path;
 
 /// Creates a folder and its missing ancestors, and syncs their directory entries.
-///
-/// # Errors
-///
-/// A folder cannot be created, or its parent cannot be synced.
 pub fn create_folder(folder: &Path) -> io::Result<()> {
     let around = around_missing(folder);
     fs::create_dir_all(folder)?;

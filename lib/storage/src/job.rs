@@ -104,9 +104,6 @@ impl JobStorage {
     }
 
     /// Creates a file that becomes visible when the writer finishes.
-    ///
-    /// # Errors
-    /// The path is invalid, or the store fails.
     pub async fn create(&self, path: &str) -> Result<StateWriter, Error> {
         check_path(path)?;
         let file = self.name(path);
@@ -115,9 +112,6 @@ impl JobStorage {
     }
 
     /// Reads and verifies the bytes of a handle.
-    ///
-    /// # Errors
-    /// A file is missing, truncated or damaged, or the store fails.
     pub async fn read(&self, handle: &StateHandle) -> Result<Bytes, Error> {
         let (path, begin, length, expected) = match handle {
             StateHandle::Inline(bytes) => return Ok(Bytes::copy_from_slice(bytes)),
@@ -145,7 +139,7 @@ impl JobStorage {
     /// because damage is detected only after the last piece.
     ///
     /// # Errors
-    /// As for [`read`](Self::read), or `target` cannot be written. The caller must not finish `target` after an error.
+    /// The caller must not finish `target` after an error.
     pub(super) async fn copy_to(&self, target: &mut StateWriter, handle: &StateHandle) -> Result<(), Error> {
         let StateHandle::File { path, offset, length, checksum } = handle else {
             return target.write(self.read(handle).await?).await;
@@ -220,9 +214,6 @@ impl JobStorage {
     }
 
     /// Returns whether the file exists.
-    ///
-    /// # Errors
-    /// The store fails.
     pub async fn has(&self, path: &str) -> Result<bool, Error> {
         Ok(self.size(path).await?.is_some())
     }
@@ -265,17 +256,11 @@ impl JobStorage {
     }
 
     /// Lists files that are being written or were abandoned. Always empty for a bucket.
-    ///
-    /// # Errors
-    /// The store fails.
     pub async fn list_unfinished(&self) -> Result<Vec<String>, Error> {
         self.store.list_unfinished().await.map_err(|refusal| Error::store("list", &self.url, refusal))
     }
 
     /// Lists finished files with their sizes in bytes.
-    ///
-    /// # Errors
-    /// The store fails.
     pub async fn list(&self) -> Result<Vec<(String, u64)>, Error> {
         self.store.list().await.map_err(|refusal| Error::store("list", &self.url, refusal))
     }

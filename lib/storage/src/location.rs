@@ -29,17 +29,11 @@ impl fmt::Debug for CheckpointStorage {
 impl CheckpointStorage {
     /// Opens `file:///...`, an absolute path, or `s3://bucket/...` (feature `s3`). Creates a missing file system
     /// folder.
-    ///
-    /// # Errors
-    /// The URL is unsupported, the path is relative, or the folder cannot be created.
     pub fn open(url: &str) -> Result<Self, Error> {
         Self::open_with(url, RetryBudget::Long)
     }
 
     /// Opens the folder with the given retry budget.
-    ///
-    /// # Errors
-    /// As for [`open`](Self::open).
     pub fn open_with(url: &str, patience: RetryBudget) -> Result<Self, Error> {
         match Place::parse(url)? {
             Place::Folder(path) => {
@@ -58,9 +52,6 @@ impl CheckpointStorage {
     }
 
     /// Opens a savepoint folder for reading, without creating it.
-    ///
-    /// # Errors
-    /// As for [`open`](Self::open), or the folder does not exist.
     pub fn open_savepoint(url: &str) -> Result<Self, Error> {
         match Place::parse(url)? {
             Place::Folder(path) if !Path::new(path).is_dir() => Err(Error::NoSavepoint { folder: url.to_owned() }),
@@ -70,9 +61,6 @@ impl CheckpointStorage {
     }
 
     /// Checks that this build supports the URL, without accessing the store.
-    ///
-    /// # Errors
-    /// As for [`open`](Self::open), except errors from the store.
     pub fn check_url(url: &str) -> Result<(), Error> {
         Place::parse(url).map(drop)
     }
@@ -124,9 +112,6 @@ impl CheckpointStorage {
     }
 
     /// Writes, reads and deletes a probe file. Call this before a job relies on the folder.
-    ///
-    /// # Errors
-    /// A step fails, or the content read back differs.
     pub async fn check(&self) -> Result<(), Error> {
         let name = format!(".tidemill-check-{}", Uuid::new_v4());
         let file = format!("{}/{name}", self.url);

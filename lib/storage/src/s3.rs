@@ -56,17 +56,11 @@ fn transfers() -> io::Result<&'static Runtime> {
 }
 
 /// Creates the client for a bucket.
-///
-/// # Errors
-/// The environment's settings are incomplete or contradictory.
 pub(super) fn open(bucket: &str, patience: RetryBudget) -> Result<Arc<dyn ObjectStore>, String> {
     open_as(std::env::vars(), bucket, patience)
 }
 
 /// Creates the client for a bucket as checkpoints use it. `options` override the environment's `AWS_*` variables.
-///
-/// # Errors
-/// An option is unknown, or the settings are incomplete or contradictory.
 pub fn open_bucket(bucket: &str, options: &[(String, String)]) -> Result<Arc<dyn ObjectStore>, String> {
     let is_known = |name: &str| name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>().is_ok();
     if let Some((name, _)) = options.iter().find(|(name, _)| !is_known(name)) {

@@ -50,9 +50,6 @@ impl JobStorage {
     }
 
     /// Checks that the folder holds no savepoint.
-    ///
-    /// # Errors
-    /// A savepoint exists, or the store fails.
     pub async fn refuse_savepoint(&self) -> Result<(), Error> {
         match self.size(METADATA).await? {
             Some(_) => Err(Error::Occupied { folder: self.url().to_owned() }),
@@ -61,9 +58,6 @@ impl JobStorage {
     }
 
     /// Writes the metadata of `savepoint`, whose state must already be in this folder.
-    ///
-    /// # Errors
-    /// The metadata file cannot be written.
     async fn describe_savepoint(&self, savepoint: &Savepoint) -> Result<(), Error> {
         self.write_description(METADATA, savepoint, PathBase::OwnFolder).await
     }
@@ -93,9 +87,6 @@ impl JobStorage {
     }
 
     /// Deletes a stopped job's folder after its savepoint was copied, unless another stop keeps it as a savepoint.
-    ///
-    /// # Errors
-    /// The store fails.
     pub async fn delete_moved(&self) -> Result<(), Error> {
         let Some((above, marker)) = self.marker() else { return Ok(()) };
         above.create(&marker).await?.finish().await?;
@@ -134,9 +125,6 @@ impl JobStorage {
     }
 
     /// Reads the metadata of the savepoint or checkpoint in this folder.
-    ///
-    /// # Errors
-    /// Missing, damaged or unsupported savepoint.
     pub async fn read_savepoint(&self) -> Result<Savepoint, Error> {
         let bytes = match self.read_whole(METADATA).await {
             Err(Error::Missing { .. }) => return Err(Error::NoSavepoint { folder: self.url().to_owned() }),
@@ -175,9 +163,6 @@ impl JobStorage {
     }
 
     /// Returns the sizes of a savepoint's files in bytes, by path.
-    ///
-    /// # Errors
-    /// The store fails.
     pub async fn sizes(&self) -> Result<BTreeMap<String, u64>, Error> {
         Ok(self.list().await?.into_iter().collect())
     }

@@ -41,9 +41,6 @@ impl Conversion {
     }
 
     /// Turns a value into a part of a record.
-    ///
-    /// # Errors
-    /// The type cannot hold the value exactly.
     pub fn read<'de, S: DeserializeSeed<'de>>(&self, seed: S, value: Value<'_>) -> Result<S::Value, Error> {
         seed.deserialize(Reader { value, conversion: self })
     }
@@ -55,9 +52,6 @@ impl Conversion {
     }
 
     /// Turns a record into a value that retains its UUIDs and its units of time.
-    ///
-    /// # Errors
-    /// The record's own `Serialize` fails.
     pub fn to_value(&self, record: &impl serde::Serialize) -> Result<Value<'static>, Error> {
         let mut value = crate::to_value(record)?;
         if self.needs_marking {
@@ -68,9 +62,6 @@ impl Conversion {
 }
 
 /// Turns a value into a record.
-///
-/// # Errors
-/// The type cannot hold the value exactly.
 pub fn from_value<T: DeserializeOwned>(value: Value<'_>, conversion: &Conversion) -> Result<T, Error> {
     T::deserialize(Reader { value, conversion })
 }

@@ -109,9 +109,6 @@ impl DecimalText {
     }
 
     /// Refuses a text that `rust_decimal` would round.
-    ///
-    /// # Errors
-    /// The number has too many digits.
     pub fn check_rust_decimal(text: &str) -> Result<(), Error> {
         let fits = |number: Self| {
             let scale = (-number.exponent).clamp(0, RUST_DECIMAL_SCALE_MAX);

@@ -7,9 +7,6 @@ use crate::{Error, Value};
 type Owned = Value<'static>;
 
 /// Turns a record into a value.
-///
-/// # Errors
-/// The record's own `Serialize` fails.
 pub fn to_value<T: Serialize + ?Sized>(record: &T) -> Result<Owned, Error> {
     record.serialize(ToValue)
 }

@@ -313,10 +313,6 @@ pub fn finalization_to_pb(
 }
 
 /// Decodes a finalization. An abort ignores `attempts`.
-///
-/// # Errors
-///
-/// Fails if the action is unspecified or unknown, an attempt has no subtask, or the checkpoint is malformed.
 pub fn finalization_from_pb(
     action: i32,
     attempts: Vec<pb::StagedAttempt>,

@@ -24,64 +24,36 @@ pub fn fingerprint_bytes(fingerprint: Fingerprint) -> Bytes {
 }
 
 /// Reads a UUID; `field` is `Message.field`, for the error.
-///
-/// # Errors
-///
-/// Fails unless the length is 16 bytes.
 pub fn uuid(bytes: &Bytes, field: &'static str) -> Result<Uuid, Error> {
     array(bytes, field).map(Uuid::from_bytes)
 }
 
 /// Reads a job id; `field` is `Message.field`, for the error.
-///
-/// # Errors
-///
-/// Fails unless the length is 16 bytes.
 pub fn job_id(bytes: &Bytes, field: &'static str) -> Result<JobId, Error> {
     uuid(bytes, field).map(JobId)
 }
 
 /// Reads the id of a task manager's incarnation; `field` is `Message.field`, for the error.
-///
-/// # Errors
-///
-/// Fails unless the length is 16 bytes.
 pub fn task_manager_id(bytes: &Bytes, field: &'static str) -> Result<TaskManagerId, Error> {
     array(bytes, field).map(|bytes| TaskManagerId(Uuid::from_bytes(bytes)))
 }
 
 /// Reads a cluster id; `field` is `Message.field`, for the error.
-///
-/// # Errors
-///
-/// Fails unless the length is 16 bytes.
 pub fn cluster_id(bytes: &Bytes, field: &'static str) -> Result<ClusterId, Error> {
     array(bytes, field).map(|bytes| ClusterId(Uuid::from_bytes(bytes)))
 }
 
 /// Reads a directory id; `field` is `Message.field`, for the error.
-///
-/// # Errors
-///
-/// Fails unless the length is 16 bytes.
 pub fn directory_id(bytes: &Bytes, field: &'static str) -> Result<DirectoryId, Error> {
     array(bytes, field).map(|bytes| DirectoryId(Uuid::from_bytes(bytes)))
 }
 
 /// Reads a blob id; `field` is `Message.field`, for the error.
-///
-/// # Errors
-///
-/// Fails unless the length is 32 bytes.
 pub fn blob_id(bytes: &Bytes, field: &'static str) -> Result<BlobId, Error> {
     array(bytes, field).map(BlobId)
 }
 
 /// Reads a graph's fingerprint; `field` is `Message.field`, for the error.
-///
-/// # Errors
-///
-/// Fails unless the length is 32 bytes.
 pub fn fingerprint(bytes: &Bytes, field: &'static str) -> Result<Fingerprint, Error> {
     array(bytes, field).map(Fingerprint)
 }

@@ -25,9 +25,6 @@ pub fn digest_bytes(digest: Digest) -> Bytes {
     Bytes::copy_from_slice(&digest.0)
 }
 
-/// # Errors
-///
-/// Fails unless there are exactly 32 bytes.
 pub fn digest(bytes: &[u8], field: &'static str) -> Result<Digest, Error> {
     bytes.try_into().map(Digest).map_err(|_| Error::Length { field, actual: bytes.len(), expected: 32 })
 }

@@ -39,9 +39,6 @@ pub fn hello_to_pb(hello: TaskManagerHello, cluster: Option<ClusterId>) -> pb::T
 }
 
 /// Decodes a hello and the cluster that it expects. The caller checks the protocol version first.
-///
-/// # Errors
-/// An id is malformed.
 pub fn hello_from_pb(hello: pb::Hello) -> Result<(Option<ClusterId>, TaskManagerHello), Error> {
     let cluster =
         if hello.cluster_id.is_empty() { None } else { Some(cluster_id(&hello.cluster_id, "Hello.cluster_id")?) };

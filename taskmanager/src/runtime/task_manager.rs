@@ -220,10 +220,6 @@ impl TaskManager {
     }
 
     /// Serves until `shutdown`, then kills all executors.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the spawner thread cannot be started, or a service ends.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<(), Error> {
         let hello = self.hello();
         let (sender, inbox) = mpsc::channel(INBOX_CAPACITY);

@@ -1,7 +1,5 @@
 //! The demo: kills the leader of three coordinators during a word count, and verifies the takeover and the output.
 
-#![allow(clippy::missing_errors_doc, reason = "test tools only report their errors")]
-
 pub mod observe;
 mod text;
 mod verdict;

@@ -43,10 +43,6 @@ pub(crate) struct Job {
 }
 
 /// Runs the job that the command line describes: `job ROW FOLDER STAGE MIDDLE`, and Tidemill's own arguments.
-///
-/// # Errors
-///
-/// The arguments are invalid, or the job did not finish successfully.
 pub(crate) fn run() -> Result<()> {
     let env = Environment::from_args()?;
     let [_, name, folder, stage, in_the_middle] = env.args() else {

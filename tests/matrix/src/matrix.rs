@@ -25,10 +25,6 @@ const AT_A_TIME: usize = 4;
 const TASK_MANAGERS: (u32, u32) = (2, 6);
 
 /// Runs the combinations that match all `words`, or a sample of them.
-///
-/// # Errors
-///
-/// No combination matches, or the cluster fails to start.
 pub(crate) async fn run(words: Vec<&str>, sample: bool) -> Result<ExitCode> {
     let mut combinations = Vec::new();
     for (number, row) in rows::all().enumerate() {

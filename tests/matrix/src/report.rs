@@ -65,10 +65,6 @@ impl Report {
 }
 
 /// Compares the output with the expected lines, ignoring order.
-///
-/// # Errors
-///
-/// The difference violates the row's guarantee for this setting.
 pub(crate) fn compare(found: &[String], expected: &[String], row: &Row, setting: Setting) -> Result<()> {
     let disturbed = matches!(setting.course, ExecutionScenario::Failure | ExecutionScenario::Savepoint);
     let guarantee = if disturbed { row.guarantee } else { Guarantee::Exact };

@@ -101,19 +101,11 @@ impl LeaderHandle {
     }
 
     /// Changes keys, users or secrets.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the leadership has ended or the state rejects the command. `action` begins the message.
     pub async fn change_security(&self, action: &str, command: SecurityCommand) -> Result<(), Error> {
         self.change(action, CommandBody::Security(command)).await
     }
 
     /// Begins or ends a background operation.
-    ///
-    /// # Errors
-    ///
-    /// As [`change_security`](Self::change_security).
     pub async fn change_operation(&self, action: &str, command: OperationCommand) -> Result<(), Error> {
         self.change(action, CommandBody::Operation(command)).await
     }
@@ -144,10 +136,6 @@ impl LeaderHandle {
     }
 
     /// Submits a job.
-    ///
-    /// # Errors
-    ///
-    /// When the specification is invalid, or the proposal fails.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     pub async fn submit(&self, spec: JobSpec) -> Result<AcceptedJob, Error> {
         let id = spec.id;
@@ -242,20 +230,12 @@ impl LeaderHandle {
 
     /// Requests an early checkpoint as a savepoint, unless a savepoint after `newer_than` exists. The request is lost
     /// when this leadership ends.
-    ///
-    /// # Errors
-    ///
-    /// When the job is unknown, or takes no checkpoints.
     pub async fn trigger_savepoint(&self, job: JobId, newer_than: Option<CheckpointId>) -> Result<(), Error> {
         self.takes_checkpoints(job)?;
         self.tell_master(job, JobMasterEvent::SavepointWanted { newer_than }).await
     }
 
     /// Retains a savepoint's files while a client copies them.
-    ///
-    /// # Errors
-    ///
-    /// When the leadership is over.
     pub async fn keep_savepoint(&self, job: JobId, kept: SavepointLease) -> Result<(), Error> {
         self.tell_master(job, JobMasterEvent::SavepointKept(kept)).await
     }
@@ -280,10 +260,6 @@ impl LeaderHandle {
     }
 
     /// Starts or stops draining a task manager, and returns the log index once committed. Its tasks move later.
-    ///
-    /// # Errors
-    ///
-    /// When the proposal fails.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     pub async fn set_draining(&self, task_manager: TaskManagerId, draining: bool) -> Result<u64, Error> {
         let decided = self.propose(CommandBody::SetDraining { task_manager, draining }).await?;
@@ -296,10 +272,6 @@ impl LeaderHandle {
     }
 
     /// Replicates a chaos harness operation and returns its result and log index.
-    ///
-    /// # Errors
-    ///
-    /// When the proposal fails.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     pub async fn chaos(&self, command: ChaosCommand) -> Result<(ChaosAnswer, u64), Error> {
         let ProposalResult { response, log_index, .. } = self.propose(CommandBody::Chaos(command)).await?;
@@ -310,19 +282,11 @@ impl LeaderHandle {
     }
 
     /// Records that a majority holds a blob.
-    ///
-    /// # Errors
-    ///
-    /// When the proposal fails.
     pub async fn register_blob(&self, blob: BlobId, size_bytes: u64, holders: BTreeSet<NodeId>) -> Result<(), Error> {
         self.propose(CommandBody::RegisterBlob { blob, size_bytes, holders }).await.map(drop)
     }
 
     /// Opens a task manager's session. Its first message must be a report composed after `Welcome`.
-    ///
-    /// # Errors
-    ///
-    /// When the leadership is over, or the task manager is refused.
     pub async fn open_session(
         &self,
         hello: TaskManagerHello,
@@ -386,10 +350,6 @@ pub struct SessionInbox {
 
 impl SessionInbox {
     /// Hands a message to the leader, waiting while its mailbox is full.
-    ///
-    /// # Errors
-    ///
-    /// When the leadership is over.
     pub async fn deliver(&self, message: TaskManagerMessage) -> Result<(), Error> {
         let inbound = resource_manager::Step(ResourceManagerEvent::Message { session: self.session, message });
         self.resource_manager.tell(inbound).await.map_err(|_| Error::NotLeader)

@@ -104,10 +104,6 @@ impl RaftLog {
     }
 
     /// Returns up to `limit` retained entries, starting at index `from`.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the log is closed or damaged.
     pub async fn entries(&self, from: u64, limit: u64) -> io::Result<Vec<LoggedEntry>> {
         let closed = || io::Error::other("cannot read log: the coordinator is stopping");
         let mut log = LogStore::new(self.storage().upgrade().ok_or_else(closed)?);

@@ -84,10 +84,6 @@ impl RaftLog {
     }
 
     /// Allocates a unique node id that is never reused.
-    ///
-    /// # Errors
-    ///
-    /// Fails if this replica does not lead or loses leadership.
     pub async fn allot_node(&self) -> Result<NodeId, Error> {
         let term = self.leading().map_err(|_| Error::NotLeading)?;
         let written = tokio::select! {
@@ -99,37 +95,21 @@ impl RaftLog {
     }
 
     /// Adds a learner, which receives the log but does not vote.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the change is refused or leadership ends.
     pub async fn add_learner(&self, node: NodeId, member: Member) -> Result<(), Error> {
         self.change(ChangeMembers::AddNodes(BTreeMap::from([(node.0, member)]))).await
     }
 
     /// Updates a member's record. Use only if no other replica has to reach that member.
-    ///
-    /// # Errors
-    ///
-    /// As [`add_learner`](Self::add_learner).
     pub async fn move_member(&self, node: NodeId, member: Member) -> Result<(), Error> {
         self.change(ChangeMembers::SetNodes(BTreeMap::from([(node.0, member)]))).await
     }
 
     /// Makes a learner a voter.
-    ///
-    /// # Errors
-    ///
-    /// As [`add_learner`](Self::add_learner).
     pub async fn promote(&self, node: NodeId) -> Result<(), Error> {
         self.change(ChangeMembers::AddVoterIds(BTreeSet::from([node.0]))).await
     }
 
     /// Promotes a learner and removes the voter `replaced` in one membership change.
-    ///
-    /// # Errors
-    ///
-    /// As [`add_learner`](Self::add_learner).
     pub async fn promote_replacing(&self, node: NodeId, replaced: NodeId) -> Result<(), Error> {
         let change = vec![
             ChangeMembers::AddVoterIds(BTreeSet::from([node.0])),
@@ -140,10 +120,6 @@ impl RaftLog {
     }
 
     /// Removes a member.
-    ///
-    /// # Errors
-    ///
-    /// As [`add_learner`](Self::add_learner).
     pub async fn remove_member(&self, node: NodeId) -> Result<(), Error> {
         if self.voters().contains(&node) {
             self.change(ChangeMembers::RemoveVoters(BTreeSet::from([node.0]))).await?;
@@ -152,10 +128,6 @@ impl RaftLog {
     }
 
     /// Finishes a change that an earlier leader had begun.
-    ///
-    /// # Errors
-    ///
-    /// As [`add_learner`](Self::add_learner).
     pub async fn settle_membership(&self) -> Result<(), Error> {
         let target = self.with_metrics(|metrics| {
             let configs = metrics.membership_config.membership().get_joint_config();
@@ -190,10 +162,6 @@ impl RaftLog {
     }
 
     /// Transfers leadership and waits until the successor leads. `None` selects the most up-to-date voter.
-    ///
-    /// # Errors
-    ///
-    /// Fails if this replica does not lead, has no successor, or the successor is not elected.
     pub async fn transfer_leadership_to(&self, successor: Option<NodeId>) -> Result<NodeId, Error> {
         if !self.leads() {
             return Err(Error::NotLeading);

@@ -89,10 +89,6 @@ impl std::fmt::Debug for RaftLog {
 
 impl RaftLog {
     /// Starts the replica `node` of `cluster` over its database.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the settings are inconsistent or the database cannot be read.
     pub async fn start(
         storage: Storage,
         cluster: ClusterId,
@@ -234,19 +230,11 @@ impl RaftLog {
     }
 
     /// Returns whether this replica's log has been initialized.
-    ///
-    /// # Errors
-    ///
-    /// Fails if Raft has stopped.
     pub async fn is_initialized(&self) -> Result<bool, Error> {
         self.raft.is_initialized().await.map_err(|error| Error::Fatal(error.to_string()))
     }
 
     /// Writes the initial membership. Does nothing if the log is already initialized.
-    ///
-    /// # Errors
-    ///
-    /// Fails if this node is not in `members`, or Raft has stopped.
     pub async fn initialize(&self, members: BTreeMap<NodeId, Member>) -> Result<(), Error> {
         let members: BTreeMap<u64, Member> = members.into_iter().map(|(id, member)| (id.0, member)).collect();
         match self.raft.initialize(members).await {

@@ -67,10 +67,6 @@ impl LastLeaderContact {
 
 impl RaftLog {
     /// Waits until all writes acknowledged before the call are applied locally, and returns the applied index.
-    ///
-    /// # Errors
-    ///
-    /// When no leader is reachable, or this replica does not catch up in time.
     pub async fn linearize_read(&self, policy: ReadIndexPolicy) -> Result<u64, Error> {
         if mutant::active(Mutant::ReadsWithoutQuorum) {
             return Ok(*self.state().applied_index().borrow());
@@ -136,10 +132,6 @@ impl RaftLog {
     }
 
     /// Handles a follower's request for a read index.
-    ///
-    /// # Errors
-    ///
-    /// As [`handle_vote`](Self::handle_vote), or when this replica does not lead.
     pub async fn handle_read_index(&self, frame: pb::RaftFrame) -> Result<pb::RaftFrame, RpcError> {
         let (frames, policy) = self.message::<ReadIndexPolicy>("read index", frame)?;
         let index = self.read_index(policy).await.map_err(|error| match error {

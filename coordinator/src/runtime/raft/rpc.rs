@@ -128,10 +128,6 @@ impl RaftLog {
     }
 
     /// Decodes another replica's message and returns it with its sender. `what` names the message in errors.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the frame is misdirected or malformed.
     pub fn message_from<T: DeserializeOwned>(
         &self,
         what: &'static str,
@@ -151,10 +147,6 @@ impl RaftLog {
     }
 
     /// Handles a pre-vote request, and reserves the term if the pre-vote is granted.
-    ///
-    /// # Errors
-    ///
-    /// As [`handle_vote`](Self::handle_vote).
     pub async fn handle_pre_vote(&self, frame: pb::RaftFrame) -> Result<pb::RaftFrame, RpcError> {
         let (frames, rpc) = self.candidacy::<VoteRequest>("pre-vote", frame)?;
         let term = rpc.vote.leader_id.term;
@@ -166,10 +158,6 @@ impl RaftLog {
     }
 
     /// Handles the leader's entries or heartbeat.
-    ///
-    /// # Errors
-    ///
-    /// As [`handle_vote`](Self::handle_vote).
     pub async fn handle_append_entries(&self, frame: pb::RaftFrame) -> Result<pb::RaftFrame, RpcError> {
         let (frames, rpc) = self.leaders_entries(frame)?;
         let answer = self.raft().append_entries(rpc).await.map_err(stopped)?;
@@ -186,7 +174,7 @@ impl RaftLog {
     ///
     /// # Errors
     ///
-    /// As [`handle_vote`](Self::handle_vote) for the first frame. A later invalid frame ends the stream.
+    /// Fails if the first frame is misdirected or malformed. A later invalid frame ends the stream.
     pub async fn handle_stream_append(
         self: std::sync::Arc<Self>,
         mut inbound: Streaming<pb::RaftFrame>,
@@ -218,10 +206,6 @@ impl RaftLog {
     }
 
     /// Receives the leader's snapshot in chunks, then installs it.
-    ///
-    /// # Errors
-    ///
-    /// As [`handle_vote`](Self::handle_vote).
     pub async fn handle_snapshot(&self, mut inbound: Streaming<pb::RaftFrame>) -> Result<pb::RaftFrame, Status> {
         let Some(head) = inbound.message().await? else {
             return Err(RpcError::Malformed("the snapshot is empty".to_owned()).into());
@@ -249,10 +233,6 @@ impl RaftLog {
     }
 
     /// Handles a leadership transfer.
-    ///
-    /// # Errors
-    ///
-    /// As [`handle_vote`](Self::handle_vote).
     pub async fn handle_transfer_leader(&self, frame: pb::RaftFrame) -> Result<pb::RaftFrame, RpcError> {
         let (frames, rpc) = self.candidacy("transfer of leadership", frame)?;
         Ok(frames.frame(&self.raft().handle_transfer_leader(rpc).await.map_err(stopped)?))

@@ -129,10 +129,6 @@ impl std::fmt::Debug for Storage {
 impl Storage {
     /// Creates the database of a joining node and records its owner. Reassigns an existing database that has no vote,
     /// log or snapshot.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the database cannot be written, or another node has used it.
     pub fn create(path: &Path, cluster: ClusterId, node: NodeId) -> Result<Self, Error> {
         let storage = Self::open_with(path, true)?;
         // A node that crashed before it became a member gets a new node id on the retry.

@@ -153,10 +153,6 @@ pub struct Backup {
 
 impl Backup {
     /// Verifies the whole file, then reads the header and state.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the file is not a backup, is damaged, or is from a newer release.
     pub fn open(path: &Path) -> Result<Self, Error> {
         let io = |source| Error::Io { path: path.to_owned(), source };
         let damaged = |reason: &str| Error::Damaged { path: path.to_owned(), reason: reason.to_owned() };

@@ -260,10 +260,6 @@ impl Node {
     }
 
     /// Fetches missing registered blobs, and removes old unreferenced files.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the folder cannot be read or a file cannot be removed.
     pub async fn sweep_blobs(&self) -> Result<(), Error> {
         let Some(replica) = self.replica() else { return Ok(()) };
         let registered: BTreeSet<BlobId> = replica.log.state().read(|state| state.blobs.keys().copied().collect());

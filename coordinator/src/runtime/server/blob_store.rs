@@ -59,10 +59,6 @@ pub struct BlobStore {
 
 impl BlobStore {
     /// Opens the folder and removes the files of interrupted uploads.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the folder cannot be created, read or cleaned.
     pub fn open(path: &Path, size_max: u64) -> Result<Self, Error> {
         let failed = |source| Error::Folder { path: path.to_owned(), source };
         create_folder(path).map_err(failed)?;
@@ -96,19 +92,11 @@ impl BlobStore {
     }
 
     /// Returns a stored blob's length in bytes.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the file cannot be read.
     pub fn size(&self, blob: BlobId) -> Result<u64, Error> {
         fs::metadata(self.file(blob)).map(|metadata| metadata.len()).map_err(self.io("read", blob))
     }
 
     /// Lists the stored blobs.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the folder cannot be read.
     pub fn list(&self) -> Result<Vec<BlobId>, Error> {
         let failed = |source| Error::Folder { path: self.path.clone(), source };
         let mut blobs = Vec::new();
@@ -119,10 +107,6 @@ impl BlobStore {
     }
 
     /// Removes a blob if it is older than `age`. Returns whether it was removed.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the file cannot be removed.
     pub fn remove_older(&self, blob: BlobId, age: Duration) -> Result<bool, Error> {
         let _ages = self.ages.lock().unwrap_or_else(PoisonError::into_inner);
         let stored = fs::metadata(self.file(blob)).and_then(|metadata| metadata.modified());
@@ -135,10 +119,6 @@ impl BlobStore {
     }
 
     /// Removes a blob if it exists.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the file cannot be removed.
     pub fn remove(&self, blob: BlobId) -> Result<(), Error> {
         self.checksums().remove(&blob);
         match fs::remove_file(self.file(blob)) {
@@ -148,10 +128,6 @@ impl BlobStore {
     }
 
     /// Waits for an upload permit, then starts storing a blob.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the temporary file cannot be created.
     pub async fn begin(&self, blob: BlobId) -> Result<BlobWriter, Error> {
         let permit = Arc::clone(&self.uploads).acquire_owned().await.expect("the semaphore is never closed");
         let temporary = self.path.join(format!("{TEMPORARY}{}", Uuid::new_v4().simple()));
@@ -163,10 +139,6 @@ impl BlobStore {
 
     /// Streams a blob, or returns `None` if it is missing. A damaged blob ends with an error and is removed, so that it
     /// is fetched again.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the file cannot be opened.
     pub fn read(&self, blob: BlobId) -> Result<Option<impl Stream<Item = Result<Bytes, Error>> + Send + use<>>, Error> {
         let file = match File::open(self.file(blob)) {
             Ok(file) => file,
@@ -284,10 +256,6 @@ pub struct BlobWriter {
 
 impl BlobWriter {
     /// Writes the next chunk.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the blob exceeds the size limit, or on an I/O error.
     pub async fn write(&mut self, piece: Bytes) -> Result<(), Error> {
         let io = self.store.io("write", self.blob);
         let Some(mut upload) = self.upload.take() else { return Err(io(io::Error::other("an earlier write failed"))) };

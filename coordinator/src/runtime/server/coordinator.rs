@@ -94,10 +94,6 @@ async fn listen(host: &str, port: u16, purpose: &'static str) -> Result<TcpListe
 
 impl Coordinator {
     /// Locks the data directory, binds the ports and serves. Also starts the replica if the directory is a member.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a port, the directory or the log cannot be used.
     pub async fn start(mut settings: CoordinatorSettings) -> Result<Self, Error> {
         let directory = DataDirectory::open(&settings.dir)?;
         let blobs = BlobStore::open(&settings.dir.join("blobs"), settings.blob_size_max)?;

@@ -58,10 +58,6 @@ pub struct DataDirectory {
 
 impl DataDirectory {
     /// Locks the directory, and reads or creates its identity.
-    ///
-    /// # Errors
-    ///
-    /// Fails if another process holds the lock, or the directory cannot be read or written.
     pub fn open(path: &Path) -> Result<Self, Error> {
         let io = |action, path: &Path| {
             let path = path.to_owned();
@@ -113,19 +109,11 @@ impl DataDirectory {
     }
 
     /// Records a planned cluster's id, so that an interrupted `InitCluster` resumes with the same id.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the identity cannot be written.
     pub fn plan(&mut self, cluster: ClusterId) -> Result<(), Error> {
         self.change(Identity { planned: Some(cluster), ..self.identity })
     }
 
     /// Makes the directory a permanent member.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the directory is already another member, or the identity cannot be written.
     pub fn adopt(&mut self, cluster: ClusterId, node: NodeId) -> Result<(), Error> {
         self.may_become(cluster, node)?;
         self.change(Identity { planned: None, member: Some((cluster, node)), ..self.identity })
@@ -133,19 +121,11 @@ impl DataDirectory {
 
     /// Makes the directory a member of a new cluster, overwriting any membership. Use only after permanent loss of
     /// quorum.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the identity cannot be written.
     pub fn begin_cluster(&mut self, cluster: ClusterId, node: NodeId) -> Result<(), Error> {
         self.change(Identity { planned: None, member: Some((cluster, node)), ..self.identity })
     }
 
     /// Checks that [`adopt`](Self::adopt) would accept this membership.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the directory is already another member.
     pub fn may_become(&self, cluster: ClusterId, node: NodeId) -> Result<(), Error> {
         match self.identity.member {
             Some(found) if found != (cluster, node) => Err(Error::Belongs { found, wanted: (cluster, node) }),

@@ -81,10 +81,6 @@ pub struct Node {
 
 impl Node {
     /// Creates the node, and starts its replica if the directory is a member.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the replica cannot start.
     pub async fn start(
         settings: CoordinatorSettings,
         own: Member,
@@ -203,10 +199,6 @@ impl Node {
     }
 
     /// Persists and returns the cluster id for `InitCluster`: an interrupted run's id, or else `fresh`.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the identity cannot be written.
     pub async fn plan_cluster(&self, fresh: ClusterId) -> Result<ClusterId, Error> {
         let mut directory = self.directory.lock().await;
         let planned = directory.identity().planned.unwrap_or(fresh);

@@ -91,10 +91,6 @@ pub struct RecoveredCluster {
 
 impl Plan {
     /// Plans a recovery from a survivor's data directory. First rolls back any interrupted recovery.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the directory is not a member, is in use, or is damaged.
     pub async fn recover(dir: &Path, choices: &JobChoices) -> Result<Self, Error> {
         let no_member = || Error::NoMember { dir: dir.to_owned() };
         if DataDirectory::lacks_identity(dir) {
@@ -123,10 +119,6 @@ impl Plan {
     }
 
     /// Plans restoring a backup into the empty data directory of `member`.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the backup is damaged, or the directory is already a member.
     pub async fn restore(file: &Path, dir: &Path, member: Member, choices: &JobChoices) -> Result<Self, Error> {
         let mut backup = Backup::open(file)?;
         let directory = DataDirectory::open(dir)?;

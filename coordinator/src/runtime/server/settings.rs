@@ -73,10 +73,6 @@ pub enum ChaosApi {
 
 impl CoordinatorSettings {
     /// Reads the settings from a validated configuration. `insecure` admits callers without proof.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the bind address cannot be advertised, or the certificate options are incomplete.
     pub fn new(configuration: &Configuration, insecure: bool) -> Result<Self, Error> {
         let bind_host = configuration.get(&config::COORDINATOR_BIND_HOST);
         let host = configuration.get(&config::COORDINATOR_HOST);

@@ -36,9 +36,6 @@ impl EarlierFile<'_> {
 
 impl RestoredSnapshots {
     /// Returns a state's file from each snapshot that this subtask inherits. Each file has one new owner.
-    ///
-    /// # Errors
-    /// A value that names a file cannot be read, or the state is incompatible.
     pub(crate) fn files<'a>(&'a self, id: &'a StateId, types: &[&str]) -> Result<Vec<EarlierFile<'a>>, Error> {
         let mut files = Vec::new();
         for snapshot in self.snapshots.iter().filter(|snapshot| self.owns(snapshot)) {

@@ -55,9 +55,6 @@ mod name {
 }
 
 /// Appends a value.
-///
-/// # Errors
-/// The value's `Serialize` implementation fails.
 pub(super) fn encode<T: Serialize + ?Sized>(value: &T, bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
     let mut writer = Writer::new(bytes, true);
     value.serialize(&mut writer)?;
@@ -65,9 +62,6 @@ pub(super) fn encode<T: Serialize + ?Sized>(value: &T, bytes: Vec<u8>) -> Result
 }
 
 /// Decodes the output of [`encode`], possibly written by another version of the type.
-///
-/// # Errors
-/// The bytes do not encode a `T`.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     decode_as(bytes, true)
 }

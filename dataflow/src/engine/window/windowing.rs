@@ -48,9 +48,6 @@ pub struct Windowing<T> {
 impl<T: Clone> Windowing<T> {
     /// Defines windows retained for `lateness` milliseconds of event time after their end. `None` selects the default
     /// trigger.
-    ///
-    /// # Errors
-    /// The trigger or lateness is invalid, or the windows merge and the trigger cannot.
     pub fn new(
         assigner: Assigner,
         trigger: Option<AnyTrigger<T>>,
@@ -94,17 +91,11 @@ impl<T: Clone> Windowing<T> {
     }
 
     /// Creates tumbling windows of `count` records.
-    ///
-    /// # Errors
-    /// The count is zero.
     pub fn count(count: u64) -> Result<Self, Error> {
         Self::new(Assigner::global(), Some(AnyTrigger::Count(count).purging()), 0, PaneSharing::Windows)
     }
 
     /// Creates a window that fires every `slide` records. An evictor bounds its size.
-    ///
-    /// # Errors
-    /// The slide is zero.
     pub fn count_sliding(slide: u64) -> Result<Self, Error> {
         Self::new(Assigner::global(), Some(AnyTrigger::Count(slide)), 0, PaneSharing::Windows)
     }

@@ -33,9 +33,6 @@ pub(crate) use state::PartsState;
 
 impl RollingOutput {
     /// Removes the job's unpublished parts of this output, and then the folder's mark.
-    ///
-    /// # Errors
-    /// A file system operation fails.
     pub fn remove_unfinished(&self, job: JobId) -> Result<(), Error> {
         let infix = self.infix(job);
         let mark = self.mark_name(job);

@@ -78,9 +78,6 @@ impl StagedOutput {
     }
 
     /// Removes the parts of a subtask's earlier attempts. Only for jobs without checkpoints, which never restore them.
-    ///
-    /// # Errors
-    /// A file system operation fails.
     pub fn remove_earlier(&self, (job, attempt, subtask): (JobId, AttemptNumber, SubtaskIndex)) -> Result<(), Error> {
         let places = self.places()?;
         let part = (subtask.0 + 1).to_string();
@@ -218,9 +215,6 @@ impl StagedOutput {
     }
 
     /// Removes the staged output of all attempts.
-    ///
-    /// # Errors
-    /// A file system operation fails.
     pub fn abort(&self, job: JobId) -> Result<(), Error> {
         remove_all(self.places()?.stagings(job)?)
     }

@@ -48,9 +48,6 @@ impl Default for CsvLines {
 
 impl CsvLines {
     /// Validates the options.
-    ///
-    /// # Errors
-    /// The delimiter or date format is invalid.
     pub fn check(&self) -> Result<(), String> {
         if matches!(self.delimiter, '"' | '\n' | '\r') {
             return Err(format!("{:?} cannot be a delimiter", self.delimiter));

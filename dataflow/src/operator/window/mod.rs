@@ -65,9 +65,6 @@ pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
     }
 
     /// Called once in each subtask, before the first record.
-    ///
-    /// # Errors
-    /// The user function failed to open.
     fn open(&mut self, _subtask: Subtask) -> Result<(), UserError> {
         Ok(())
     }
@@ -91,9 +88,6 @@ pub trait WindowFunction<K: Key, T>: Clone + Send + Sync + 'static {
     fn merge(&mut self, into: &mut Self::Contents, from: Self::Contents);
 
     /// Emits the results of a firing window.
-    ///
-    /// # Errors
-    /// The user function failed.
     fn fire(
         &mut self,
         contents: Contents<'_, Self::Contents>,

@@ -46,9 +46,6 @@ pub(crate) struct StoreFolder(PathBuf);
 
 impl StoreFolder {
     /// Creates an empty folder, removing any previous contents.
-    ///
-    /// # Errors
-    /// The folder cannot be cleared or created.
     pub(crate) fn make(folder: PathBuf) -> Result<Self, Error> {
         let emptied = match std::fs::remove_dir_all(&folder) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
@@ -115,9 +112,6 @@ pub(crate) struct RocksStore {
 
 impl RocksStore {
     /// Opens the database in `folder`. `numbers` lists its existing states, and `next_state` exceeds all their numbers.
-    ///
-    /// # Errors
-    /// RocksDB cannot open the database.
     pub(crate) fn open(
         folder: StoreFolder,
         memory_bytes: usize,
@@ -157,9 +151,6 @@ impl RocksStore {
     }
 
     /// Copies the entries in this store's key groups from the store in `folder`.
-    ///
-    /// # Errors
-    /// Reading the other store or writing this store failed.
     pub(crate) fn take_over(&self, folder: &Path, states: &BTreeMap<StateId, u32>) -> Result<(), Error> {
         let options = options(BATCH_BYTES);
         let earlier = DB::open_cf_for_read_only(&options, folder, [FAMILY], false).map_err(database("open earlier"))?;

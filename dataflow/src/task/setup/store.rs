@@ -30,9 +30,6 @@ impl TaskSetup {
     }
 
     /// Opens and restores the store, if the subtask has keyed state on disk.
-    ///
-    /// # Errors
-    /// The store cannot be opened or restored.
     #[cfg(feature = "rocksdb")]
     pub(super) fn open_store(&mut self, place: &StatePlace) -> Result<(), Failure> {
         let StatePlace::RocksDb { folder, memory_bytes } = place else { return Ok(()) };

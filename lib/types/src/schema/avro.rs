@@ -19,9 +19,6 @@ struct Parser {
 
 impl Schema {
     /// Parses a schema in JSON. `references` define the names that it uses, each after its own references.
-    ///
-    /// # Errors
-    /// A schema is invalid.
     pub fn avro(text: &str, references: &[String]) -> Result<Self, Error> {
         let mut parser = Parser::default();
         for text in references.iter().map(String::as_str).chain([text]) {

@@ -33,18 +33,12 @@ fn read_int(bytes: &mut &[u8]) -> Result<i128, Error> {
 }
 
 /// Reads a `long` that must fit into `N`.
-///
-/// # Errors
-/// The bytes end, or the number is out of range.
 pub fn read_long<N: TryFrom<i128>>(bytes: &mut &[u8]) -> Result<N, Error> {
     let number = read_int(bytes)?;
     number.try_into().map_err(|_| Error::new(format!("the number {number} is out of range")))
 }
 
 /// Reads a length, and so many bytes.
-///
-/// # Errors
-/// The bytes end.
 pub fn read_bytes<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], Error> {
     let length = read_long(bytes)?;
     take(bytes, length)
@@ -71,9 +65,6 @@ struct Decoder<'a, 'b> {
 
 impl Schema {
     /// Takes one record off `bytes`.
-    ///
-    /// # Errors
-    /// The bytes are no record of this schema.
     pub fn decode<'a>(&'a self, bytes: &mut &'a [u8]) -> Result<Value<'a>, Error> {
         let values_left = bytes.len().saturating_mul(4).saturating_add(EMPTY_VALUES_MAX);
         Decoder { schema: self, bytes, values_left }.value(self.root, 0)

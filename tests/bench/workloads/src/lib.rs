@@ -2,8 +2,6 @@
 //!
 //! `docs/performance.md` defines the workloads.
 
-#![allow(clippy::missing_errors_doc, reason = "test tools only report their errors")]
-
 pub mod digest;
 pub mod events;
 pub mod options;

@@ -56,9 +56,6 @@ impl PreparedPart {
 impl RollingOutput {
     /// Publishes prepared parts, appending a number if a name is taken. Skips parts that are already published, so any
     /// executor may repeat the call.
-    ///
-    /// # Errors
-    /// The parts were written to a different folder, or a file system operation fails.
     pub(crate) fn publish(&self, job: JobId, parts: &[PreparedPart], occasion: PublishPoint) -> Result<(), Error> {
         FailPoint::SinkCommitPre.hit();
         parts.iter().try_for_each(|part| self.publish_part(job, part, occasion))?;

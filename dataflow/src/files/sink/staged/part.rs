@@ -60,9 +60,6 @@ impl StagedPart {
     }
 
     /// Appends text.
-    ///
-    /// # Errors
-    /// The write fails.
     pub fn write(&mut self, text: &[u8]) -> Result<(), Error> {
         self.file.write_all(text).map_err(io_error("write", &self.path))?;
         self.length += u64::try_from(text.len()).unwrap_or(u64::MAX);
@@ -71,9 +68,6 @@ impl StagedPart {
 
     /// Appends an earlier attempt's text up to its checkpointed position. The text is copied because that attempt may
     /// still be writing.
-    ///
-    /// # Errors
-    /// The earlier attempt's file is missing or too short, or a file system operation fails.
     pub fn copy(&mut self, StagedPosition { part, length }: &StagedPosition) -> Result<(), Error> {
         if *length == 0 {
             return Ok(());
@@ -97,9 +91,6 @@ impl StagedPart {
     }
 
     /// Syncs the written text to disk.
-    ///
-    /// # Errors
-    /// The sync fails.
     pub fn sync(&self) -> Result<(), Error> {
         durable::sync_file(&self.file, &self.path).map_err(io_error("write", &self.path))
     }

@@ -43,9 +43,6 @@ const TAR: (usize, &[u8]) = (257, b"ustar");
 
 impl Form {
     /// Detects the form from a file's first bytes.
-    ///
-    /// # Errors
-    /// The bytes belong to an unsupported binary format.
     pub(super) fn of(head: &[u8]) -> io::Result<Self> {
         let refusal = REFUSED.iter().find(|(mark, _)| head.starts_with(mark)).map(|(_, what)| *what);
         let is_tar = head.get(TAR.0..).is_some_and(|mark| mark.starts_with(TAR.1)) && head.contains(&0);

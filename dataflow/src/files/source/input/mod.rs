@@ -37,9 +37,6 @@ pub(super) struct Input {
 }
 
 /// Opens a file's text, seeking to `from` if possible.
-///
-/// # Errors
-/// The file cannot be read, or is not text.
 pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>, from: u64) -> io::Result<Input> {
     let encoding = encoding.filter(|encoding| *encoding != UTF_8);
     if !fs::metadata(path)?.is_file() {
