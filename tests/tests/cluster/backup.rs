@@ -69,6 +69,7 @@ async fn restored_cluster_is_isolated_from_the_old_one() -> Result<()> {
         ["admin", "restore", path, "--dir", dir, "--name", "coordinator-1", "--raft", &raft, "--client", &address];
     let unconfirmed = tidemill(&[&common[..], &["--confirm", "yes"]].concat())?;
     assert!(!unconfirmed.status.success(), "a restore needs its sentence");
+    assert!(!Path::new(dir).exists(), "an unconfirmed restore creates nothing");
     let report = text(&unconfirmed.stdout);
     assert!(report.contains("Lost: everything that was decided after") && report.contains("Repeated:"), "{report}");
     let confirmed = tidemill(&[&common[..], &["--confirm", &phrase(&unconfirmed)?]].concat())?;

@@ -70,7 +70,8 @@ pub struct Plan {
     pub report: String,
     /// Confirmation phrase that the administrator must enter.
     pub phrase: String,
-    directory: DataDirectory,
+    /// `None` if the directory is unused. It is then created after the confirmation.
+    directory: Option<DataDirectory>,
     dir: PathBuf,
     member: Member,
     state: ClusterState,
@@ -109,7 +110,7 @@ impl Plan {
             report: report + keys.report,
             keys,
             phrase: format!("new cluster from node {node} of {cluster}"),
-            directory,
+            directory: Some(directory),
             dir: dir.to_owned(),
             member,
             beginning: InitialPosition::after(survivor.term, survivor.last_index),
@@ -121,10 +122,7 @@ impl Plan {
     /// Plans restoring a backup into the empty data directory of `member`.
     pub async fn restore(file: &Path, dir: &Path, member: Member, choices: &JobChoices) -> Result<Self, Error> {
         let mut backup = Backup::open(file)?;
-        let directory = DataDirectory::open(dir)?;
-        if let Some((cluster, _)) = directory.identity().member {
-            return Err(Error::NotEmpty { dir: dir.to_owned(), cluster });
-        }
+        let directory = if DataDirectory::lacks_identity(dir) { None } else { Some(open_empty(dir)?) };
         let jobs = plan_jobs(&mut backup.state, choices).await?;
         let keys = RestoredKeys::plan(&mut backup.state, dir)?;
         let header = &backup.header;
@@ -150,6 +148,7 @@ impl Plan {
         if typed.trim() != self.phrase {
             return Err(Error::NotConfirmed { phrase: self.phrase });
         }
+        let mut directory = self.directory.map_or_else(|| open_empty(&self.dir), Ok)?;
         let cluster = ClusterId(Uuid::new_v4());
         if let Some(backup) = &mut self.backup {
             let blobs = BlobStore::open(&self.dir.join("blobs"), u64::MAX)?;
@@ -159,7 +158,7 @@ impl Plan {
             blob.holders = [FIRST_NODE].into();
         }
         self.keys.save(&self.dir)?;
-        let raft = self.directory.raft_path();
+        let raft = directory.raft_path();
         let fresh = self.dir.join(FRESH);
         remove_folder(&fresh)?;
         let owner = (cluster, FIRST_NODE);
@@ -170,8 +169,17 @@ impl Plan {
             move_folder(&raft, kept)?;
         }
         move_folder(&fresh, &raft)?;
-        self.directory.begin_cluster(cluster, FIRST_NODE)?;
+        directory.begin_cluster(cluster, FIRST_NODE)?;
         Ok(RecoveredCluster { cluster, member: self.member, kept })
+    }
+}
+
+/// Locks a directory that belongs to no cluster.
+fn open_empty(dir: &Path) -> Result<DataDirectory, Error> {
+    let directory = DataDirectory::open(dir)?;
+    match directory.identity().member {
+        Some((cluster, _)) => Err(Error::NotEmpty { dir: dir.to_owned(), cluster }),
+        None => Ok(directory),
     }
 }
 
