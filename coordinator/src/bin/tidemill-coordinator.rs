@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use clap::{Parser, Subcommand};
@@ -44,10 +45,10 @@ enum Offline {
         /// The coordinator's name.
         #[arg(long)]
         name: String,
-        /// The listen address for other coordinators.
+        /// The address advertised to other coordinators.
         #[arg(long, value_name = "HOST:PORT")]
         raft: String,
-        /// The listen address for clients.
+        /// The address advertised to clients and task managers.
         #[arg(long, value_name = "HOST:PORT")]
         client: String,
         /// The confirmation phrase; skips the prompt.
@@ -72,7 +73,14 @@ enum Offline {
     },
 }
 
-fn main() -> anyhow::Result<()> {
+fn main() -> ExitCode {
+    match try_main() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => tidemill_startup::report_failure("tidemill-coordinator", &*error),
+    }
+}
+
+fn try_main() -> anyhow::Result<()> {
     tidemill_event_log::server_log::init(FILTER);
     let arguments = Arguments::parse();
     #[cfg(feature = "mutants")]

@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Parser;
@@ -24,7 +25,14 @@ struct Arguments {
     insecure: bool,
 }
 
-fn main() -> anyhow::Result<()> {
+fn main() -> ExitCode {
+    match try_main() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => tidemill_startup::report_failure("tidemill-taskmanager", &*error),
+    }
+}
+
+fn try_main() -> anyhow::Result<()> {
     tidemill_event_log::server_log::init("info");
     let arguments = Arguments::parse();
     #[cfg(feature = "mutants")]

@@ -54,10 +54,7 @@ impl ProcessIdentity {
 /// Spawns a program that outlives its parent: in its own process group, without input, with all output in `log`.
 pub(super) fn spawn(program: &Path, arguments: &[String], directory: &Path, log: &Path) -> io::Result<Child> {
     let log = OpenOptions::new().create(true).append(true).open(log)?;
-    // `Error::Exited` quotes the log's tail, which an error backtrace would fill. Panics keep their backtraces.
-    let backtrace = std::env::var_os("RUST_LIB_BACKTRACE").unwrap_or_else(|| "0".into());
     Command::new(program)
-        .env("RUST_LIB_BACKTRACE", backtrace)
         .args(arguments)
         .current_dir(directory)
         .stdin(Stdio::null())
