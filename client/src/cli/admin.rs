@@ -21,7 +21,7 @@ use super::shared_arguments::TargetArguments;
 pub(super) enum AdminCommand {
     /// Write the cluster state, including artifacts, to a file.
     #[command(after_help = "\
-The file appears when it is whole; it carries a checksum. Checkpoints and output lie elsewhere and are not in it.
+The file appears only when complete, and has a checksum. Checkpoints and output are not included.
 
 Example:
   tidemill admin backup /backup/tidemill-$(date +%F)")]

@@ -144,17 +144,17 @@ Examples:
     Stop(StopCommand),
     /// List the coordinators with their roles and replication lag.
     #[command(after_help = "\
-ROLE is leader, voter or learner (one that receives the log and is not counted yet). LAG is how many entries of the \
-leader's log a coordinator has not applied.
+ROLE is leader, voter or learner (receives the log without voting). LAG counts the leader's log entries that a \
+coordinator has not applied.
 
 Example:
   tidemill cluster members --coordinators a:6123,b:6123,c:6123")]
     Members(MembersCommand),
     /// Add a waiting coordinator to the cluster.
     #[command(after_help = "\
-Start the coordinator with an empty data directory and a name of its own; it waits. It gets a node id that no other ever \
-had, receives the log and every artifact as a learner, and only then votes. The command returns when it does; when it is \
-interrupted, give it again.
+First start the coordinator with an empty data directory and a unique name. The coordinator gets a new node id, and \
+receives the log and all artifacts as a learner. The command returns once the coordinator votes; repeat the command \
+if interrupted.
 
 Example:
   tidemill-coordinator -D coordinator.name=c4 -D coordinator.dir=/var/lib/tidemill -D coordinator.host=c4 ...
@@ -162,16 +162,15 @@ Example:
     Add(AddCommand),
     /// Remove a coordinator; a leader transfers leadership first.
     #[command(after_help = "\
-Refused when those that stay would have no quorum that answers. The removed process goes on and is ignored: stop it, and \
-empty its directory before it is used again.
+Refused if the remaining voters would have no reachable quorum. Stop the removed process afterwards. To add it \
+again, keep its directory unchanged or empty it.
 
 Example:
   tidemill cluster remove c4")]
     Remove(RemoveCommand),
     /// Replace a member with a waiting coordinator in one step, after losing a machine or disk.
     #[command(after_help = "\
-The new one may have the old one's name and addresses, but starts with an empty data directory and gets a node id of its \
-own: the old one's votes are not forgotten, they are retired.
+The replacement may reuse the name and addresses, but needs an empty data directory and gets a new node id.
 
 Example:
   tidemill cluster replace c2 c2:6124")]

@@ -22,7 +22,7 @@ pub(super) async fn add(before_command: Option<Vec<String>>, command: AddCommand
 
 pub(super) async fn remove(before_command: Option<Vec<String>>, command: RemoveCommand) -> Result<ExitCode, Error> {
     let changed = target_client(command.target, before_command)?.remove_member(&command.member).await?;
-    report(&changed, "is removed; stop it, and empty its directory before it is used again", command.json)
+    report(&changed, "is removed; stop its process", command.json)
 }
 
 pub(super) async fn replace(before_command: Option<Vec<String>>, command: ReplaceCommand) -> Result<ExitCode, Error> {

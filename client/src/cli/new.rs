@@ -41,7 +41,7 @@ const ONLY_HERE: &str = "\
 /// Arguments of `new`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The crate uses the release of Tidemill that this command is of, and so that of the clusters which it starts.
+The crate uses the same Tidemill release as this command and its local clusters.
 
 Examples:
   tidemill new my-job
@@ -73,6 +73,8 @@ pub(super) enum Error {
     },
     #[error("cannot create {}: the folder is not empty; choose another name, or run `tidemill new .` in it", path.display())]
     NotEmpty { path: PathBuf },
+    #[error("cannot create {}: a file has this name; choose another name", path.display())]
+    NotFolder { path: PathBuf },
     /// The folder already contains a crate.
     #[error("cannot create a job in {}: {file} already exists; choose another folder", path.display())]
     Exists {
@@ -133,6 +135,9 @@ fn create(command: &NewCommand, here: &Path) -> Result<String, Error> {
 
 /// Checks that the crate can be created in an existing folder.
 fn check_existing(path: &Path, here: &Path) -> Result<(), Error> {
+    if !path.is_dir() {
+        return Err(Error::NotFolder { path: path.to_owned() });
+    }
     let mut entries = fs::read_dir(path).map_err(io_error("read", path))?;
     if path != here && entries.next().is_some() {
         return Err(Error::NotEmpty { path: path.to_owned() });
@@ -203,7 +208,7 @@ fn dependencies(source: &Source) -> String {
 fn told(path: &Path, source: &Source) -> String {
     let path = path.display();
     format!(
-        "created a job in {path}, which uses tidemill from {source}\n\n  cd {path}\n  cargo test\n  cargo run\n\n{path}/README.md goes on from there\n"
+        "created a job in {path}, which uses tidemill from {source}\n\n  cd {path}\n  cargo test\n  cargo run\n\nnext steps: {path}/README.md\n"
     )
 }
 

@@ -116,7 +116,7 @@ fn become_program(
         error if error.kind() == std::io::ErrorKind::NotFound => {
             "there is no such file, nor a program of that name in $PATH".to_owned()
         }
-        error => format!("{error}; it must be an executable file built for this machine"),
+        error => format!("{error}; give an executable built for this machine"),
     };
     Err(Error::Program { program: program.display().to_string(), reason })
 }

@@ -47,9 +47,8 @@ pub(super) enum SavepointSubcommand {
     Inspect(InspectCommand),
     /// Create a savepoint from an older checkpoint of an ended job, when the newest checkpoint is damaged.
     #[command(after_help = "\
-A job whose checkpoint cannot be read fails, with the file's name, and keeps what checkpoints it has (`tidemill \
-checkpoints JOB`; execution.checkpointing.num-retained says how many there are). To go on from an older one is for you to \
-decide: the command says what is repeated, and asks for a sentence to be typed (or passed as --confirm).
+A job with an unreadable checkpoint fails and retains its checkpoints, up to execution.checkpointing.num-retained. \
+`tidemill checkpoints JOB` lists them. This command shows what will be repeated, and asks for a confirmation phrase.
 
 Example:
   tidemill savepoint fall-back JOB 41 file:///backup/older
@@ -153,9 +152,8 @@ async fn fall_back(given: Option<Vec<String>>, command: FallBackCommand) -> Resu
 /// Arguments of `stop`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Without --drain the job ends CANCELED at a savepoint that is taken for it: what its sinks have written up to there is \
-published, and `tidemill run -s` goes on from there. The wish outlives failures and leaders; repeating the command is \
-harmless.
+Without --drain, the job takes a savepoint, commits its output up to that point, and ends CANCELED. Resume the job \
+with `tidemill run -s`. The request survives failures and leader changes; repeating the command is harmless.
 
 Examples:
   tidemill stop JOB                          (its folder in the checkpoint storage becomes the savepoint)

@@ -19,10 +19,9 @@ use crate::job_client::{NewestCommit, PendingSink, PendingSinks};
 pub(super) enum SinksCommand {
     /// Show the transactions of a job's sinks that are prepared and not known to be committed.
     #[command(after_help = "\
-A sink prepares what it has written at each checkpoint, and publishes it when that checkpoint is completed. Shown is what \
-the newest completed checkpoint knows: what waits for it until all sinks have confirmed that they have published it, and \
-what waits for the end of the job. What was written since is in transactions that only the tasks know; a failure takes \
-them back, and writes them again.
+A sink prepares its output at each checkpoint, and commits when the checkpoint completes. The list shows the newest \
+completed checkpoint's transactions that await the sinks' confirmation or the job's end. Later transactions are not \
+listed; after a failure, the job discards and rewrites them.
 
 A listed transaction needs no action: the current or next attempt commits it, even after failures.")]
     Pending(PendingCommand),

@@ -11,13 +11,11 @@ pub(super) enum TaskManagerCommand {
     List(ListCommand),
     /// Move all work off a task manager before stopping it.
     #[command(after_help = "\
-It gets nothing new. A job that runs there asks for slots on other task managers and runs on until it has all of them; \
-then what is tied to the subtasks there is started anew, from the last completed checkpoint (a job without checkpoints: \
-from its beginning). That counts as a restart in `status`, and not as a failure for the restart strategy. Where there is \
-no room, `tidemill status JOB` says so.
+The task manager gets no new work. Its jobs keep running until they have enough slots elsewhere. The affected \
+subtasks then restart from the last completed checkpoint, or from the beginning without one. `status` counts a \
+restart; the restart strategy counts no failure. `tidemill status JOB` reports missing slots.
 
-The drain holds for the process that runs now, through any change of leaders: a task manager that is started again takes \
-work.
+The drain survives leader changes, and ends when the task manager restarts.
 
 Examples:
   tidemill taskmanager drain worker-3:6121 --wait    (then stop it)

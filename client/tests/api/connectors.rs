@@ -204,8 +204,7 @@ fn empty_files_have_no_records_and_missing_ones_are_named() {
     env.read_json_lines::<Person>(&missing).discard();
     let failure = failure(env.execute("missing"));
     assert_eq!((failure.kind, failure.operator.as_deref()), (FailureKind::InvalidInput, Some("Source: JSON lines")));
-    let expected =
-        format!("cannot discover splits of \"Source: JSON lines\": cannot list {}: No such file", missing.display());
+    let expected = format!("cannot discover splits of \"Source: JSON lines\": {}: No such file", missing.display());
     assert!(failure.message.starts_with(&expected), "{}", failure.message);
 }
 

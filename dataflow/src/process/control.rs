@@ -33,7 +33,7 @@ impl ControlSocket {
         match rustix::net::recv(&self.stream, &mut [0], RecvFlags::PEEK | RecvFlags::DONTWAIT) {
             Ok((_, length)) => Ok(length == 0),
             Err(rustix::io::Errno::AGAIN) => Ok(false),
-            Err(error) => Err(Error::set_up("look at the control socket")(error.into())),
+            Err(error) => Err(Error::set_up("poll the control socket")(error.into())),
         }
     }
 

@@ -10,7 +10,7 @@ pub enum Error {
     /// `reason` includes the next step.
     #[error("cannot use {}: {reason}", path.display())]
     Content { path: PathBuf, reason: String },
-    #[error("cannot read token: {0}; copy the whole line that begins with `tidemill1.`")]
+    #[error("invalid token: {0}; copy the whole line that begins with `tidemill1.`")]
     Token(&'static str),
     #[error("cannot open sealed data: cluster.key does not fit; use the file of one of this cluster's coordinators")]
     WrongKey,

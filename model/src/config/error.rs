@@ -33,12 +33,8 @@ pub enum Error {
         argument: String,
     },
     /// An option that has no default was not given.
-    #[error("missing option {key} ({meaning})")]
-    Required {
-        key: &'static str,
-        /// The option's description.
-        meaning: &'static str,
-    },
+    #[error("missing option {key}; set it with -D {key}=VALUE or in the --config file")]
+    Required { key: &'static str },
     /// Two options contradict each other.
     #[error("invalid option {key} ({value}): {rule}")]
     Contradiction {

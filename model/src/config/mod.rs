@@ -302,7 +302,7 @@ fn complete(scope: Scope, mut values: BTreeMap<&'static str, Value>) -> Result<B
                 values.insert(key, Value::Unset);
             }
             Fallback::Required if declaration.scopes.contains(&scope) => {
-                return Err(Error::Required { key, meaning: declaration.summary() });
+                return Err(Error::Required { key });
             }
             Fallback::Required => {}
         }

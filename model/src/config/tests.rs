@@ -107,7 +107,7 @@ fn invalid_value_errors_give_the_allowed_form() {
 #[test]
 fn required_option_applies_only_to_its_scope() {
     let missing = parse(Scope::TaskManager, &[], &[]).expect_err("taskmanager.dir is missing");
-    assert!(matches!(missing, Error::Required { key: "taskmanager.dir", .. }), "{missing}");
+    assert!(matches!(missing, Error::Required { key: "taskmanager.dir" }), "{missing}");
     assert!(parse(Scope::TaskManager, &[("taskmanager.dir", "/t")], &[]).is_ok());
 }
 

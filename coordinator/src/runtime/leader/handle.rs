@@ -172,7 +172,7 @@ impl LeaderHandle {
     ///
     /// When the job is unknown or already ending in another way, or the proposal fails.
     pub async fn cancel(&self, job: JobId) -> Result<u64, Error> {
-        let cancelled = self.order(job, ("cancel", "cannot be cancelled"), CommandBody::CancelJob { job }).await;
+        let cancelled = self.order(job, "cancel", CommandBody::CancelJob { job }).await;
         if cancelled.is_ok() || !self.commits(job) {
             return cancelled;
         }
@@ -209,18 +209,18 @@ impl LeaderHandle {
             let message = format!("cannot stop job {job}: the job is already {doing}; wait, or cancel it");
             return Err(Error::Refused { message });
         }
-        self.order(job, ("stop", "cannot be stopped any more"), CommandBody::StopJob { job, how }).await
+        self.order(job, "stop", CommandBody::StopJob { job, how }).await
     }
 
-    /// Proposes a job command and returns its log index. `verb` and `refusal` form the error message.
+    /// Proposes a job command and returns its log index. `verb` names the command in errors.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
-    async fn order(&self, job: JobId, (verb, refusal): (&str, &str), body: CommandBody) -> Result<u64, Error> {
+    async fn order(&self, job: JobId, verb: &str, body: CommandBody) -> Result<u64, Error> {
         let ProposalResult { response, log_index, .. } = self.propose(body).await?;
         match response {
             Response::Done => Ok(log_index),
             Response::UnknownJob => Err(Error::UnknownJob(job)),
             Response::Refused { status } => {
-                Err(Error::Refused { message: format!("cannot {verb} job {job}: the job is {status} and {refusal}") })
+                Err(Error::Refused { message: format!("cannot {verb} job {job}: the job is {status}") })
             }
             response => {
                 Err(Error::Refused { message: format!("cannot {verb} job {job}: unexpected answer: {response}") })

@@ -39,10 +39,8 @@ fn remembered(named: &str, replica: &Replica) -> Option<(TaskManagerId, TaskMana
 
 fn unknown(named: &str) -> Status {
     if named.trim().is_empty() {
-        return refusal::user("cannot drain task manager: the name is missing");
+        return refusal::user("cannot find task manager: the name is missing");
     }
-    let message = format!(
-        "cannot drain task manager {named}: no task manager has this id or name; see `tidemill taskmanager list`"
-    );
+    let message = format!("cannot find task manager {named}: no id or name matches; see `tidemill taskmanager list`");
     convert::status(pb::ErrorKind::NotFound, message, None)
 }

@@ -94,7 +94,7 @@ impl Node {
                 let retained: Vec<String> = checkpoints.completed.keys().map(ToString::to_string).collect();
                 let retained = if retained.is_empty() { "none".to_owned() } else { retained.join(", ") };
                 let reason = format!(
-                    "cannot read checkpoint {id} of job {job}: the checkpoint is not retained; choose from: {retained}"
+                    "cannot read checkpoint {id} of job {job}: the checkpoint is not retained (retained: {retained})"
                 );
                 return Err(refusal::user(reason));
             };

@@ -94,7 +94,7 @@ impl StagedOutput {
     fn check_place(&self) -> Result<(), Error> {
         match fs::symlink_metadata(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(io_error("look at", &self.path)(error)),
+            Err(error) => Err(io_error("access", &self.path)(error)),
             Ok(_) if !self.overwrite => Err(Error::Exists { path: self.path.clone() }),
             // Links were resolved at program start, so this link cannot be resolved.
             Ok(metadata) if metadata.is_symlink() => Err(io_error("write", &self.path)(Errno::LOOP.into())),

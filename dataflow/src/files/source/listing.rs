@@ -10,7 +10,7 @@ use super::folder::{Listing, UploadNotices, retain_one_name};
 use super::named_files::{FoundFile, Mark};
 
 #[derive(Debug, thiserror::Error)]
-#[error("cannot list {}: {source}", path.display())]
+#[error("{}: {source}", path.display())]
 pub(super) struct ListError {
     pub(super) path: PathBuf,
     pub(super) source: io::Error,
