@@ -3,25 +3,17 @@
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStderr, Command, Stdio};
+use std::process::{ChildStderr, Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 use tempfile::TempDir;
 use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName, Programs};
 use tidemill::job_client::{ClusterStatus, JobClient, JobDetails};
-pub use tidemill_demo::observe::{is_alive, sorted_lines, until};
+pub use tidemill_demo::observe::{is_alive, sorted_lines};
 use tidemill_model::id::JobId;
+use tidemill_test_servers::{KillOnDrop, RELAXED_TIMERS, http, poll};
 
 use crate::skip::{is_root_or_skip, skip};
-
-/// Relaxed election timing for clusters on an overloaded machine. The default 100 to 200 ms assumes that coordinators
-/// are scheduled promptly. With twenty unoptimised processes per core, leaders would change constantly and submissions
-/// could fail.
-const CALM: &[&str] = &[
-    "coordinator.raft.heartbeat-interval=200 ms",
-    "coordinator.raft.election-timeout-min=1 s",
-    "coordinator.raft.election-timeout-max=2 s",
-];
 
 /// A cluster of real processes in a temporary folder. All processes are killed on drop.
 pub struct TestCluster {
@@ -37,7 +29,7 @@ impl TestCluster {
 
     /// Starts a cluster with extra environment variables for every server.
     pub async fn start_in(
-        environment: &[(String, String)],
+        environment: &[(&str, String)],
         coordinators: u32,
         task_managers: u32,
         slots: u32,
@@ -89,7 +81,7 @@ impl TestCluster {
             coordinators: Some(coordinators),
             task_managers: Some(task_managers),
             slots: Some(slots),
-            settings: CALM.iter().chain(settings).map(ToString::to_string).collect(),
+            settings: RELAXED_TIMERS.iter().chain(settings).map(ToString::to_string).collect(),
             programs,
             kill_on_drop: true,
         })
@@ -130,10 +122,20 @@ impl TestCluster {
         Ok(HeldJob { job: submitted.job, output, gate, submitted })
     }
 
+    /// Sets the action of a server's fail point.
+    pub fn set_fail_point(&self, process: ProcessName, point: &str, action: &str) -> Result<()> {
+        let address = self.processes.http_address(process)?;
+        http::body(http::send(&address, &format!("PUT /failpoints/{point}"), action.as_bytes())?).map(drop)
+    }
+
+    pub async fn metrics(&self, process: ProcessName) -> Result<String> {
+        http::body(http::get(&self.processes.http_address(process)?, "/metrics").await?)
+    }
+
     /// Waits for a leader and returns its view of the cluster.
     pub async fn leader_status(&self) -> Result<ClusterStatus> {
         let client = self.client();
-        until("a leader", || async { client.leader_status().await.ok() }).await
+        poll("a leader", || async { client.leader_status().await.ok() }).await
     }
 
     /// Waits for a leader and returns its process name.
@@ -157,7 +159,7 @@ impl TestCluster {
         condition: impl Fn(&JobDetails) -> bool,
     ) -> Result<JobDetails> {
         let client = self.client();
-        until(what, || async { client.get_job(job).await.ok().filter(&condition) }).await
+        poll(what, || async { client.get_job(job).await.ok().filter(&condition) }).await
     }
 
     /// Waits until every attempt runs and at least this many records have flowed from the sources.
@@ -222,14 +224,14 @@ impl HeldJob {
 /// A program that has submitted a job and waits for its end.
 pub struct SubmittedProgram {
     pub job: JobId,
-    client: Client,
+    client: KillOnDrop,
     errors: std::thread::JoinHandle<String>,
 }
 
 impl SubmittedProgram {
     async fn start(mut command: Command) -> Result<Self> {
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().context("start the program")?;
-        let mut client = Client(child);
+        let mut client = KillOnDrop(child);
         let stderr = client.0.stderr.take().context("a pipe")?;
         let (told, tell) = tokio::sync::oneshot::channel();
         let errors = std::thread::spawn(move || read_errors(stderr, told));
@@ -255,18 +257,8 @@ impl SubmittedProgram {
             let code = self.client.0.wait()?.code();
             Ok(ProgramExit { code, stdout, stderr: self.errors.join().unwrap_or_default() })
         });
-        until("the program ends", || async { waiting.is_finished().then_some(()) }).await?;
+        poll("the program ends", || async { waiting.is_finished().then_some(()) }).await?;
         waiting.join().map_err(|_| anyhow::anyhow!("reading the program's output panicked"))?
-    }
-}
-
-/// A client process, killed on drop so that it cannot outlive a failed test.
-struct Client(Child);
-
-impl Drop for Client {
-    fn drop(&mut self) {
-        // SIGKILL fails only if the process has already exited.
-        drop(self.0.kill().and_then(|()| self.0.wait()));
     }
 }
 

@@ -105,12 +105,8 @@ impl PartialFile {
             return Err(io::Error::other("the download is incomplete or damaged; try again"));
         }
         self.file.flush()?;
-        self.file.get_ref().sync_all()?;
-        fs::rename(&self.partial, &self.path)?;
-        let path = std::mem::take(&mut self.path);
-        // Sync the folder so that the rename survives a power loss.
-        let folder = path.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
-        File::open(folder)?.sync_all()?;
+        tidemill_durable::publish(self.file.get_ref(), &self.partial, &self.path)?;
+        self.path.clear();
         Ok(self.bytes)
     }
 }

@@ -1,7 +1,8 @@
 //! Tests of coordinators at unexpected addresses: a moved coordinator and a cloned machine.
 
-use crate::support::{Cluster, eventually};
+use crate::support::Cluster;
 use tidemill_proto::pb::membership_change::Change;
+use tidemill_test_servers::eventually;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moved_coordinator_is_readded_at_its_new_address() {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{Cluster, eventually};
+use crate::support::Cluster;
 use serde_json::Value;
+use tidemill_test_servers::eventually;
 
 /// Returns the response body after asserting status 200.
 async fn body(cluster: &Cluster, index: usize, path: &str) -> String {

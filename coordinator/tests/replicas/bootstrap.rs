@@ -1,8 +1,9 @@
 //! Tests that a cluster is initialized only once, and that a data directory never changes identity.
 
-use crate::support::{Cluster, eventually, kind};
+use crate::support::{Cluster, kind};
 use tidemill_coordinator::runtime::server::{Coordinator, DataDirectoryError, Error};
 use tidemill_proto::pb::{self, ErrorKind};
+use tidemill_test_servers::eventually;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repeated_init_returns_the_same_cluster() {

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::support::{Cluster, eventually};
+use crate::support::Cluster;
 use tidemill_coordinator::runtime::spawn::spawn;
+use tidemill_test_servers::eventually;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::support::{Cluster, channel, eventually, job, kind, lacks_leader};
+use crate::support::{Cluster, channel, job, kind, lacks_leader};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use tidemill_coordinator::runtime::raft::Storage;
@@ -14,6 +14,7 @@ use tidemill_proto::convert;
 use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::pb::membership_change::Change;
 use tidemill_proto::pb::{self, ErrorKind};
+use tidemill_test_servers::eventually;
 use uuid::Uuid;
 
 /// Stores a blob through the current leader.
@@ -53,7 +54,7 @@ fn load(addresses: Vec<String>, stop: Arc<AtomicBool>) -> tokio::task::JoinHandl
                     ),
                 }
             }
-            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+            tidemill_test_servers::pace(std::time::Duration::from_millis(5)).await;
         }
         accepted
     })

@@ -1,9 +1,10 @@
 //! Tests of the Prometheus metrics that alerts rely on.
 
-use crate::support::{Cluster, eventually, job, lacks_leader};
+use crate::support::{Cluster, job, lacks_leader};
 use tidemill_coordinator::runtime::replicated_log::ReplicatedLog;
 use tidemill_model::job::JobSpec;
 use tidemill_proto::pb;
+use tidemill_test_servers::eventually;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_metrics_cover_coordinators_and_jobs() {

@@ -4,7 +4,9 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
-use crate::support::{Cluster, eventually};
+use tidemill_test_servers::eventually;
+
+use crate::support::Cluster;
 
 struct RunningCoordinator {
     child: Child,

@@ -1,10 +1,11 @@
 //! Tests that reads on any replica see all acknowledged writes, or report their staleness.
 
-use crate::support::{Cluster, channel, eventually, job, kind, lacks_leader};
+use crate::support::{Cluster, channel, job, kind, lacks_leader};
 use tidemill_model::id::JobId;
 use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::pb::{self, ErrorKind, ReadConsistency};
 use tidemill_proto::version::{PROTOCOL_METADATA, PROTOCOL_VERSION};
+use tidemill_test_servers::eventually;
 use tonic::Status;
 use tonic::metadata::{Ascii, MetadataValue};
 

@@ -1,9 +1,10 @@
 //! Tests that acknowledged writes survive the loss of any coordinator.
 
-use crate::support::{Cluster, eventually, job, kind, lacks_leader};
+use crate::support::{Cluster, job, kind, lacks_leader};
 use tidemill_coordinator::runtime::replicated_log::{Leadership, ReplicatedLog};
 use tidemill_proto::convert;
 use tidemill_proto::pb::{self, ErrorKind};
+use tidemill_test_servers::eventually;
 use tonic::Status;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::time::SystemTime;
 
-use crate::support::{Cluster, channel, eventually, job, kind};
+use crate::support::{Cluster, channel, job, kind};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use tidemill_model::id::{BlobId, TaskManagerId};
@@ -12,6 +12,7 @@ use tidemill_proto::pb::raft_client::RaftClient;
 use tidemill_proto::pb::task_manager_client::TaskManagerClient;
 use tidemill_proto::pb::{self, ErrorKind};
 use tidemill_proto::version::PROTOCOL_VERSION;
+use tidemill_test_servers::eventually;
 use tonic::{Code, Status};
 use uuid::Uuid;
 

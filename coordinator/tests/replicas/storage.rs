@@ -3,10 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::support::{Cluster, eventually, job};
+use crate::support::{Cluster, job};
 use tidemill_coordinator::runtime::replicated_log::ReplicatedLog;
 use tidemill_coordinator::runtime::server::Coordinator;
 use tidemill_proto::pb;
+use tidemill_test_servers::eventually;
 
 fn jobs(cluster: &Cluster) -> usize {
     cluster.log(0).state().read(|state| state.jobs.len())

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,13 +19,11 @@ use tidemill_proto::convert;
 use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::pb::membership_change::Change;
 use tidemill_proto::pb::{self, ErrorKind};
+use tidemill_test_servers::{eventually, http};
 use tokio::net::TcpSocket;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 use uuid::Uuid;
-
-/// Generous timeout that even a busy machine should never reach.
-const LIMIT: Duration = Duration::from_secs(60);
 
 /// One coordinator's directory and ports, stable across restarts.
 pub(crate) struct Place {
@@ -297,7 +294,7 @@ impl Cluster {
 
     /// Returns the raw HTTP response for `path`.
     pub(crate) async fn http(&self, index: usize, path: &str) -> String {
-        http(self.running[&index].http_address(), path).await
+        http::get(&self.running[&index].http_address().to_string(), path).await.expect("a response")
     }
 }
 
@@ -346,30 +343,4 @@ pub(crate) fn lacks_leader(status: &Status) -> bool {
 
 pub(crate) fn kind(status: &Status) -> ErrorKind {
     convert::error_detail(status).map_or(ErrorKind::Unspecified, |detail| detail.kind())
-}
-
-/// Polls `look` until it returns `Some`.
-pub(crate) async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let looking = async {
-        loop {
-            if let Some(found) = look().await {
-                return found;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    let found = tokio::time::timeout(LIMIT, looking).await;
-    found.unwrap_or_else(|_| panic!("waited {LIMIT:?} for {what}"))
-}
-
-pub(crate) async fn http(address: SocketAddr, path: &str) -> String {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-    let asked = tokio::task::spawn_blocking(move || {
-        let mut stream = TcpStream::connect(address).expect("it listens");
-        stream.write_all(request.as_bytes()).expect("it reads");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("it answers");
-        answer
-    });
-    asked.await.expect("no panic")
 }

@@ -1,8 +1,8 @@
 //! Files that hold keys and tokens. Only their owner can read them, and they are replaced atomically.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::fs::{self, File};
+use std::io::Read;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use serde::Serialize;
@@ -18,18 +18,7 @@ const BYTES_MAX: u64 = 1 << 20;
 
 /// Writes a private file durably.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
-    let temporary = path.with_extension("new");
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let written = || -> io::Result<()> {
-        // A leftover file would keep its permissions. If it cannot be removed, `create_new` reports that.
-        drop(fs::remove_file(&temporary));
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        File::open(folder)?.sync_all()
-    };
-    written().map_err(Error::io("write", path))
+    tidemill_durable::write(path, 0o600, bytes).map_err(Error::io("write", path))
 }
 
 /// Reads a small file.

@@ -8,7 +8,6 @@ mod bucket;
 mod description;
 mod error;
 mod files;
-mod folder;
 mod job;
 mod local_copy;
 mod location;
@@ -26,7 +25,6 @@ mod writer;
 
 pub use description::FoundCheckpoints;
 pub use error::Error;
-pub use folder::create_folder;
 pub use job::JobStorage;
 pub use local_copy::LocalCopy;
 pub use location::CheckpointStorage;

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::bucket::Bucket;
 use super::files::Folder;
 use super::store::Store;
-use super::{Error, JobStorage, RetryBudget, create_folder};
+use super::{Error, JobStorage, RetryBudget};
 
 /// Handle to a folder with the checkpoints of any number of jobs. Cheap to clone.
 #[derive(Clone)]
@@ -38,7 +38,7 @@ impl CheckpointStorage {
         match Place::parse(url)? {
             Place::Folder(path) => {
                 // Creates the root up front. Unlike its subfolders, the root is not removed with its last file.
-                create_folder(Path::new(path)).map_err(|source| Error::FileSystem {
+                tidemill_durable::create_folder(Path::new(path)).map_err(|source| Error::FileSystem {
                     action: "make the folder",
                     file: url.to_owned(),
                     source,

@@ -1,6 +1,6 @@
 //! Atomic file writes: a file is written as `file#1`, synced, and renamed to `file`.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::mem;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use tokio::task::JoinHandle;
 
-use super::create_folder;
 use super::files::{self, blocking};
 use super::store::Refusal;
 
@@ -102,7 +101,7 @@ impl StagingFile {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
                 Err(error) if error.kind() == ErrorKind::NotFound && lost < FOLDERS_LOST_MAX => {
                     lost += 1;
-                    place.parent().map_or(Ok(()), create_folder)?;
+                    place.parent().map_or(Ok(()), tidemill_durable::create_folder)?;
                 }
                 Err(error) => return Err(error),
             }
@@ -113,12 +112,10 @@ impl StagingFile {
         pieces.iter().try_for_each(|piece| self.file.write_all(piece))
     }
 
-    /// Syncs the content, renames the file, then syncs the folder.
     fn publish(mut self) -> io::Result<()> {
-        self.file.sync_all()?;
-        fs::rename(&self.path, &self.place)?;
+        tidemill_durable::publish(&self.file, &self.path, &self.place)?;
         self.published = true;
-        self.place.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+        Ok(())
     }
 }
 

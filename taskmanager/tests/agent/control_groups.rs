@@ -4,9 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{XattrFlags, setxattr};
+use tidemill_test_servers::eventually;
 
 use super::process_trees::{failure_of, first_line};
-use super::standin::{Agent, Coordinator, Session, fake_executor, runs, until};
+use super::standin::{Agent, Coordinator, Session, fake_executor, runs};
 use super::{EPOCH, deploy, release, spec};
 
 /// Names a group in which the tests may create groups with the controllers `memory` and `pids`.
@@ -58,7 +59,7 @@ async fn an_executors_group_ends_with_it() {
     let (_leader, agent, session) = start(&folder, "cat /proc/self/cgroup", &[]).await;
     assert!(first_line(&agent).await.contains("/release/executor-"));
     session.send(EPOCH, release()).await;
-    until("only the agent's group is left", || (sub_groups(&folder) == ["agent"]).then_some(())).await;
+    eventually("only the agent's group is left", async || (sub_groups(&folder) == ["agent"]).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

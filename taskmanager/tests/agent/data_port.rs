@@ -71,7 +71,7 @@ async fn data_port_hands_over_valid_connections_only() {
     // The 64 zero bytes decode as an empty handshake with version 0.
     let counts = ["no handshake\"} 3", "version\"} 2", "misled\"} 2"];
     let counts = counts.map(|count| format!("tidemill_taskmanager_data_connections_refused_total{{reason=\"{count}\n"));
-    until("all are counted", || {
+    eventually("all are counted", async || {
         let metrics = agent.get("/metrics");
         counts.iter().all(|count| metrics.contains(count)).then_some(())
     })

@@ -11,11 +11,12 @@ use std::fs;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
-use standin::{Agent, CLUSTER, Coordinator, Session, command, fake_executor, runs, until, uuid};
+use standin::{Agent, CLUSTER, Coordinator, Session, command, fake_executor, runs, uuid};
 use tidemill_proto::pb;
 use tidemill_proto::pb::coordinator_message::Message as FromLeader;
 use tidemill_proto::pb::execution_state::State;
 use tidemill_proto::pb::task_manager_message::Message as ToLeader;
+use tidemill_test_servers::eventually;
 
 const JOB: u128 = 4;
 const EPOCH: u64 = 5;
@@ -171,7 +172,7 @@ async fn agent_follows_leader_hints_and_skips_dead_coordinators() {
     let agent = Agent::start(&[&dead, &follower.address], &[]);
     let mut session = leader.session().await;
     session.register(EPOCH).await;
-    until("it is ready", || agent.get("/ready").starts_with("HTTP/1.1 200 OK").then_some(())).await;
+    eventually("it is ready", async || agent.get("/ready").starts_with("HTTP/1.1 200 OK").then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -184,7 +185,7 @@ async fn a_task_manager_is_not_ready_while_the_leader_avoids_it() {
     for (avoided, words) in [(Some(full), full), (None, "HTTP/1.1 200 OK")] {
         let answer = pb::HeartbeatAnswer { sequence: 1, avoided: avoided.map(str::to_owned) };
         session.send(EPOCH, FromLeader::Heartbeat(answer)).await;
-        until("the page says it", || agent.get("/ready").contains(words).then_some(())).await;
+        eventually("the page says it", async || agent.get("/ready").contains(words).then_some(())).await;
     }
     assert!(agent.get("/ready").ends_with("ready\n"));
 }
@@ -235,14 +236,14 @@ async fn aborted_executor_reports_its_signal_and_stderr() {
 async fn a_release_ends_the_whole_process_group_and_removes_the_jobs_files() {
     let (_leader, agent, session, _, process) = running("family").await;
     let log = agent.log_folder(JOB).join("0/stdout.0.log");
-    let child = until("the executor has named its child", || {
+    let child = eventually("the executor has named its child", async || {
         fs::read_to_string(&log).ok()?.trim().strip_prefix("child ")?.parse::<u32>().ok()
     })
     .await;
     assert!(runs(process) && runs(child));
     session.send(EPOCH, release()).await;
-    until("both processes are gone", || (!runs(process) && !runs(child)).then_some(())).await;
-    until("the job's folder is gone", || (!agent.job_folder(JOB).exists()).then_some(())).await;
+    eventually("both processes are gone", async || (!runs(process) && !runs(child)).then_some(())).await;
+    eventually("the job's folder is gone", async || (!agent.job_folder(JOB).exists()).then_some(())).await;
     assert!(log.exists(), "what it wrote stays");
 }
 
@@ -261,7 +262,7 @@ async fn an_artifact_that_no_job_here_needs_makes_room_for_the_next() {
     }
     let process = run(&mut session, &spec(old, "run"), 0).await;
     session.send(EPOCH, release()).await;
-    until("the executor is gone", || (!runs(process)).then_some(())).await;
+    eventually("the executor is gone", async || (!runs(process)).then_some(())).await;
     run(&mut session, &spec(new, "run"), 0).await;
     assert_eq!(cached(), 1, "only what runs is kept");
 }
@@ -277,7 +278,7 @@ async fn higher_attempt_number_replaces_the_acknowledged_executor() {
     assert!(runs(old) && runs(new));
     let acknowledged = pb::AcknowledgeTerminal { attempts: vec![attempt(0)] };
     session.send(EPOCH, FromLeader::Acknowledge(acknowledged)).await;
-    until("the old executor is gone", || (!runs(old)).then_some(())).await;
+    eventually("the old executor is gone", async || (!runs(old)).then_some(())).await;
     assert!(runs(new));
 }
 
@@ -285,7 +286,7 @@ async fn higher_attempt_number_replaces_the_acknowledged_executor() {
 async fn executors_die_with_a_killed_agent() {
     let (_leader, mut agent, _session, _, process) = running("run").await;
     agent.kill();
-    until("the executor is gone", || (!runs(process)).then_some(())).await;
+    eventually("the executor is gone", async || (!runs(process)).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -306,7 +307,7 @@ async fn an_executor_that_does_not_obey_a_cancel_is_killed() {
     session.send(EPOCH, FromLeader::Cancel(pb::CancelTasks { attempts: vec![attempt(0)] })).await;
     assert_eq!(session.state_of(&attempt(0)).await, State::Canceling(pb::Empty {}));
     assert_eq!(session.state_of(&attempt(0)).await, State::Canceled(pb::Empty {}));
-    until("the executor is gone", || (!runs(process)).then_some(())).await;
+    eventually("the executor is gone", async || (!runs(process)).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -321,7 +322,7 @@ async fn cancel_ends_a_program_that_hangs_before_execute() {
     let Some(ToLeader::Executor(hanging)) = session.next().await else { panic!("expected its process") };
     session.send(EPOCH, FromLeader::Cancel(pb::CancelTasks { attempts: vec![attempt(0)] })).await;
     assert_eq!(session.state_of(&attempt(0)).await, State::Canceled(pb::Empty {}));
-    until("the executor is gone", || (!runs(hanging.process_id)).then_some(())).await;
+    eventually("the executor is gone", async || (!runs(hanging.process_id)).then_some(())).await;
     session.send(EPOCH, finalize(spec, pb::Finalization::Abort)).await;
     let finalized = loop {
         match session.next().await.expect("the stream goes on") {

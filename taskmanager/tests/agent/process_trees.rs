@@ -5,13 +5,17 @@ use std::os::unix::fs::PermissionsExt;
 
 use tidemill_proto::pb;
 use tidemill_proto::pb::execution_state::State;
+use tidemill_test_servers::eventually;
 
-use super::standin::{Agent, Coordinator, Session, fake_executor, runs, until};
+use super::standin::{Agent, Coordinator, Session, fake_executor, runs};
 use super::{EPOCH, JOB, attempt, deploy, release, run, running, spec};
 
 pub(super) async fn first_line(agent: &Agent) -> String {
     let log = agent.log_folder(JOB).join("0/stdout.0.log");
-    until("the job has written a line", || Some(fs::read_to_string(&log).ok()?.split_once('\n')?.0.to_owned())).await
+    eventually("the job has written a line", async || {
+        Some(fs::read_to_string(&log).ok()?.split_once('\n')?.0.to_owned())
+    })
+    .await
 }
 
 pub(super) async fn failure_of(session: &mut Session) -> pb::Failure {
@@ -28,7 +32,7 @@ async fn a_daemon_lives_as_long_as_its_executor() {
     let daemon: u32 = first_line(&agent).await.parse().expect("a process number");
     assert!(runs(daemon));
     session.send(EPOCH, release()).await;
-    until("the daemon is reaped", || (!fs::exists(format!("/proc/{daemon}")).ok()?).then_some(())).await;
+    eventually("the daemon is reaped", async || (!fs::exists(format!("/proc/{daemon}")).ok()?).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -37,7 +41,7 @@ async fn children_die_with_a_killed_agent() {
     let child: u32 = first_line(&agent).await.parse().expect("a process number");
     assert!(runs(child));
     agent.kill();
-    until("the child is gone", || (!runs(child)).then_some(())).await;
+    eventually("the child is gone", async || (!runs(child)).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,7 +107,7 @@ async fn a_limit_on_file_locks_stops_no_job() {
 async fn a_running_jobs_orphans_are_reaped() {
     let (_leader, agent, _session, _, executor) = running("sh sh -c 'sleep 0.2; echo $$' &").await;
     let orphan = first_line(&agent).await;
-    until("the orphan is reaped", || (!fs::exists(format!("/proc/{orphan}")).ok()?).then_some(())).await;
+    eventually("the orphan is reaped", async || (!fs::exists(format!("/proc/{orphan}")).ok()?).then_some(())).await;
     assert!(runs(executor));
 }
 

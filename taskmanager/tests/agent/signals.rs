@@ -4,8 +4,9 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
+use tidemill_test_servers::eventually;
 
-use super::standin::{Coordinator, command, until};
+use super::standin::{Coordinator, command};
 
 fn signal(child: &std::process::Child, signal: Signal) {
     let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).expect("a process number");
@@ -26,7 +27,7 @@ async fn a_closed_terminal_does_not_end_a_task_manager() {
     drop(session);
     leader.session().await;
     signal(&child, Signal::TERM);
-    let ended = until("it has exited", || child.try_wait().expect("it can be waited for")).await;
+    let ended = eventually("it has exited", async || child.try_wait().expect("it can be waited for")).await;
     assert_eq!(ended.code(), Some(0));
 }
 

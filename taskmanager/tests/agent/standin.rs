@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
@@ -18,30 +16,15 @@ use tidemill_proto::pb::coordinator_message::Message as FromLeader;
 use tidemill_proto::pb::task_manager_message::Message as ToLeader;
 use tidemill_proto::pb::task_manager_server::{TaskManager, TaskManagerServer};
 use tidemill_proto::pb::{self, ErrorKind};
+use tidemill_test_servers::{WAIT_LIMIT, eventually, http};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
 pub(crate) const CLUSTER: u128 = 3;
-
-/// Time limit for every wait, sufficient for a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Polls until `condition` returns `Some`.
-pub(crate) async fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let poll = async {
-        loop {
-            match condition() {
-                Some(value) => return value,
-                None => sleep(Duration::from_millis(10)).await,
-            }
-        }
-    };
-    timeout(PATIENCE, poll).await.unwrap_or_else(|_| panic!("waited in vain until {what}"))
-}
 
 pub(crate) fn uuid(value: u128) -> Bytes {
     convert::uuid_bytes(uuid::Uuid::from_u128(value))
@@ -61,7 +44,7 @@ impl Session {
     /// Returns the next message, skipping heartbeats, or `None` if the task manager disconnected.
     pub(crate) async fn next(&mut self) -> Option<ToLeader> {
         loop {
-            let message = timeout(PATIENCE, self.inbound.message()).await.expect("a message in time");
+            let message = timeout(WAIT_LIMIT, self.inbound.message()).await.expect("a message in time");
             match message {
                 Ok(Some(pb::TaskManagerMessage { message: Some(ToLeader::Heartbeat(_)) })) => {}
                 Ok(Some(pb::TaskManagerMessage { message })) => return message,
@@ -73,7 +56,7 @@ impl Session {
     /// Waits for a heartbeat that satisfies `condition`.
     pub(crate) async fn heartbeat(&mut self, condition: impl Fn(&pb::Heartbeat) -> bool) {
         loop {
-            let message = timeout(PATIENCE, self.inbound.message()).await.expect("a message in time");
+            let message = timeout(WAIT_LIMIT, self.inbound.message()).await.expect("a message in time");
             let message = message.expect("the stream holds").expect("the stream goes on").message;
             if matches!(&message, Some(ToLeader::Heartbeat(beat)) if condition(beat)) {
                 return;
@@ -116,7 +99,7 @@ impl Session {
     /// Sends `Welcome` and returns the task manager's report.
     pub(crate) async fn register(&mut self, epoch: u64) -> pb::Report {
         self.welcome(epoch).await;
-        let first = timeout(PATIENCE, self.inbound.message()).await.expect("a message in time");
+        let first = timeout(WAIT_LIMIT, self.inbound.message()).await.expect("a message in time");
         match first.expect("the stream holds").and_then(|message| message.message) {
             Some(ToLeader::Report(report)) => report,
             other => panic!("expected a report before anything else, got {other:?}"),
@@ -289,7 +272,7 @@ impl Coordinator {
     }
 
     pub(crate) async fn session(&mut self) -> Session {
-        timeout(PATIENCE, self.sessions.recv()).await.expect("a session in time").expect("the server goes on")
+        timeout(WAIT_LIMIT, self.sessions.recv()).await.expect("a session in time").expect("the server goes on")
     }
 }
 
@@ -359,11 +342,7 @@ impl Agent {
 
     /// Sends an HTTP GET request and returns the raw response.
     pub(crate) fn get(&self, path: &str) -> String {
-        let mut socket = TcpStream::connect(&self.http).expect("http listens");
-        write!(socket, "GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").expect("asked");
-        let mut answer = String::new();
-        socket.read_to_string(&mut answer).expect("answered");
-        answer
+        http::send(&self.http, &format!("GET {path}"), &[]).expect("a response")
     }
 
     /// Sends SIGKILL, so that the process cannot clean up.
@@ -377,7 +356,7 @@ impl Agent {
         let pid = i32::try_from(self.child.id()).expect("a process number");
         let pid = rustix::process::Pid::from_raw(pid).expect("not zero");
         rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("it runs");
-        until("the task manager has exited", || self.child.try_wait().expect("it can be waited for")).await
+        eventually("the task manager has exited", async || self.child.try_wait().expect("it can be waited for")).await
     }
 
     pub(crate) fn job_folder(&self, job: u128) -> PathBuf {

@@ -12,8 +12,9 @@ use anyhow::{Context, Result, ensure};
 use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, ProcessName, Programs};
 use tidemill::job_client::{JobClient, JobDetails, Takeover};
 use tidemill_model::id::{JobId, LeaderEpoch};
+use tidemill_test_servers::poll;
 
-use observe::{first_write, is_alive, now, until};
+use observe::{first_write, is_alive, now};
 use verdict::check_counts;
 
 /// Minimum time for which the job must keep running after the kill.
@@ -54,7 +55,7 @@ impl Demo {
         let stopped = cluster.stop().await.context("stop the cluster");
         let pids: Vec<u32> = outcome?;
         stopped?;
-        until("no process is left", || async { (!pids.iter().any(|&pid| is_alive(pid))).then_some(()) }).await?;
+        poll("no process is left", || async { (!pids.iter().any(|&pid| is_alive(pid))).then_some(()) }).await?;
         println!("processes left: 0");
         check_counts(&text, &self.dir.join("counts"))
     }
@@ -111,7 +112,7 @@ impl Demo {
             .spawn()
             .context("start word_count in the client role")?;
         let client = cluster.client();
-        let id = until("the job is there", || async { Some(client.list_jobs().await.ok()?.first()?.id) }).await?;
+        let id = poll("the job is there", || async { Some(client.list_jobs().await.ok()?.first()?.id) }).await?;
         let before = self.observe(&client, id, |details| details.records_in >= LINES_BEFORE_KILL).await?;
         let running = before.details.attempts.iter().filter(|attempt| !attempt.report.state.is_terminal()).count();
         println!(
@@ -127,7 +128,7 @@ impl Demo {
         let write = first_write(&survivors, killed).await?;
         println!("kill -9 {victim}; first acknowledged write after {:.0} ms", write.as_secs_f64() * 1e3);
 
-        let takeover = until("the takeover is recorded", || async {
+        let takeover = poll("the takeover is recorded", || async {
             let status = client.leader_status().await.ok()?;
             status.takeovers.into_iter().find(|takeover| takeover.job == id && takeover.epoch > before.epoch)
         })
@@ -152,7 +153,7 @@ impl Demo {
         job: JobId,
         wanted: impl Fn(&JobDetails) -> bool,
     ) -> Result<JobObservation> {
-        until("records flow", || async {
+        poll("records flow", || async {
             let details = client.get_job(job).await.ok().filter(&wanted)?;
             let status = client.leader_status().await.ok()?;
             let leader = status.leader()?.client_address.clone();

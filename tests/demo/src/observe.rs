@@ -1,28 +1,10 @@
-//! Helpers that observe a cluster from outside: polling, process liveness and output files.
+//! Helpers that observe a cluster from outside: process liveness and output files.
 
-use std::future::Future;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use tidemill::job_client::JobClient;
-
-/// Timeout for any condition, sized for the slowest machine.
-const LIMIT: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(25);
-
-/// Waits until `poll` returns a value.
-pub async fn until<T, F: Future<Output = Option<T>>>(what: &str, poll: impl Fn() -> F) -> Result<T> {
-    let wait = async {
-        loop {
-            if let Some(value) = poll().await {
-                return value;
-            }
-            tokio::time::sleep(POLL).await;
-        }
-    };
-    tokio::time::timeout(LIMIT, wait).await.with_context(|| format!("waited {LIMIT:?} until {what}"))
-}
 
 /// Returns whether a process exists and is not a zombie.
 #[must_use]

@@ -8,7 +8,8 @@ use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, stream};
 use tempfile::TempDir;
 use tidemill::job_client::JobClient;
-use tidemill_tests::cluster::{TestCluster, until};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::TestCluster;
 
 use crate::halt::{MidpointAction, RESTORED, WAITS};
 use crate::job::{LAST, OUTPUT, WAITING};
@@ -110,7 +111,7 @@ impl Combination<'_> {
         if self.row.endless {
             let complete = || async { (program.has_ended() || self.check(folder).is_ok()).then_some(()) };
             // The caller's output check reports missing lines.
-            let _ = until("all has been written", complete).await;
+            let _ = poll("all has been written", complete).await;
             return match program.job() {
                 Some(job) => Ok(self.client.drain_job(job).await.map(drop)?),
                 None if program.has_ended() => program.end_well().await,
@@ -145,7 +146,7 @@ impl Combination<'_> {
             coordinators: Some(self.coordinators),
         })?;
         let waits = || async { (program.has_ended() || waiting(folder)?).then_some(()) };
-        until("all sources wait in the middle", waits).await?;
+        poll("all sources wait in the middle", waits).await?;
         let job = program.job().with_context(|| format!("submit it: {}", program.complaints()))?;
         let savepoint = format!("{}/savepoint", folder.display());
         let taken = self.client.suspend_job(job, Some(&savepoint)).await;

@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, ensure};
 use tidemill_model::id::JobId;
-use tidemill_tests::cluster::until;
+use tidemill_test_servers::poll;
 
 use crate::halt::MidpointAction;
 use crate::job::JOB;
@@ -114,7 +114,7 @@ impl Program {
 
     /// Waits for the end of the process.
     pub(crate) async fn end(&self) -> Result<ExitStatus> {
-        until("the job ends", || async { self.status() }).await
+        poll("the job ends", || async { self.status() }).await
     }
 
     /// Waits for the process and checks that it succeeded without leaving temporary files.

@@ -8,7 +8,7 @@
 //! - `abort ONCE-FILE COUNT RATE OUTPUT` aborts the process on the first attempt.
 //! - `twice COUNT` runs a second job on the first job's result.
 //! - `differs` builds a different graph in the executor.
-//! - `moody N` sends records that fail to serialize if N is odd, or to deserialize if N is 2 modulo 4.
+//! - `unencodable N` sends records that fail to serialize if N is odd, or to deserialize if N is 2 modulo 4.
 //! - `groups` runs forever, with source and sums in one slot sharing group and the maps in another.
 //! - `secret NAME [ONCE-FILE]` prints a secret backwards, or the error. A NAME with a slash is a file. ONCE-FILE makes
 //!   the first attempt abort.
@@ -32,7 +32,7 @@ use tidemill::{
     Collector, Environment, JobStatus, KeyedContext, KeyedProcessFunction, Secret, StateRegistry, UserError,
     ValueState, WatermarkStrategy, Windows,
 };
-use tidemill_tests::{moody, on_call, orders};
+use tidemill_tests::{on_call, orders, unencodable};
 
 /// Number of records that wait for a gate. Must exceed the parallelism.
 const HELD_BACK: u64 = 16;
@@ -86,7 +86,7 @@ fn main() -> Result<()> {
             orders::run(&env, version, Path::new(argument(1)?), argument(2)?.parse()?, places)
         }
         "numbers" => numbers(&env, number(1)?, number(2)?, argument(3)?.into(), arguments.len() > 4),
-        "moody" => moody::run(&env, number(1)?),
+        "unencodable" => unencodable::run(&env, number(1)?),
         other => bail!("unknown mode {other:?}"),
     }
 }

@@ -8,7 +8,8 @@ use tidemill::cli::local_cluster::{ProcessName, Programs};
 use tidemill::job_client::JobDetails;
 use tidemill_model::id::{CheckpointId, JobId, LeaderEpoch};
 use tidemill_model::job::JobStatus;
-use tidemill_tests::cluster::{Numbers, TestCluster, expected_sums, sorted_lines, until};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::{Numbers, TestCluster, expected_sums, sorted_lines};
 use tidemill_tests::load::waiting_job;
 use tidemill_tests::orders_cluster::OrdersCluster;
 
@@ -37,7 +38,7 @@ async fn epoch(cluster: &TestCluster) -> Result<LeaderEpoch> {
 }
 
 async fn knows(cluster: &TestCluster, job: JobId) -> Result<bool> {
-    let jobs = until("an answer", || async { cluster.client().list_jobs().await.ok() }).await?;
+    let jobs = poll("an answer", || async { cluster.client().list_jobs().await.ok() }).await?;
     Ok(jobs.iter().any(|summary| summary.id == job))
 }
 
@@ -79,14 +80,14 @@ async fn restored_cluster_is_isolated_from_the_old_one() -> Result<()> {
 
     old.processes.start_process(coordinator).await?;
     // The status shows the backup's epoch until the new leadership begins.
-    until("an epoch far beyond any that was seen", || async {
+    poll("an epoch far beyond any that was seen", || async {
         epoch(&old).await.ok().filter(|after| after.0 > before.0 + 1_000_000)
     })
     .await?;
     assert!(knows(&old, held.job).await? && !knows(&old, later.id).await?);
     // The old task manager is rejected until it restarts. The job then runs from the beginning.
     let task_manager = ProcessName::TaskManager(1);
-    until("the task manager's refusal", || async {
+    poll("the task manager's refusal", || async {
         let log = std::fs::read_to_string(old.processes.log(task_manager)).ok()?;
         log.contains("the task manager belongs to cluster").then_some(())
     })
@@ -153,7 +154,7 @@ async fn the_last_survivor_of_a_lost_quorum_begins_a_new_cluster() -> Result<()>
     let before = epoch(&cluster).await?;
     let names: Vec<_> = (1..=3).map(ProcessName::Coordinator).collect();
     let client = cluster.client();
-    until("all have the job", || async {
+    poll("all have the job", || async {
         let members = client.members().await.ok()?;
         members.iter().all(|member| member.lag == Some(0)).then_some(())
     })
@@ -183,7 +184,7 @@ async fn the_last_survivor_of_a_lost_quorum_begins_a_new_cluster() -> Result<()>
         cluster.processes.start_process(name).await?;
     }
     let client = cluster.client();
-    let leader = until("the survivor leads", || async {
+    let leader = poll("the survivor leads", || async {
         let status = client.leader_status().await.ok()?;
         let begun = status.epoch.is_some_and(|after| after.0 > before.0 + 1_000_000);
         (status.leader()?.name == survivor.to_string() && begun).then_some(status)
@@ -225,7 +226,7 @@ async fn a_job_that_ended_after_the_backup_does_not_run_again() -> Result<()> {
         tidemill(&[&["admin", "restore", &file][..], &place, more].concat())
     };
     let plan = |more: &[&str]| restore(&dir, &[more, &["--confirm", "not yet"]].concat());
-    let report = until("the job's checkpoints are deleted", || async {
+    let report = poll("the job's checkpoints are deleted", || async {
         plan(&[]).ok().filter(|report| text(&report.stdout).contains("NOT RESUMED: its checkpoints are gone"))
     })
     .await?;

@@ -8,8 +8,8 @@ use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{AttemptDetails, JobDetails};
 use tidemill_model::id::{CheckpointId, JobId};
 use tidemill_model::job::JobStatus;
-use tidemill_tests::cluster::{TestCluster, until};
-use tidemill_tests::http::set_fail_point;
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::TestCluster;
 use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
 
 use crate::JOB;
@@ -59,7 +59,7 @@ impl Windows {
     /// Sets a fail point and kills all executors, which inherit their task manager's fail points only at startup.
     async fn set_in_executors(&mut self, details: &JobDetails, point: &str, action: &str) -> Result<()> {
         for name in task_managers() {
-            set_fail_point(&self.orders.cluster, name, point, action)?;
+            self.orders.cluster.set_fail_point(name, point, action)?;
         }
         let executors: BTreeSet<u32> = details.attempts.iter().filter_map(|attempt| attempt.process_id).collect();
         executors.into_iter().try_for_each(kill_process)
@@ -77,7 +77,7 @@ impl Windows {
         self.crashes += after.restarts - before.restarts;
         self.restored.extend(seen.into_inner());
         for name in task_managers() {
-            set_fail_point(&self.orders.cluster, name, point, "off")?;
+            self.orders.cluster.set_fail_point(name, point, "off")?;
         }
         // Kill the executors that still have the fail point.
         let last = self.orders.cluster.client().get_job(job).await?;
@@ -90,9 +90,9 @@ impl Windows {
     async fn crash_leader(&mut self, job: JobId, point: &str) -> Result<()> {
         let before = self.until_checkpoint(job, None).await?;
         let leader = self.orders.cluster.leader().await?;
-        set_fail_point(&self.orders.cluster, leader, point, "1*abort")?;
+        self.orders.cluster.set_fail_point(leader, point, "1*abort")?;
         let processes = &self.orders.cluster.processes;
-        until(point, || async { processes.pid(leader).is_none().then_some(()) }).await?;
+        poll(point, || async { processes.pid(leader).is_none().then_some(()) }).await?;
         self.set_in_executors(&before, point, "off").await?;
         self.orders.cluster.processes.start_process(leader).await?;
         self.crashes += 2;
@@ -104,9 +104,9 @@ impl Windows {
     async fn crash_leader_and_task_managers(&mut self, job: JobId, point: &str) -> Result<()> {
         let before = self.until_checkpoint(job, None).await?;
         let leader = self.orders.cluster.leader().await?;
-        set_fail_point(&self.orders.cluster, leader, point, "3*off->1*abort")?;
+        self.orders.cluster.set_fail_point(leader, point, "3*off->1*abort")?;
         let processes = &self.orders.cluster.processes;
-        until(point, || async { processes.pid(leader).is_none().then_some(()) }).await?;
+        poll(point, || async { processes.pid(leader).is_none().then_some(()) }).await?;
         self.kill_task_managers().await?;
         self.orders.cluster.processes.start_process(leader).await?;
         self.until_checkpoint(job, before.latest_checkpoint).await?;

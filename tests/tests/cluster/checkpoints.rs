@@ -92,7 +92,7 @@ impl Killer {
             latest = details.latest_checkpoint;
             if kill < kills {
                 // The sleep only randomizes the time of the kill.
-                tokio::time::sleep(Duration::from_millis(self.random.random_range(0..150))).await;
+                tidemill_test_servers::pace(Duration::from_millis(self.random.random_range(0..150))).await;
                 let victim = Victim::choose(&mut self.random);
                 println!("kill {victim:?} at checkpoint {latest:?}");
                 self.kill(&details, victim).await?;

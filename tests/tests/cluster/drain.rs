@@ -8,7 +8,8 @@ use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{Error, JobDetails, TaskManagerStatus};
 use tidemill_model::execution::FailureKind;
 use tidemill_model::id::TaskManagerName;
-use tidemill_tests::cluster::{Numbers, TestCluster, expected_sums, sorted_lines, until};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::{Numbers, TestCluster, expected_sums, sorted_lines};
 
 use crate::JOB;
 
@@ -28,7 +29,7 @@ async fn listed(
         let managers = client.task_managers().await.ok()?;
         managers.into_iter().find(|manager| manager.name == *name && condition(manager))
     };
-    until(what, find).await
+    poll(what, find).await
 }
 
 #[tokio::test]

@@ -6,7 +6,8 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use tidemill_model::event::{Event, EventRecord, EventRole};
 use tidemill_model::id::{LeaderEpoch, NodeId, TaskManagerId};
-use tidemill_tests::cluster::{Numbers, TestCluster, until};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::{Numbers, TestCluster};
 use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
 
 use crate::JOB;
@@ -60,7 +61,7 @@ async fn task_managers_register_with_the_next_leader_epoch() -> Result<()> {
     cluster.until_flowing(job.job, 1_000).await?;
     let old = cluster.leader_status().await?.epoch.context("an epoch")?;
     cluster.processes.kill(cluster.leader().await?).await?;
-    let new = until("both task managers register with a later leader", || async {
+    let new = poll("both task managers register with a later leader", || async {
         let records = records(&dir).ok()?;
         let (last, _, _) = *leaderships(&records).last()?;
         (last > old && registered(&records, last).len() == 2).then_some(last)
@@ -70,7 +71,7 @@ async fn task_managers_register_with_the_next_leader_epoch() -> Result<()> {
     assert_eq!(starts_and_stops(&at_takeover), (4, 0), "no task was disturbed");
     let id = job.job;
     assert_eq!(job.release().await?.code, Some(0));
-    let records = until("all tasks have stopped", || async {
+    let records = poll("all tasks have stopped", || async {
         records(&dir).ok().filter(|records| starts_and_stops(records) == (4, 4))
     })
     .await?;

@@ -1,7 +1,5 @@
 //! Serialization failures in exchanges between task managers.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::Path;
 
 use anyhow::Result;
@@ -15,27 +13,19 @@ async fn unserializable_record_error_names_type_and_channel() -> Result<()> {
     let settings = ["restart-strategy.type=none"];
     let cluster = TestCluster::start(1, 2, 1, &settings).await?;
     for (number, reason) in [("1", "odd numbers are not written"), ("2", "2 modulo 4 is not read")] {
-        let arguments = ["moody", number, "-p", "2", "-D", settings[0]];
+        let arguments = ["unencodable", number, "-p", "2", "-D", settings[0]];
         let ended = cluster.submit(Path::new(JOB), &arguments).await?.wait().await?;
         assert_eq!(ended.code, Some(1));
-        assert!(ended.stderr.contains(reason) && ended.stderr.contains("Moody"), "{}", ended.stderr);
+        assert!(ended.stderr.contains(reason) && ended.stderr.contains("Unencodable"), "{}", ended.stderr);
         assert!(ended.stderr.contains("on channel e0["), "{}", ended.stderr);
         assert!(ended.stderr.contains("to \"Reader"), "{}", ended.stderr);
     }
-    let metrics = [1, 2].map(|number| metrics(&cluster, ProcessName::TaskManager(number)));
-    let metrics = metrics.into_iter().collect::<Result<String>>()?;
+    let [first, second] = [1, 2].map(|number| cluster.metrics(ProcessName::TaskManager(number)));
+    let metrics = first.await? + &second.await?;
     for kind in ["invalid input", "data connection lost"] {
         let count = format!("tidemill_taskmanager_attempts_failed_total{{kind=\"{kind}\"}} ");
         let counted = metrics.lines().any(|line| line.strip_prefix(&count).is_some_and(|count| count != "0"));
         assert!(counted, "{count} in\n{metrics}");
     }
     Ok(())
-}
-
-fn metrics(cluster: &TestCluster, process: ProcessName) -> Result<String> {
-    let mut socket = TcpStream::connect(cluster.processes.http_address(process)?)?;
-    socket.write_all(b"GET /metrics HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")?;
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer)?;
-    Ok(answer)
 }

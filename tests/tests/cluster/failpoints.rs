@@ -6,8 +6,8 @@ use anyhow::Result;
 use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{ClusterStatus, JobDetails};
 use tidemill_model::id::ExecutionAttemptId;
-use tidemill_tests::cluster::{HeldJob, Numbers, TestCluster, expected_sums, sorted_lines, until};
-use tidemill_tests::http::{answer, set_fail_point};
+use tidemill_test_servers::{http, poll};
+use tidemill_tests::cluster::{HeldJob, Numbers, TestCluster, expected_sums, sorted_lines};
 
 use crate::JOB;
 
@@ -41,7 +41,7 @@ async fn all_agree(cluster: &mut TestCluster) -> Result<()> {
         cluster.processes.start_process(name).await?;
     }
     let client = cluster.client();
-    until("all replicas agree", || async {
+    poll("all replicas agree", || async {
         let answers: Vec<_> = client.cluster_status().await.into_iter().filter_map(|(_, status)| status.ok()).collect();
         let place = |status: &ClusterStatus| (status.applied_index, status.state_checksum);
         (answers.len() == 3 && answers.iter().all(|status| place(status) == place(&answers[0]))).then_some(())
@@ -56,11 +56,11 @@ async fn leader_panic_before_recovery_restarts_harmlessly() -> Result<()> {
     let before = cluster.until_flowing(job.job, 1_000).await?;
     let old = cluster.leader_status().await?;
     for name in coordinators() {
-        set_fail_point(&cluster, name, "leader.start.pre_recover", "1*panic")?;
+        cluster.set_fail_point(name, "leader.start.pre_recover", "1*panic")?;
     }
     cluster.processes.kill(cluster.leader_of(&old)?).await?;
     let client = cluster.client();
-    until("the takeover is recorded", || async {
+    poll("the takeover is recorded", || async {
         let status = client.leader_status().await.ok()?;
         status.takeovers.into_iter().find(|takeover| takeover.job == job.job && Some(takeover.epoch) > old.epoch)
     })
@@ -75,9 +75,9 @@ async fn leader_panic_before_recovery_restarts_harmlessly() -> Result<()> {
 async fn leader_crash_with_an_unreplicated_entry_leaves_one_job() -> Result<()> {
     let mut cluster = TestCluster::start(3, 2, 1, &[]).await?;
     let leader = cluster.leader().await?;
-    set_fail_point(&cluster, leader, "raft.append.post_sync", "1*abort")?;
+    cluster.set_fail_point(leader, "raft.append.post_sync", "1*abort")?;
     let job = submit(&cluster).await?;
-    until("the leader has crashed", || async { cluster.processes.pid(leader).is_none().then_some(()) }).await?;
+    poll("the leader has crashed", || async { cluster.processes.pid(leader).is_none().then_some(()) }).await?;
     cluster.until_flowing(job.job, 1_000).await?;
     check_result(&cluster, job).await?;
     all_agree(&mut cluster).await
@@ -89,11 +89,11 @@ async fn election_succeeds_despite_slow_syncs() -> Result<()> {
     let old = cluster.leader_status().await?;
     for name in coordinators() {
         // The minimum election timeout of test clusters is one second.
-        set_fail_point(&cluster, name, "raft.sync", "sleep(1200)")?;
+        cluster.set_fail_point(name, "raft.sync", "sleep(1200)")?;
     }
     cluster.processes.kill(cluster.leader_of(&old)?).await?;
     let client = cluster.client();
-    until("there is another leader", || async {
+    poll("there is another leader", || async {
         client.leader_status().await.ok().filter(|status| status.epoch > old.epoch)
     })
     .await
@@ -105,7 +105,7 @@ async fn a_submission_whose_answer_was_lost_is_repeated_and_gives_one_job() -> R
     let cluster = TestCluster::start(3, 2, 1, &[]).await?;
     let old = cluster.leader_status().await?;
     for name in coordinators() {
-        set_fail_point(&cluster, name, "job.submit.post_propose", "1*panic")?;
+        cluster.set_fail_point(name, "job.submit.post_propose", "1*panic")?;
     }
     let job = submit(&cluster).await?;
     cluster.until_flowing(job.job, 1_000).await?;
@@ -120,10 +120,10 @@ async fn committer_crash_around_publishing_still_ends_the_job() -> Result<()> {
         let cluster = TestCluster::start(3, 1, 2, &[]).await?;
         let worker = ProcessName::TaskManager(1);
         // Executors inherit their task manager's fail points at startup.
-        set_fail_point(&cluster, worker, point, "abort")?;
+        cluster.set_fail_point(worker, point, "abort")?;
         let job = submit(&cluster).await?;
         cluster.until_flowing(job.job, 1_000).await?;
-        set_fail_point(&cluster, worker, point, "off")?;
+        cluster.set_fail_point(worker, point, "off")?;
         check_result(&cluster, job).await?;
     }
     Ok(())
@@ -135,7 +135,7 @@ async fn failed_registration_is_retried() -> Result<()> {
     let job = submit(&cluster).await?;
     let before = cluster.until_flowing(job.job, 1_000).await?;
     let worker = ProcessName::TaskManager(1);
-    set_fail_point(&cluster, worker, "tm.register.pre", "5*error")?;
+    cluster.set_fail_point(worker, "tm.register.pre", "5*error")?;
     let leader = cluster.leader().await?;
     cluster.processes.kill(leader).await?;
     job.go_on()?;
@@ -150,7 +150,7 @@ async fn job_master_panic_restarts_it_harmlessly() -> Result<()> {
     let job = submit(&cluster).await?;
     let before = cluster.until_flowing(job.job, 1_000).await?;
     let epoch = cluster.leader_status().await?.epoch;
-    set_fail_point(&cluster, cluster.leader().await?, "job.master.tick", "3*panic")?;
+    cluster.set_fail_point(cluster.leader().await?, "job.master.tick", "3*panic")?;
     job.go_on()?;
     let after = cluster.until_flowing(job.job, before.records_in + 1).await?;
     assert_eq!((attempts(&after), after.restarts), (attempts(&before), 0));
@@ -165,7 +165,7 @@ async fn repeated_job_master_panics_fail_the_job_and_free_its_slots() -> Result<
     let job = submit(&cluster).await?;
     cluster.until_flowing(job.job, 1_000).await?;
     let epoch = cluster.leader_status().await?.epoch;
-    set_fail_point(&cluster, cluster.leader().await?, "job.master.tick", "6*panic")?;
+    cluster.set_fail_point(cluster.leader().await?, "job.master.tick", "6*panic")?;
     let failed = cluster.until_job(job.job, "the job fails", |details| details.status.is_terminal()).await?;
     let causes: Vec<&str> = failed.history.iter().filter_map(|entry| Some(&*entry.cause.as_ref()?.message)).collect();
     assert_eq!(failed.status.name(), "FAILED", "{causes:?}");
@@ -183,15 +183,15 @@ async fn a_leader_whose_disk_hangs_is_replaced() -> Result<()> {
     let mut cluster = TestCluster::start(3, 1, 1, &[]).await?;
     let old = cluster.leader_status().await?;
     let leader = cluster.leader_of(&old)?;
-    set_fail_point(&cluster, leader, "raft.sync", "sleep(600000)")?;
+    cluster.set_fail_point(leader, "raft.sync", "sleep(600000)")?;
     let client = cluster.client();
     // Any write needs a sync.
     let write = client.drain(&old.task_managers[0].name.0);
-    let replaced = until("there is another leader", || async {
+    let replaced = poll("there is another leader", || async {
         client.leader_status().await.ok().filter(|status| status.epoch > old.epoch)
     });
     tokio::join!(write, replaced).1?;
-    let ready = answer(&cluster.processes.http_address(leader)?, "/ready").await?;
+    let ready = http::get(&cluster.processes.http_address(leader)?, "/ready").await?;
     assert!(ready.contains("check this coordinator's disk"), "{ready}");
     Ok(cluster.processes.kill(leader).await?)
 }
@@ -207,5 +207,5 @@ async fn a_deleted_folder_acknowledges_no_write() -> Result<()> {
         let log = std::fs::read_to_string(cluster.processes.log(leader)).ok()?;
         log.contains("the folder was deleted or replaced").then_some(())
     };
-    until("the coordinator says why", said).await
+    poll("the coordinator says why", said).await
 }

@@ -8,7 +8,8 @@ use tidemill::job_client::JobDetails;
 use tidemill_model::execution::FailureKind;
 use tidemill_model::id::JobId;
 use tidemill_model::job::JobStatus;
-use tidemill_tests::cluster::{Numbers, TestCluster, expected_sums, is_alive, sorted_lines, until};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::{Numbers, TestCluster, expected_sums, is_alive, sorted_lines};
 
 use crate::JOB;
 
@@ -114,7 +115,7 @@ async fn a_killed_task_manager_restarts_the_job_on_the_slots_that_are_left() -> 
     assert_eq!(executors.len(), 2, "the job is spread over both task managers");
     let doomed = cluster.processes.pid(ProcessName::TaskManager(1)).context("it runs")?;
     cluster.processes.kill(ProcessName::TaskManager(1)).await?;
-    until("the killed agent's executor dies with it", || async {
+    poll("the killed agent's executor dies with it", || async {
         let orphans = executors.iter().filter(|&&process_id| is_alive(process_id)).count();
         (orphans <= 1 && !is_alive(doomed)).then_some(())
     })
@@ -163,7 +164,7 @@ async fn a_cancelled_job_leaves_no_process_and_no_file_and_frees_its_slots() -> 
     assert_ne!(client.code, Some(0));
     assert!(client.stderr.contains("cancelled"), "{}", client.stderr);
     let status_client = cluster.client();
-    until("slots are free and executors gone", || async {
+    poll("slots are free and executors gone", || async {
         let status = status_client.leader_status().await.ok()?;
         let free: u32 = status.task_managers.iter().map(|task_manager| task_manager.free_slots).sum();
         let alive = executors(&details).into_iter().any(is_alive);
@@ -172,7 +173,7 @@ async fn a_cancelled_job_leaves_no_process_and_no_file_and_frees_its_slots() -> 
     .await?;
     for name in (1..=2).map(ProcessName::TaskManager) {
         let jobs = cluster.processes.process_dir(name).join("jobs");
-        until("the job's folder is gone", || async {
+        poll("the job's folder is gone", || async {
             std::fs::read_dir(&jobs).map_or(true, |mut entries| entries.next().is_none()).then_some(())
         })
         .await?;

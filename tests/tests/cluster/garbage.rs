@@ -8,7 +8,8 @@ use tidemill::job_client::{JobClient, JobDetails};
 use tidemill_model::checkpoint::StateHandle;
 use tidemill_model::id::{CheckpointId, JobId};
 use tidemill_model::savepoint::description;
-use tidemill_tests::cluster::{TestCluster, until};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::TestCluster;
 use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
 
 use crate::JOB;
@@ -95,7 +96,7 @@ async fn only_unreferenced_checkpoint_files_are_deleted() -> Result<()> {
     ensure!(early.difference(&wanted).next().is_some(), "some early file is not needed any more");
     wanted.extend(retained.iter().map(|checkpoint| PathBuf::from(description(checkpoint.id))));
     let all = || async { (files(&folder) == wanted).then_some(()) };
-    if until("exactly what is referred to is there", all).await.is_err() {
+    if poll("exactly what is referred to is there", all).await.is_err() {
         let found = files(&folder);
         let (left, lost): (Vec<_>, Vec<_>) = (found.difference(&wanted).collect(), wanted.difference(&found).collect());
         anyhow::bail!("left: {left:?}; lost: {lost:?}");

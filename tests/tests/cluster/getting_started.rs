@@ -12,7 +12,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use tidemill::cli::local_cluster::Programs;
-use tidemill_tests::cluster::{sorted_lines, until};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::sorted_lines;
 
 const PAGE: &str = include_str!("../../../docs/getting-started.md");
 /// The file that the page's `diff` changes, relative to the new crate.
@@ -63,7 +64,7 @@ impl Step {
                 if last.starts_with("cat ") || last.starts_with("tidemill status ") {
                     // Retry, since the running job may not have reached the expected state.
                     let seen = || async { shell.type_in(last).is_ok_and(|text| shows(&text, shown)).then_some(()) };
-                    return until(&format!("{last} prints {shown:?}"), seen).await;
+                    return poll(&format!("{last} prints {shown:?}"), seen).await;
                 }
                 printed += &shell.type_in(last)?;
                 ensure!(shows(&printed, shown), "{commands:?} prints {shown:?}, not:\n{printed}");

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use tidemill::cli::local_cluster::ProcessName;
-use tidemill_tests::cluster::{TestCluster, until};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::TestCluster;
 use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
 
 use crate::JOB;
@@ -49,7 +50,7 @@ async fn local_state_is_used_unless_damaged() -> Result<()> {
     };
     // Small state is stored inline in the metadata.
     let kept = || async { (!copies().is_empty() && !files(&remote).is_empty()).then_some(()) };
-    until("state is kept in files", kept).await?;
+    poll("state is kept in files", kept).await?;
     let before = orders.until_checkpoint(job, None).await?;
     let before = orders.until_checkpoint(job, before.latest_checkpoint).await?;
     // Force a restore from the local copies.
@@ -65,5 +66,5 @@ async fn local_state_is_used_unless_damaged() -> Result<()> {
     ensure!(copies().len() <= 4, "older copies are gone: {:?}", copies());
     orders.release()?;
     orders.check_result(submitted, "out").await?;
-    until("no copy is left", || async { copies().is_empty().then_some(()) }).await
+    poll("no copy is left", || async { copies().is_empty().then_some(()) }).await
 }

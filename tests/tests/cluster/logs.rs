@@ -5,7 +5,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use tidemill::cli::local_cluster::{ProcessName, Programs};
-use tidemill_tests::cluster::{TestCluster, until};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::TestCluster;
 
 use crate::JOB;
 
@@ -38,14 +39,14 @@ async fn panic_logs_survive_the_job_and_a_task_manager_restart() -> Result<()> {
     let owner = (1..=2).map(ProcessName::TaskManager).find(|owner| owner.to_string() == name).context("of this one")?;
 
     cluster.processes.kill(owner).await?;
-    until("the dead task manager is named", || async {
+    poll("the dead task manager is named", || async {
         let (code, _, complaint) = logs(&cluster, &[&job]).ok()?;
         (code == Some(1) && complaint.contains(&name) && complaint.contains("is not connected")).then_some(())
     })
     .await?;
 
     cluster.processes.start_process(owner).await?;
-    let value = until("its logs are there again", || async {
+    let value = poll("its logs are there again", || async {
         let (code, shown, _) = logs(&cluster, &[&job, "--taskmanager", &name, "--attempt", "0", "--json"]).ok()?;
         serde_json::from_str::<serde_json::Value>(&shown).ok().filter(|_| code == Some(0))
     })

@@ -8,7 +8,8 @@ use anyhow::{Context, Result};
 use tidemill::cli::local_cluster::{ProcessName, Programs};
 use tidemill::job_client::{JobClient, JobDetails};
 use tidemill_model::id::ExecutionAttemptId;
-use tidemill_tests::cluster::{HeldJob, Numbers, TestCluster, expected_sums, sorted_lines, until};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::{HeldJob, Numbers, TestCluster, expected_sums, sorted_lines};
 use tidemill_tests::load::Load;
 
 use crate::JOB;
@@ -67,7 +68,7 @@ fn done(cluster: &TestCluster, arguments: &[&str]) -> Result<String> {
 
 /// Waits until all members are voters with little replication lag.
 async fn until_caught_up(client: &JobClient, count: usize) -> Result<()> {
-    until("every coordinator has caught up", || async {
+    poll("every coordinator has caught up", || async {
         let members = client.members().await.ok()?;
         // Under load, the latest entries are always in flight.
         let caught_up = members.iter().all(|member| member.lag.is_some_and(|lag| lag <= 20) && member.node.voter);
@@ -78,7 +79,7 @@ async fn until_caught_up(client: &JobClient, count: usize) -> Result<()> {
 
 /// Waits until all coordinators have the same applied index, and compares their state checksums.
 async fn until_equal(client: &JobClient, count: usize) -> Result<()> {
-    let statuses = until("equal applied indexes", || async {
+    let statuses = poll("equal applied indexes", || async {
         let members = client.members().await.ok()?;
         let statuses: Option<Vec<_>> = members.into_iter().map(|member| member.own.ok()).collect();
         let statuses = statuses.filter(|statuses| statuses.len() == count)?;
@@ -145,7 +146,7 @@ async fn a_new_member_gets_a_snapshot_while_writes_go_on() -> Result<()> {
     let mut cluster = TestCluster::start(1, 0, 1, &["coordinator.raft.snapshot-every=20"]).await?;
     let load = Load::start(cluster.client());
     // Wait for log compaction, so that the new member needs a snapshot.
-    until("a snapshot that is far into the log", || async {
+    poll("a snapshot that is far into the log", || async {
         metric(&cluster, ProcessName::Coordinator(1), "raft_snapshot_index").await.filter(|&index| index > 100)
     })
     .await?;
@@ -186,8 +187,7 @@ async fn a_wiped_coordinator_is_replaced_and_never_gets_its_old_number() -> Resu
 
 /// Reads a value from a coordinator's `/metrics`; `None` if the request fails or the metric is missing.
 async fn metric(cluster: &TestCluster, name: ProcessName, metric: &str) -> Option<u64> {
-    let address = cluster.processes.http_address(name).ok()?;
-    let text = tidemill_tests::http::get(&address, "/metrics").await.ok()?;
+    let text = cluster.metrics(name).await.ok()?;
     let wanted = format!("tidemill_coordinator_{metric} ");
     text.lines().find_map(|line| line.strip_prefix(&wanted)).and_then(|value| value.trim().parse().ok())
 }
@@ -200,7 +200,7 @@ async fn leader_logs_a_coordinators_silence_and_return_once() -> Result<()> {
     let log = cluster.processes.log(leader);
     let before = fs::read_to_string(&log)?.len();
     let says = async |words: &str| {
-        until(words, || async { fs::read_to_string(&log).ok()?.contains(words).then_some(()) }).await
+        poll(words, || async { fs::read_to_string(&log).ok()?.contains(words).then_some(()) }).await
     };
     cluster.processes.kill(silent).await?;
     says("a coordinator does not answer").await?;

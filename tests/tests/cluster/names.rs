@@ -2,34 +2,22 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 use tidemill::cli::local_cluster::{ProcessName, Programs};
 use tidemill::job_client::JobClient;
-use tidemill_tests::cluster::{TestCluster, until};
+use tidemill_test_servers::{KillOnDrop, poll};
+use tidemill_tests::cluster::TestCluster;
 
-/// A server that is killed when it goes out of scope.
-struct Server(Child);
-
-impl Server {
-    /// Starts a server. Its log goes to `DIR.log`, and the ready line with its addresses to `DIR.out`.
-    fn start(program: &Path, dir: &Path, settings: &[String]) -> Result<Self> {
-        let mut command = Command::new(program);
-        for setting in settings {
-            command.arg("-D").arg(setting);
-        }
-        command.stdout(File::create(dir.with_extension("out"))?).stderr(File::create(dir.with_extension("log"))?);
-        Ok(Self(command.stdin(Stdio::null()).spawn().with_context(|| format!("start {}", program.display()))?))
+/// Starts a server. Its log goes to `DIR.log`, and the ready line with its addresses to `DIR.out`.
+fn start(program: &Path, dir: &Path, settings: &[String]) -> Result<KillOnDrop> {
+    let mut command = Command::new(program);
+    for setting in settings {
+        command.arg("-D").arg(setting);
     }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+    command.stdout(File::create(dir.with_extension("out"))?).stderr(File::create(dir.with_extension("log"))?);
+    Ok(KillOnDrop(command.stdin(Stdio::null()).spawn().with_context(|| format!("start {}", program.display()))?))
 }
 
 fn text(path: &Path) -> String {
@@ -40,7 +28,7 @@ fn text(path: &Path) -> String {
 async fn newer_task_manager_wins_a_duplicate_name() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
     let serving = async |process: u32| {
-        until("one task manager, and which", || async {
+        poll("one task manager, and which", || async {
             let status = cluster.client().leader_status().await.ok()?;
             let [only] = &status.task_managers[..] else { return None };
             (only.process_id == process && only.free_slots == 2).then_some(())
@@ -58,11 +46,11 @@ async fn newer_task_manager_wins_a_duplicate_name() -> Result<()> {
         "taskmanager.data.port=0".to_owned(),
         "taskmanager.http.port=0".to_owned(),
     ];
-    let newer = Server::start(&Programs::find()?.task_manager, &dir, &settings)?;
+    let newer = start(&Programs::find()?.task_manager, &dir, &settings)?;
     serving(newer.0.id()).await?;
     let log = cluster.processes.dir().join("logs/taskmanager-1.log");
     let refused = "also has the name taskmanager-1";
-    until("the former one is told why", || async { text(&log).contains(refused).then_some(()) }).await?;
+    poll("the former one is told why", || async { text(&log).contains(refused).then_some(()) }).await?;
     serving(newer.0.id()).await?;
     assert_eq!(text(&log).matches(refused).count(), 1, "told once");
     drop(newer);
@@ -84,8 +72,8 @@ async fn init_refuses_fewer_coordinators_than_given() -> Result<()> {
             "coordinator.raft.port=0".to_owned(),
             "coordinator.http.port=0".to_owned(),
         ];
-        servers.push(Server::start(&program, &folder, &settings)?);
-        let address = until("its address", || async {
+        servers.push(start(&program, &folder, &settings)?);
+        let address = poll("its address", || async {
             let ready = text(&folder.with_extension("out"));
             ready.lines().next()?.split(' ').find_map(|word| word.strip_prefix("client=")).map(str::to_owned)
         });

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
 use tidemill::job_client::JobDetails;
-use tidemill_tests::cluster::{TestCluster, until};
+use tidemill_test_servers::poll;
+use tidemill_test_servers::{FaultMode, S3Proxy};
+use tidemill_tests::cluster::TestCluster;
 use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
-use tidemill_tests::s3::{FaultMode, S3Server};
 
 use crate::JOB;
 
@@ -19,7 +20,7 @@ const KILLS: usize = 8;
 /// Index of the kill during which S3 is unavailable.
 const OUTAGE: usize = KILLS / 2;
 
-async fn start(server: &S3Server, lines: u64) -> Result<OrdersCluster> {
+async fn start(server: &S3Proxy, lines: u64) -> Result<OrdersCluster> {
     let cluster = TestCluster::start_in(&server.environment(), 1, TASK_MANAGERS, 2, &[]).await?;
     let orders = OrdersCluster::new(cluster, JOB, TASK_MANAGERS, lines)?;
     Ok(orders.keeping(&format!("s3://{BUCKET}/jobs")))
@@ -32,7 +33,7 @@ fn failed(details: &JobDetails) -> u64 {
 
 #[tokio::test]
 async fn throttled_s3_with_outages_keeps_output_exactly_once() -> Result<()> {
-    let server = S3Server::start(BUCKET)?;
+    let server = S3Proxy::start(BUCKET);
     let mut orders = start(&server, 100_000).await?;
     let submitted = orders.submit("out", 4, &[]).await?;
     let job = submitted.job;
@@ -51,7 +52,7 @@ async fn throttled_s3_with_outages_keeps_output_exactly_once() -> Result<()> {
             orders.cluster.processes.kill(name).await?;
             orders.cluster.processes.start_process(name).await?;
         } else if kill == OUTAGE {
-            server.set(FaultMode::Away);
+            server.set(FaultMode::Unreachable);
             kill_process(attempt.process_id.context("an executor")?)?;
             // The kill causes one restart, and the failed restore another.
             let again = |now: &JobDetails| now.restarts >= details.restarts + 2;
@@ -62,22 +63,22 @@ async fn throttled_s3_with_outages_keeps_output_exactly_once() -> Result<()> {
         }
     }
     ensure!(server.throttled() > 20, "only {} requests were throttled", server.throttled());
-    server.set(FaultMode::Well);
+    server.set(FaultMode::None);
     orders.release()?;
     orders.check_result(submitted, "out").await?;
     ensure!(restored.len() == KILLS, "{restored:?}");
-    until("the bucket is empty", || async { server.keys(BUCKET).ok().filter(Vec::is_empty) }).await?;
+    poll("the bucket is empty", || async { server.keys(BUCKET).is_empty().then_some(()) }).await?;
     Ok(())
 }
 
 #[tokio::test]
 async fn s3_outage_fails_checkpoints_without_blocking_records() -> Result<()> {
-    let server = S3Server::start(BUCKET)?;
+    let server = S3Proxy::start(BUCKET);
     let orders = start(&server, 100_000).await?;
     let submitted = orders.submit("out", 2, &[]).await?;
     let job = submitted.job;
     orders.until_checkpoint(job, None).await?;
-    server.set(FaultMode::Away);
+    server.set(FaultMode::Unreachable);
     let during = orders.cluster.until_job(job, "checkpoints fail", |details| failed(details) >= 2).await?;
     let last = during.checkpoints.as_ref().and_then(|checkpoints| checkpoints.activity.as_ref()?.last_failure.clone());
     let last = last.context("the last failure")?;
@@ -85,7 +86,7 @@ async fn s3_outage_fails_checkpoints_without_blocking_records() -> Result<()> {
     let flows = |details: &JobDetails| details.records_in > during.records_in + 1000;
     let later = orders.cluster.until_job(job, "records flow", flows).await?;
     ensure!(later.restarts == 0 && later.latest_checkpoint == during.latest_checkpoint, "{later:?}");
-    server.set(FaultMode::Well);
+    server.set(FaultMode::None);
     let after = orders.until_checkpoint(job, later.latest_checkpoint).await?;
     ensure!(after.restarts == 0, "the outage disturbed nothing: {after:?}");
     orders.release()?;
@@ -94,16 +95,16 @@ async fn s3_outage_fails_checkpoints_without_blocking_records() -> Result<()> {
 
 #[tokio::test]
 async fn unusable_bucket_fails_the_submission() -> Result<()> {
-    let server = S3Server::start(BUCKET)?;
+    let server = S3Proxy::start(BUCKET);
     let mut orders = start(&server, 100).await?;
     let refused = |answer: Result<_>| answer.err().map(|error| format!("{error:#}")).context("it was accepted");
-    server.set(FaultMode::Denying);
+    server.set(FaultMode::Forbidden);
     let denied = refused(orders.submit("out", 1, &[]).await)?;
     ensure!(denied.contains(BUCKET) && denied.contains("Access Denied"), "{denied}");
-    server.set(FaultMode::Away);
+    server.set(FaultMode::Unreachable);
     let away = refused(orders.submit("out", 1, &[]).await)?;
     ensure!(away.contains(BUCKET), "{away}");
-    server.set(FaultMode::Well);
+    server.set(FaultMode::None);
     for (url, reason) in [
         ("s3://no-such-bucket/jobs", "bucket does not exist"),
         ("s3:///jobs", "names no bucket"),
@@ -120,7 +121,7 @@ async fn unusable_bucket_fails_the_submission() -> Result<()> {
 
 #[tokio::test]
 async fn transient_s3_errors_do_not_end_the_job() -> Result<()> {
-    let server = S3Server::start(BUCKET)?;
+    let server = S3Proxy::start(BUCKET);
     let orders = start(&server, 100_000).await?;
     let submitted = orders.submit("out", 4, &[]).await?;
     let job = submitted.job;
@@ -129,15 +130,15 @@ async fn transient_s3_errors_do_not_end_the_job() -> Result<()> {
         newest.is_some_and(|newest| newest.size_bytes > 16 << 10)
     };
     orders.cluster.until_job(job, "the state is in files", in_files).await?;
-    for mood in [FaultMode::Ignorant, FaultMode::Denying] {
+    for mode in [FaultMode::NotFound, FaultMode::Forbidden] {
         let before = orders.until_checkpoint(job, None).await?;
-        server.set(mood);
+        server.set(mode);
         kill_process(before.attempts[0].process_id.context("an executor")?)?;
         // The kill causes one restart, and failed restores cause the rest.
         let again = |now: &JobDetails| now.restarts >= before.restarts + 3 || now.status.is_terminal();
         let during = orders.cluster.until_job(job, "it cannot be restored", again).await?;
-        ensure!(!during.status.is_terminal(), "{mood:?}: {:?}", during.status);
-        server.set(FaultMode::Well);
+        ensure!(!during.status.is_terminal(), "{mode:?}: {:?}", during.status);
+        server.set(FaultMode::None);
         orders.until_checkpoint(job, before.latest_checkpoint).await?;
     }
     orders.release()?;

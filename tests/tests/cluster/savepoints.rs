@@ -8,10 +8,11 @@ use anyhow::{Context, Result, ensure};
 use tidemill::cli::local_cluster::{ProcessName, Programs};
 use tidemill::job_client::JobDetails;
 use tidemill_model::id::CheckpointId;
-use tidemill_tests::cluster::{TestCluster, sorted_lines, until};
+use tidemill_test_servers::poll;
+use tidemill_test_servers::{FaultMode, S3Proxy};
+use tidemill_tests::cluster::{TestCluster, sorted_lines};
 use tidemill_tests::orders;
 use tidemill_tests::orders_cluster::OrdersCluster;
-use tidemill_tests::s3::{FaultMode, S3Server};
 
 use crate::JOB;
 
@@ -25,7 +26,7 @@ fn in_files(details: &JobDetails) -> bool {
 
 #[tokio::test]
 async fn concurrent_savepoints_to_a_slow_folder_all_complete() -> Result<()> {
-    let server = S3Server::start(BUCKET)?;
+    let server = S3Proxy::start(BUCKET);
     let cluster = TestCluster::start(1, 1, 2, &[]).await?;
     let orders = OrdersCluster::new(cluster, JOB, 1, 200_000)?;
     let client = orders.cluster.client();
@@ -37,7 +38,7 @@ async fn concurrent_savepoints_to_a_slow_folder_all_complete() -> Result<()> {
     let newest = client.get_savepoint(job).await?.checkpoint.context("a savepoint")?.checkpoint;
     ensure!(newest == first, "one command has taken {first} and {newest}");
 
-    server.set(FaultMode::Holding);
+    server.set(FaultMode::BlockedPuts);
     let folder = format!("s3://{BUCKET}/slow");
     let slow = Command::new(Programs::find()?.coordinator.with_file_name("tidemill"))
         .args([
@@ -51,11 +52,11 @@ async fn concurrent_savepoints_to_a_slow_folder_all_complete() -> Result<()> {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()?;
-    until("it is being copied", || async { server.holds().then_some(()) }).await?;
+    poll("it is being copied", || async { server.holds().then_some(()) }).await?;
     let second = client.take_savepoint(job, &orders.text("second")?).await?.savepoint.checkpoint;
     // By then, unprotected source files of the slow copy would have been deleted.
     orders.until_checkpoint(job, Some(CheckpointId(second.0 + 3))).await?;
-    server.set(FaultMode::Well);
+    server.set(FaultMode::None);
     let copied = slow.wait_with_output()?;
     ensure!(copied.status.success(), "{}", String::from_utf8_lossy(&copied.stderr));
     Ok(())

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{JobDetails, PendingSinks};
-use tidemill_tests::cluster::{TestCluster, until};
-use tidemill_tests::http::set_fail_point;
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::TestCluster;
 use tidemill_tests::orders_cluster::{OrdersCluster, kill_process};
 
 use crate::JOB;
@@ -30,7 +30,7 @@ async fn prepared_parts_are_shown_until_their_commit_is_confirmed() -> Result<()
     let job = submitted.job;
     let before = orders.until_checkpoint(job, None).await?;
     // The next executor blocks on its third completion notification, before informing its tasks.
-    set_fail_point(&orders.cluster, TASK_MANAGER, "ckpt.notify", "2*off->sleep(600000)")?;
+    orders.cluster.set_fail_point(TASK_MANAGER, "ckpt.notify", "2*off->sleep(600000)")?;
     kill_executor(&before)?;
     let stuck = |details: &JobDetails| {
         let activity = details.checkpoints.as_ref().and_then(|checkpoints| checkpoints.activity.as_ref());
@@ -40,10 +40,10 @@ async fn prepared_parts_are_shown_until_their_commit_is_confirmed() -> Result<()
     let open = client.pending_sinks(job).await?;
     ensure!(open.newest.is_some_and(|newest| !newest.confirmed) && !open.transactions.is_empty(), "{open:?}");
     check_open(&open, &orders)?;
-    set_fail_point(&orders.cluster, TASK_MANAGER, "ckpt.notify", "off")?;
+    orders.cluster.set_fail_point(TASK_MANAGER, "ckpt.notify", "off")?;
     kill_executor(&client.get_job(job).await?)?;
     orders.until_checkpoint(job, open.newest.map(|newest| newest.checkpoint)).await?;
-    until("nothing is open", || async {
+    poll("nothing is open", || async {
         let pending = client.pending_sinks(job).await.ok()?;
         (pending.newest.is_some_and(|newest| newest.confirmed) && pending.transactions.is_empty()).then_some(())
     })

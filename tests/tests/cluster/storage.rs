@@ -10,8 +10,8 @@ use anyhow::{Context, Result};
 use tidemill::cli::local_cluster::ProcessName;
 use tidemill::job_client::{Consistency, JobClient, JobDetails};
 use tidemill_model::job::JobSpec;
-use tidemill_tests::cluster::{TestCluster, until};
-use tidemill_tests::http;
+use tidemill_test_servers::{http, poll};
+use tidemill_tests::cluster::TestCluster;
 use tidemill_tests::load::waiting_job;
 use tidemill_tests::orders_cluster::OrdersCluster;
 use tidemill_tests::skip::{is_root_or_skip, skip};
@@ -100,7 +100,7 @@ async fn a_full_disk_stops_one_replica_with_an_alarm_and_loses_nothing() -> Resu
     };
     assert!(alarm.contains(&dir.display().to_string()) && alarm.contains("make room"), "{alarm}");
     let own = cluster.processes.http_address(full)?;
-    let ready = http::answer(&own, "/ready").await?;
+    let ready = http::get(&own, "/ready").await?;
     assert!(ready.starts_with("HTTP/1.1 503") && ready.contains("disk is full"), "{ready}");
     let metrics = http::get(&own, "/metrics").await?;
     assert!(metrics.contains("tidemill_coordinator_disk_full 1"), "{metrics}");
@@ -119,12 +119,12 @@ async fn a_full_disk_stops_one_replica_with_an_alarm_and_loses_nothing() -> Resu
     fs::remove_file(filler)?;
     cluster.processes.start_process(full).await?;
     let own = JobClient::new(vec![address]);
-    until("it has caught up", || async {
+    poll("it has caught up", || async {
         let jobs = own.read_jobs(Consistency::Stale).await.ok()?.value;
         accepted.iter().all(|id| jobs.iter().any(|job| job.id == *id)).then_some(())
     })
     .await?;
-    until("the states are equal", || async {
+    poll("the states are equal", || async {
         let statuses: Vec<_> =
             client.cluster_status().await.into_iter().filter_map(|(_, status)| status.ok()).collect();
         let first = statuses.first().map(|status| (status.applied_index, status.state_checksum));
@@ -148,13 +148,13 @@ async fn leader_with_a_nearly_full_disk_transfers_leadership() -> Result<()> {
     cluster.processes.start_process(low).await?;
 
     let client = cluster.client();
-    until("it leads", || async { client.transfer_leader(Some(&low.to_string())).await.ok() }).await?;
+    poll("it leads", || async { client.transfer_leader(Some(&low.to_string())).await.ok() }).await?;
     let ProcessName::Coordinator(number) = low else { anyhow::bail!("a coordinator") };
     let address = cluster.processes.addresses()[usize::try_from(number)? - 1].clone();
     let says = |alarm: &String| alarm.contains("MiB left");
-    let alarm = until("an alarm", || async { alarms(&client, &address).await.into_iter().find(says) }).await?;
+    let alarm = poll("an alarm", || async { alarms(&client, &address).await.into_iter().find(says) }).await?;
     anyhow::ensure!(alarm.contains(&dir.display().to_string()) && alarm.contains("free some space"), "{alarm}");
-    until("another one leads", || async { (cluster.leader().await.ok()? != low).then_some(()) }).await
+    poll("another one leads", || async { (cluster.leader().await.ok()? != low).then_some(()) }).await
 }
 
 #[tokio::test]

@@ -8,7 +8,8 @@ use tidemill::job_client::JobDetails;
 use tidemill_model::execution::ExecutionState;
 use tidemill_model::id::ExecutionAttemptId;
 use tidemill_model::job::JobStatus;
-use tidemill_tests::cluster::{HeldJob, Numbers, TestCluster, expected_sums, is_alive, sorted_lines, until};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::{HeldJob, Numbers, TestCluster, expected_sums, is_alive, sorted_lines};
 
 use crate::JOB;
 
@@ -41,7 +42,7 @@ async fn a_job_does_not_notice_that_its_leader_was_killed() -> Result<()> {
     cluster.processes.kill(cluster.leader_of(&old)?).await?;
     let client = cluster.client();
     // Ignore earlier takeovers, since a busy machine causes spurious elections.
-    let takeover = until("the takeover is recorded", || async {
+    let takeover = poll("the takeover is recorded", || async {
         let status = client.leader_status().await.ok()?;
         status.takeovers.into_iter().find(|takeover| takeover.job == submitted.job && Some(takeover.epoch) > old.epoch)
     })
@@ -69,7 +70,7 @@ async fn follower_restart_does_not_disturb_a_job() -> Result<()> {
     check_result(submitted).await?;
     // All three hold the same state, byte for byte, once they have applied the same entries.
     let client = cluster.client();
-    until("all replicas agree", || async {
+    poll("all replicas agree", || async {
         let answers: Vec<_> = client.cluster_status().await.into_iter().filter_map(|(_, status)| status.ok()).collect();
         let agree = |one: &tidemill::job_client::ClusterStatus| {
             (one.applied_index, one.state_checksum) == (answers[0].applied_index, answers[0].state_checksum)
@@ -120,7 +121,7 @@ async fn a_pause_of_everything_declares_no_process_dead() -> Result<()> {
     };
     signal(rustix::process::Signal::STOP)?;
     // The pause under test exceeds every timeout of the control plane.
-    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    tidemill_test_servers::pace(std::time::Duration::from_secs(5)).await;
     signal(rustix::process::Signal::CONT)?;
     submitted.go_on()?;
     let after = cluster.until_flowing(submitted.job, before.records_in + 1).await?;

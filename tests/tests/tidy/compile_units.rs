@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use tempfile::TempDir;
-use tidemill_tests::cluster::{is_alive, until};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::is_alive;
 
 /// A folder with sources and the list of them.
 struct Sources {
@@ -85,14 +86,14 @@ async fn a_killed_build_leaves_no_compiler_and_the_next_one_goes_on() {
     fs::write(sources.path("linger"), "").expect("write a file");
 
     let mut build = sources.build().env("CXX", &compiler).stderr(Stdio::null()).spawn().expect("start the script");
-    let lingering = until("one unit is compiled and one lingers", || async {
+    let lingering = poll("one unit is compiled and one lingers", || async {
         sources.path("library.a.units/000.o").exists().then_some(())?;
         fs::read_to_string(sources.path("lingers")).ok()?.trim().parse::<u32>().ok()
     });
     let lingering = lingering.await.expect("a compiler at work");
     build.kill().expect("kill the script");
     build.wait().expect("its end");
-    until("the compiler is gone", || async { (!is_alive(lingering)).then_some(()) }).await.expect("no compiler left");
+    poll("the compiler is gone", || async { (!is_alive(lingering)).then_some(()) }).await.expect("no compiler left");
     assert!(!sources.path("library.a").exists());
 
     fs::remove_file(sources.path("linger")).expect("remove a file");

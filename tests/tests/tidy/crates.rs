@@ -23,10 +23,11 @@ const CRATES: &[Crate] = &[
         may_use: "",
     },
     Crate { name: "tidemill-proto", contents: "`.proto` files, generated code, conversions", may_use: "model" },
+    Crate { name: "tidemill-durable", contents: "file operations that survive a power loss", may_use: "" },
     Crate {
         name: "tidemill-storage",
         contents: "checkpoint storage by URL, with durable writes and verified reads; savepoints",
-        may_use: "model",
+        may_use: "model durable test-servers",
     },
     Crate {
         name: "tidemill-event-log",
@@ -48,27 +49,27 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "tidemill-security",
         contents: "certificates, tokens, guarded ports, the access table, the proxy",
-        may_use: "model proto",
+        may_use: "model proto durable",
     },
     Crate {
         name: "tidemill-dataflow",
         contents: "operators, tasks, exchange, sources, sinks, the executor",
-        may_use: "model proto storage failpoint types",
+        may_use: "model proto durable storage failpoint types test-servers",
     },
     Crate {
         name: "tidemill-coordinator",
         contents: "control engines, replicated state machine, actors; feature `raft`: openraft, RocksDB, services, the server binary",
-        may_use: "model proto storage event-log failpoint metrics startup security",
+        may_use: "model proto durable storage event-log failpoint metrics startup security test-servers",
     },
     Crate {
         name: "tidemill-taskmanager",
         contents: "the agent: registration, slots, artifacts, executor processes, data port",
-        may_use: "model proto event-log failpoint metrics startup security",
+        may_use: "model proto event-log failpoint metrics startup security test-servers",
     },
     Crate {
         name: "tidemill",
         contents: "the fluent API, submission, the embedded cluster, the command line",
-        may_use: "model proto storage startup security derive dataflow coordinator",
+        may_use: "model proto durable storage startup security derive dataflow coordinator test-servers",
     },
     Crate { name: "tidemill-contract", contents: "the conformance test of connectors", may_use: "client" },
     Crate {
@@ -97,7 +98,7 @@ const CRATES: &[Crate] = &[
     Crate { name: "tidemill-redis", contents: "the Redis sink", may_use: "client test-servers" },
     Crate {
         name: "tidemill-test-servers",
-        contents: "real servers on loopback, for the connectors' tests and examples",
+        contents: "support for tests and examples: waits, HTTP requests, real servers on loopback",
         may_use: "",
     },
     Crate {
@@ -108,7 +109,7 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "tidemill-demo",
         contents: "`make demo`: a cluster of real processes whose leader is killed while a job runs",
-        may_use: "model client",
+        may_use: "model client test-servers",
     },
     Crate {
         name: "tidemill-jepsen",
@@ -128,17 +129,17 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "tidemill-tests",
         contents: "control plane simulation and invariants, cluster tests, `tidy`",
-        may_use: "model proto security dataflow coordinator taskmanager client demo",
+        may_use: "model proto security dataflow coordinator taskmanager client demo test-servers",
     },
     Crate {
         name: "tidemill-benchmarks",
         contents: "drivers that start workloads and clusters, and print figures",
-        may_use: "model proto coordinator client demo tests",
+        may_use: "model proto coordinator client demo tests test-servers",
     },
     Crate {
         name: "tidemill-matrix",
         contents: "every operator in every setting, against plain programs",
-        may_use: "model client tests",
+        may_use: "model client tests test-servers",
     },
 ];
 

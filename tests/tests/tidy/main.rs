@@ -162,10 +162,10 @@ fn test_lines<'a>(path: &str, text: &'a str) -> impl Iterator<Item = (usize, &'a
     (text[..start].matches('\n').count() + 1..).zip(text[start..].lines())
 }
 
-/// Finds sleeps in test code. Tests must wait for conditions instead.
+/// Finds sleeps in test code. Tests must wait for conditions, and time faults with `pace`.
 fn sleeping_tests(path: &str, text: &str) -> Vec<String> {
     let code = code_only(text);
-    let sleeps = test_lines(path, &code).filter(|(_, line)| line.contains("thread::sleep"));
+    let sleeps = test_lines(path, &code).filter(|(_, line)| words(line).any(|word| word == "sleep"));
     sleeps.map(|(number, _)| format!("{path}:{number}: a test that sleeps")).collect()
 }
 
@@ -288,6 +288,7 @@ mod each_rule_finds_a_violation {
     fn sleep_rule_finds_violations() {
         let sleep = concat!("std::thread::sl", "eep(t);");
         assert_eq!(sleeping_tests("a/tests/x.rs", sleep).len(), 1);
+        assert_eq!(sleeping_tests("a/tests/x.rs", "tokio::time::sleep(t).await;").len(), 1);
         assert_eq!(sleeping_tests("a/src/x.rs", sleep), [] as [&str; 0]);
         let module = format!("fn f() {{}}\n#[cfg(test)]\nmod tests {{\n{sleep}\n}}\n");
         assert_eq!(sleeping_tests("a/src/x.rs", &module), ["a/src/x.rs:4: a test that sleeps"]);

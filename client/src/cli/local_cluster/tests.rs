@@ -45,13 +45,8 @@ async fn cluster_start_initializes_once_and_waits_for_slots() {
     let standins = Standins::start_on(vec![listener], Leadership::NotInitialized);
     for life in 0..2 {
         let register = async {
-            let process = loop {
-                let layout = Layout::load(&spec.dir).unwrap().unwrap();
-                if let Some(process) = layout.process(ProcessName::TaskManager(1)) {
-                    break process.pid;
-                }
-                tokio::time::sleep(POLL).await;
-            };
+            let started = async || Some(Layout::load(&spec.dir).unwrap()?.process(ProcessName::TaskManager(1))?.pid);
+            let process = tidemill_test_servers::eventually("the task manager starts", started).await;
             let id = vec![8; 16].into();
             let slots = 2;
             let manager = pb::TaskManagerStatus { id, slots, process_id: process, ..Default::default() };

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use tidemill_test_servers::{Folder, Process, output, until};
+use tidemill_test_servers::{Folder, Process, RELAXED_TIMERS, output, until};
 
 use crate::JOB;
 
@@ -41,13 +41,7 @@ impl Cluster {
         let stop = Process::finally(&[&command_line(), "cluster", "stop", "--dir", &dir]);
         let words = format!("cluster start --json --coordinators {coordinators} --taskmanagers 2 --slots 2 --dir");
         let mut command = Command::new(command_line());
-        // A starting broker can starve the coordinators for longer than the default timeouts.
-        let calm = [
-            "coordinator.raft.heartbeat-interval=200 ms",
-            "coordinator.raft.election-timeout-min=1 s",
-            "coordinator.raft.election-timeout-max=2 s",
-        ];
-        command.args(words.split(' ')).arg(dir).args(calm.into_iter().flat_map(|setting| ["-D", setting]));
+        command.args(words.split(' ')).arg(dir).args(RELAXED_TIMERS.into_iter().flat_map(|setting| ["-D", setting]));
         let started: Value = serde_json::from_str(&output(&mut command)).unwrap();
         Self {
             job: String::new(),

@@ -15,7 +15,7 @@ use tidemill_nats::{ConnectOptions, NatsSink};
 use tidemill_redis::RedisSink;
 use tidemill_test_servers::{Process, Service, until};
 
-use crate::ordeal::{assert_each_at_least_once, survive};
+use crate::sink_contract::{assert_each_at_least_once, survive};
 use crate::{JOB, assert_fails, embedded, sorted};
 
 /// Sends texts, and returns how many were refused.

@@ -10,7 +10,7 @@ use tidemill_test_servers::{Broker, Folder, output, until};
 
 use crate::cluster::Cluster;
 use crate::kafka::Tail;
-use crate::ordeal::staged;
+use crate::sink_contract::staged;
 use crate::{JOB, assert_fails, open, write};
 
 fn placed(broker: &Broker, topic: &str, replicas: &[&[i32]]) {

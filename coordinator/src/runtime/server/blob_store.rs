@@ -10,8 +10,8 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use futures::stream::{self, Stream};
 use sha2::{Digest, Sha256};
+use tidemill_durable::{create_folder, publish};
 use tidemill_model::id::BlobId;
-use tidemill_storage::create_folder;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use uuid::Uuid;
 
@@ -286,13 +286,7 @@ impl BlobWriter {
         }
         let from = self.temporary.path.clone();
         let to = self.store.file(self.blob);
-        let folder = self.store.path.clone();
-        let finished = blocking(move || {
-            upload.file.sync_all()?;
-            fs::rename(from, to)?;
-            File::open(folder)?.sync_all()
-        });
-        finished.await.map_err(io)?;
+        blocking(move || publish(&upload.file, &from, &to)).await.map_err(io)?;
         self.store.checksums().insert(self.blob, upload.checksum.finalize());
         Ok(upload.size_bytes)
     }

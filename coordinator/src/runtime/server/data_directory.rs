@@ -1,12 +1,12 @@
 //! A coordinator's data directory: its lock and its cluster and node identity.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use tidemill_durable::create_folder;
 use tidemill_model::id::{ClusterId, DirectoryId, NodeId};
-use tidemill_storage::create_folder;
 use uuid::Uuid;
 
 use crate::runtime::codec;
@@ -80,7 +80,7 @@ impl DataDirectory {
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let identity = Identity { directory: DirectoryId(Uuid::new_v4()), planned: None, member: None };
-                write_durably(path, "IDENTITY", &codec::encode(&identity))?;
+                write_identity(path, identity)?;
                 identity
             }
             Err(source) => return Err(io("read", &identity_path)(source)),
@@ -135,25 +135,17 @@ impl DataDirectory {
 
     fn change(&mut self, identity: Identity) -> Result<(), Error> {
         if identity != self.identity {
-            write_durably(&self.path, "IDENTITY", &codec::encode(&identity))?;
+            write_identity(&self.path, identity)?;
             self.identity = identity;
         }
         Ok(())
     }
 }
 
-/// Replaces a file atomically, so that a crash leaves either the old or the new content.
-fn write_durably(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), Error> {
-    let path = folder.join(name);
-    let temporary = folder.join(format!("{name}.new"));
-    let written = || -> io::Result<()> {
-        let mut file = File::create(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)?;
-        File::open(folder)?.sync_all()
-    };
-    written().map_err(|source| Error::Io { action: "write", path: path.clone(), source })
+fn write_identity(folder: &Path, identity: Identity) -> Result<(), Error> {
+    let path = folder.join("IDENTITY");
+    let written = tidemill_durable::write(&path, 0o666, &codec::encode(&identity));
+    written.map_err(|source| Error::Io { action: "write", path, source })
 }
 
 #[cfg(test)]

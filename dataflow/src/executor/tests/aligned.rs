@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tidemill_test_servers::until;
+
 use super::*;
 use crate::engine::watermark_clock::WatermarkClock;
 use crate::flow::{WatermarkAlignment, add_source};
@@ -100,9 +102,7 @@ fn wait_until_canceled(events: &Receiver<ExecutorEvent>, wanted: ExecutionAttemp
 }
 
 fn wait_for_records(executor: &Executor, enough: impl Fn(u64) -> bool) {
-    while !enough(executor.watch().get().records_in) {
-        std::thread::yield_now();
-    }
+    until("records flow", || enough(executor.watch().get().records_in));
 }
 
 /// Total records emitted when the fast source pauses, at its first watermark more than `DRIFT` ahead.

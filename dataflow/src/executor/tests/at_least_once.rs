@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use tidemill_model::checkpoint::{CheckpointKind, CheckpointingMode};
 use tidemill_model::id::CheckpointId;
 use tidemill_model::job::RuntimeMode;
+use tidemill_test_servers::until;
 
 use super::checkpoints::{command, finish};
 use super::*;
@@ -17,12 +18,6 @@ const COUNT: u64 = 200_000;
 
 /// The even number at which its subtask waits for the checkpoint trigger.
 const BEFORE: u64 = 2_000;
-
-fn until(condition: impl Fn() -> bool) {
-    while !condition() {
-        std::thread::yield_now();
-    }
-}
 
 /// Synchronization points for the sources, and the count's progress.
 #[derive(Clone, Default)]
@@ -44,7 +39,7 @@ impl Gates {
             _ => return,
         };
         self.waiting.fetch_add(1, Ordering::AcqRel);
-        until(|| gate.load(Ordering::Acquire));
+        until("the subtasks reach the next gate", || gate.load(Ordering::Acquire));
     }
 }
 
@@ -132,11 +127,11 @@ fn at_least_once_may_duplicate_but_loses_nothing() {
     let states = {
         let (mut executor, events, deployment) = start(0, None);
         // Wait until both sources have started, so neither emits its barrier before its first record.
-        until(|| gates.waiting.load(Ordering::Acquire) == 2);
+        until("the subtasks reach the next gate", || gates.waiting.load(Ordering::Acquire) == 2);
         executor.checkpoint(&command(CheckpointAction::Trigger(CheckpointKind::Periodic), checkpoint.0, &deployment));
         gates.wanted.store(true, Ordering::Release);
         // A source polls its mailbox often enough that the barrier comes long before the last number.
-        until(|| gates.even.load(Ordering::Acquire) == COUNT / 2);
+        until("the subtasks reach the next gate", || gates.even.load(Ordering::Acquire) == COUNT / 2);
         gates.counted.store(true, Ordering::Release);
         deployment.start.iter().map(|_| next_snapshot(&events, checkpoint)).collect()
     };

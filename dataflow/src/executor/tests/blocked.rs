@@ -1,8 +1,7 @@
 //! Tests of tasks that handle mail while blocked on output.
 
-use std::time::Duration;
-
 use crossbeam_channel::Sender;
+use tidemill_test_servers::WAIT_LIMIT;
 
 use super::*;
 use crate::function::{AsyncCall, AsyncOptions, Collector, OutputTag, ProcessContext, ProcessFunction};
@@ -12,9 +11,6 @@ use crate::push::Push;
 use crate::record::{Control, Timestamp};
 use crate::sink::Sink;
 use crate::user_error::UserError;
-
-/// Timeout that no passing test reaches.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A sink whose first flush lets a call complete, then consumes the wake-up mail, as a blocked exchange would.
 #[derive(Clone)]
@@ -56,7 +52,7 @@ impl Push<u64> for MailReader {
 /// Waits for the next terminal state. Returns `None` on timeout.
 fn first_end(events: &Receiver<ExecutorEvent>) -> Option<TerminalState> {
     loop {
-        let ExecutorEvent::Attempt { report, .. } = events.recv_timeout(PATIENCE).ok()? else { continue };
+        let ExecutorEvent::Attempt { report, .. } = events.recv_timeout(WAIT_LIMIT).ok()? else { continue };
         if let ExecutionState::Terminal(end) = report.state {
             return Some(end);
         }
@@ -142,7 +138,7 @@ fn function_flooding_a_side_output_can_be_cancelled() {
     let deployment = deployment(&flow, AttemptNumber(0));
     let (mut executor, events) = executor(flow);
     executor.deploy(&deployment);
-    begun.recv_timeout(PATIENCE).unwrap();
+    begun.recv_timeout(WAIT_LIMIT).unwrap();
     executor.cancel(&deployment.start);
     let first = first_end(&events);
     drop(release_tx);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tidemill_model::checkpoint::CheckpointKind;
 use tidemill_model::job::RuntimeMode;
+use tidemill_test_servers::until;
 
 use super::checkpoints::{acknowledged, command};
 use super::*;
@@ -122,9 +123,7 @@ impl ProcessFunction<Timestamp> for LateRecordCollector {
 }
 
 fn wait_for(count: &AtomicU64, enough: u64) {
-    while count.load(Ordering::Acquire) < enough {
-        std::thread::yield_now();
-    }
+    until("the count is reached", || count.load(Ordering::Acquire) >= enough);
 }
 
 #[test]

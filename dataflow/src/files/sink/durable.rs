@@ -14,11 +14,7 @@ use tidemill_model::mutant::{self, Mutant};
 
 /// Creates a folder and its missing ancestors, and syncs their directory entries.
 pub(super) fn create_folder(folder: &Path) -> io::Result<()> {
-    let missing = |folder: &&Path| !folder.as_os_str().is_empty() && !folder.exists();
-    let created: Vec<&Path> = folder.ancestors().take_while(missing).collect();
-    fs::create_dir_all(folder)?;
-    let parents = created.into_iter().rev().filter_map(Path::parent);
-    parents.map(|parent| if parent.as_os_str().is_empty() { Path::new(".") } else { parent }).try_for_each(sync_folder)
+    tidemill_durable::create_folder_with(folder, sync_folder)
 }
 
 pub(super) fn sync_file(file: &File, path: &Path) -> io::Result<()> {
@@ -32,7 +28,7 @@ pub(super) fn sync_file(file: &File, path: &Path) -> io::Result<()> {
 
 /// Syncs a folder's directory entries.
 pub(super) fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()?;
+    tidemill_durable::sync_folder(folder)?;
     note(format_args!("sync folder {}", folder.display()));
     Ok(())
 }

@@ -1,71 +1,28 @@
 //! Tests against a local moto S3 server.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::io::{BufRead, BufReader};
 
 use bytes::Bytes;
 use object_store::path::Path;
 use tidemill_model::checkpoint::StateHandle;
+use tidemill_test_servers::{Service, s3_options};
 
 use super::*;
 use crate::bucket::Bucket;
 use crate::store::Store;
 use crate::{CheckpointStorage, Error, JobStorage};
 
-struct Server {
-    process: Child,
-    address: String,
+fn open_storage(server: &Service, bucket: &str) -> CheckpointStorage {
+    let ignored = [("AWS_SESSION_TOKEN", String::new()), ("AWS_PAGER", "cat".to_owned())];
+    let variables = s3_options(&server.address).into_iter().chain(ignored);
+    let store = open_as(variables.map(|(name, value)| (name.to_owned(), value)), bucket, RetryBudget::Short).unwrap();
+    let store = Store::Bucket(Bucket::new(store, Path::from("folder")));
+    CheckpointStorage::of_store(store, &format!("s3://{bucket}/folder"))
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        // The server may already have exited.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-impl Server {
-    fn start() -> Self {
-        let mut command = Command::new("moto_server");
-        command.args(["-H", "127.0.0.1", "-p", "0"]).stdout(Stdio::null()).stderr(Stdio::piped());
-        let mut process = command.spawn().expect("moto_server is in PATH, as `make test` arranges");
-        let mut lines = BufReader::new(process.stderr.take().unwrap()).lines();
-        let address = lines.find_map(|line| Some(line.ok()?.split_once("Running on http://")?.1.to_owned())).unwrap();
-        // Drains stderr so that the server does not block.
-        std::thread::spawn(move || lines.for_each(drop));
-        Self { process, address }
-    }
-
-    fn request(&self, request: &str) -> String {
-        let mut stream = TcpStream::connect(&self.address).unwrap();
-        let head = "HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
-        write!(stream, "{request} {head}").unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        answer
-    }
-
-    fn storage(&self, bucket: &str) -> CheckpointStorage {
-        let variables = [
-            ("AWS_ENDPOINT_URL", format!("http://{}", self.address)),
-            ("AWS_METADATA_ENDPOINT", format!("http://{}", self.address)),
-            ("AWS_ACCESS_KEY_ID", "id".to_owned()),
-            ("AWS_SECRET_ACCESS_KEY", "secret".to_owned()),
-            ("AWS_SESSION_TOKEN", String::new()),
-            ("AWS_PAGER", "cat".to_owned()),
-        ];
-        let variables = variables.map(|(name, value)| (name.to_owned(), value));
-        let store = open_as(variables.into_iter(), bucket, RetryBudget::Short).unwrap();
-        let store = Store::Bucket(Bucket::new(store, Path::from("folder")));
-        CheckpointStorage::of_store(store, &format!("s3://{bucket}/folder"))
-    }
-
-    fn job(&self) -> JobStorage {
-        assert!(self.request("PUT /states").starts_with("HTTP/1.1 200"));
-        self.storage("states").job("0190f3a1b2c37d4e8f00112233445566".parse().unwrap())
-    }
+fn job_storage(server: &Service) -> JobStorage {
+    server.request("PUT /states", &[]);
+    open_storage(server, "states").job("0190f3a1b2c37d4e8f00112233445566".parse().unwrap())
 }
 
 async fn write(storage: &JobStorage, path: &str, bytes: &[u8]) -> StateHandle {
@@ -79,9 +36,9 @@ async fn write(storage: &JobStorage, path: &str, bytes: &[u8]) -> StateHandle {
 
 #[tokio::test]
 async fn small_and_large_files_are_written_read_listed_and_deleted_in_a_bucket() {
-    let server = Server::start();
-    let storage = server.job();
-    server.storage("states").check().await.unwrap();
+    let server = Service::s3();
+    let storage = job_storage(&server);
+    open_storage(&server, "states").check().await.unwrap();
     let large: Vec<u8> = (0..40_000_000u32).map(|index| u8::try_from(index / 7 % 251).unwrap()).collect();
     let small = write(&storage, "7/a", b"few bytes").await;
     let whole = write(&storage, "7/b", &large).await;
@@ -109,17 +66,17 @@ async fn small_and_large_files_are_written_read_listed_and_deleted_in_a_bucket()
 
 #[tokio::test]
 async fn a_folder_that_a_console_has_marked_is_listed_and_emptied() {
-    let server = Server::start();
-    let storage = server.job();
+    let server = Service::s3();
+    let storage = job_storage(&server);
     write(&storage, "7/a", b"few bytes").await;
     for marked in ["", "7/"] {
         let path = format!("/states/folder/0190f3a1b2c37d4e8f00112233445566/{marked}");
-        assert!(server.request(&format!("PUT {path}")).starts_with("HTTP/1.1 200"));
+        server.request(&format!("PUT {path}"), &[]);
     }
     let listed = storage.list().await.unwrap();
     assert!(listed.contains(&("7/a".to_owned(), 9)) && listed.iter().all(|(path, _)| !path.is_empty()), "{listed:?}");
     storage.delete_all().await.unwrap();
-    assert!(!server.request("GET /states?list-type=2").contains("7/a</Key>"));
+    assert!(!server.request("GET /states?list-type=2", &[]).contains("7/a</Key>"));
 }
 
 #[test]
@@ -134,6 +91,7 @@ async fn a_proxy_that_the_environment_names_gets_the_requests() {
     let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let variables = [
         ("AWS_ENDPOINT_URL", "http://127.0.0.1:9".to_owned()),
+        ("AWS_METADATA_ENDPOINT", "http://127.0.0.1:9".to_owned()),
         ("AWS_PROXY_URL", format!("http://{}", proxy.local_addr().unwrap())),
         ("AWS_ACCESS_KEY_ID", "id".to_owned()),
         ("AWS_SECRET_ACCESS_KEY", "secret".to_owned()),
@@ -150,13 +108,13 @@ async fn a_proxy_that_the_environment_names_gets_the_requests() {
 
 #[tokio::test]
 async fn aborted_multipart_upload_leaves_no_part() {
-    let server = Server::start();
-    let storage = server.job();
+    let server = Service::s3();
+    let storage = job_storage(&server);
     let mut writer = storage.create("7/a").await.unwrap();
     for _ in 0..20 {
         writer.write(Bytes::from(vec![1; 1 << 20])).await.unwrap();
     }
-    let uploads = || server.request("GET /states?uploads").matches("<UploadId>").count();
+    let uploads = || server.request("GET /states?uploads", &[]).matches("<UploadId>").count();
     assert_eq!(uploads(), 1);
     drop(writer);
     let mut asked = 0;
@@ -171,10 +129,10 @@ async fn aborted_multipart_upload_leaves_no_part() {
 
 #[tokio::test]
 async fn missing_bucket_and_silent_server_are_reported() {
-    let server = Server::start();
-    let error = server.storage("nowhere").check().await.unwrap_err().to_string();
+    let server = Service::s3();
+    let error = open_storage(&server, "nowhere").check().await.unwrap_err().to_string();
     assert!(error.contains("s3://nowhere/folder") && error.contains("bucket does not exist"), "{error}");
-    let storage = server.storage("states");
+    let storage = open_storage(&server, "states");
     drop(server);
     let error = storage.check().await.unwrap_err();
     assert!(error.is_transient(), "{error}");

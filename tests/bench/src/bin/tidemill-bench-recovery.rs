@@ -11,7 +11,8 @@ use tidemill::cli::local_cluster::ProcessName;
 use tidemill_benchmarks::control::figures::Figures;
 use tidemill_demo::observe::now;
 use tidemill_model::id::{JobId, TaskManagerName};
-use tidemill_tests::cluster::{SubmittedProgram, TestCluster, until};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::{SubmittedProgram, TestCluster};
 
 /// Runs a stateful job on two of three task managers and repeatedly kills one with SIGKILL. Prints the time until every
 /// new subtask produces output. Then takes savepoints and starts jobs from them.
@@ -137,7 +138,7 @@ impl Bench {
         let details = self.cluster.client().get_job(job).await?;
         self.until_checkpoint(job, details.latest_checkpoint).await?;
         let client = self.cluster.client();
-        until("a spare slot", || async {
+        poll("a spare slot", || async {
             let status = client.leader_status().await.ok()?;
             (status.task_managers.len() == 3).then_some(())
         })
@@ -171,7 +172,7 @@ fn processes(output: &Path) -> Result<BTreeSet<PathBuf>> {
 
 /// Returns the milliseconds from `begin` until all new executors have produced output.
 async fn until_output(output: &Path, known: &BTreeSet<PathBuf>, begin: SystemTime) -> Result<f64> {
-    let all = until("output of all", || async {
+    let all = poll("output of all", || async {
         let new: Vec<PathBuf> = processes(output).ok()?.difference(known).cloned().collect();
         (new.len() >= PARALLELISM).then_some(new)
     })

@@ -7,12 +7,11 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use tidemill_test_servers::poll;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
-
-use tidemill_tests::cluster::until;
 
 /// The required fields of etcd's `PutRequest`.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -85,7 +84,7 @@ impl Etcd {
             members.push(command.stdout(log.try_clone()?).stderr(log).spawn().context("start etcd")?);
         }
         let mut etcd = Self { members, leader: String::new() };
-        etcd.leader = until("etcd has a leader", || leader(clients)).await?;
+        etcd.leader = poll("etcd has a leader", || leader(clients)).await?;
         Ok(Some(etcd))
     }
 

@@ -1,18 +1,18 @@
 //! Measures the time from a leader crash to the next acknowledged submission, and to adoption of all tasks.
 
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use tidemill::cli::local_cluster::{LocalCluster, ProcessName};
 use tidemill_model::id::{BlobId, JobId};
 use tidemill_proto::pb;
+use tidemill_test_servers::{KillOnDrop, poll};
 
 use super::ControlBench;
 use super::figures::Figures;
 use super::jobs::{self, Stub};
 use tidemill_demo::observe::now;
-use tidemill_tests::cluster::until;
 
 const PROBE_PAUSE: Duration = Duration::from_millis(2);
 /// Time before a probe is retried. A survivor that is not yet leader may block the call.
@@ -21,16 +21,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 const LIMIT: Duration = Duration::from_secs(60);
 /// The running job's subtasks: two vertices of parallelism four.
 const TASKS: u32 = 8;
-
-/// The job's client process, killed on drop.
-struct Program(Child);
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        drop(self.0.kill().and_then(|()| self.0.wait()));
-    }
-}
 
 pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     let mut cluster = bench.cluster("failover", 2, &[]).await?;
@@ -72,13 +62,13 @@ fn ms(time: Duration) -> f64 {
 }
 
 /// Starts a job that emits some numbers and then blocks forever on a missing gate file.
-async fn start_job(bench: &ControlBench, cluster: &LocalCluster) -> Result<(Program, JobId)> {
+async fn start_job(bench: &ControlBench, cluster: &LocalCluster) -> Result<(KillOnDrop, JobId)> {
     let mut command = Command::new(bench.bin_dir.join("tidemill-test-job"));
     command.args(["sequence", "200000", "20000"]).arg(bench.dir.join("failover/sums")).arg(bench.dir.join("no-gate"));
     command.args(["-p", "4", "--coordinators", &cluster.addresses().join(",")]);
-    let program = Program(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().context("start the job")?);
+    let program = KillOnDrop(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().context("start the job")?);
     let client = cluster.client();
-    let job = until("the job runs", || async {
+    let job = poll("the job runs", || async {
         let job = client.list_jobs().await.ok()?.first()?.id;
         let details = client.get_job(job).await.ok()?;
         let running = details.attempts.iter().filter(|attempt| attempt.report.state.name() == "RUNNING").count();
@@ -135,7 +125,7 @@ async fn adoption(survivors: &[String], job: JobId, epoch: u64, killed: Instant)
 /// Cancels all jobs except `job`.
 async fn cancel_probes(cluster: &LocalCluster, job: JobId) -> Result<()> {
     let client = cluster.client();
-    until("the probes have ended", || async {
+    poll("the probes have ended", || async {
         let probes = client.list_jobs().await.ok()?.into_iter().filter(|one| one.id != job);
         let alive: Vec<JobId> = probes.filter(|one| !one.status.is_terminal()).map(|one| one.id).collect();
         for &probe in &alive {
@@ -149,7 +139,7 @@ async fn cancel_probes(cluster: &LocalCluster, job: JobId) -> Result<()> {
 /// Waits until all three replicas have applied the same entries, so that any two can continue alone.
 async fn settled(cluster: &LocalCluster) -> Result<()> {
     let client = cluster.client();
-    until("all replicas agree", || async {
+    poll("all replicas agree", || async {
         let answers = client.cluster_status().await;
         let indices: Vec<u64> = answers.into_iter().filter_map(|(_, one)| Some(one.ok()?.applied_index)).collect();
         (indices.len() == 3 && indices.iter().all(|index| *index == indices[0])).then_some(())

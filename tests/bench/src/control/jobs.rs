@@ -9,6 +9,7 @@ use tidemill_model::job::{ArtifactProgram, JobSettings, JobSpec, Program};
 use tidemill_model::job_graph::{JobEdge, JobGraph, JobVertex, OperatorDescriptor, Partitioning, SlotSharingGroup};
 use tidemill_proto::pb::client_client::ClientClient;
 use tidemill_proto::{convert, pb};
+use tidemill_test_servers::poll;
 use tonic::transport::{Channel, Endpoint};
 use uuid::Uuid;
 
@@ -88,7 +89,7 @@ fn has_ended(job: &pb::JobSummary) -> bool {
 
 /// Returns the leader's index in `addresses` and its epoch.
 pub(super) async fn leader(addresses: &[String]) -> Result<(usize, u64)> {
-    tidemill_tests::cluster::until("a leader", || async {
+    poll("a leader", || async {
         for (index, address) in addresses.iter().enumerate() {
             let Ok(mut stub) = stub(address) else { continue };
             let Ok(status) = stub.cluster_status(pb::ClusterStatusRequest::default()).await else { continue };

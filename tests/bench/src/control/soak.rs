@@ -1,27 +1,17 @@
 //! Counts spurious leader changes while executors saturate all cores.
 
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tidemill_model::event::Event;
+use tidemill_test_servers::{KillOnDrop, poll};
 
 use super::ControlBench;
 use super::events::EventTail;
 use super::jobs;
-use tidemill_tests::cluster::until;
 
 const REPORT_EVERY: Duration = Duration::from_secs(60);
-
-/// The job's client process, killed on drop.
-struct Program(Child);
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        drop(self.0.kill().and_then(|()| self.0.wait()));
-    }
-}
 
 pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     let dir = bench.fresh("soak-events")?;
@@ -31,9 +21,9 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     // Count and rate are effectively unlimited.
     command.args(["sequence", "1000000000000000", "1000000000000"]).arg(bench.dir.join("soak/sums"));
     command.args(["-p", "4", "--coordinators", &cluster.addresses().join(",")]);
-    let _program = Program(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().context("start the job")?);
+    let _program = KillOnDrop(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().context("start the job")?);
     let client = cluster.client();
-    until("the job runs", || async { client.list_jobs().await.ok()?.first().map(drop) }).await?;
+    poll("the job runs", || async { client.list_jobs().await.ok()?.first().map(drop) }).await?;
     let (_, first) = jobs::leader(&cluster.addresses()).await?;
     let mut changes = 0_usize;
     let (busy_before, all_before) = cpu_ticks()?;

@@ -8,13 +8,13 @@ use anyhow::{Context, Result, ensure};
 use tidemill::cli::local_cluster::ProcessName;
 use tidemill_model::event::Event;
 use tidemill_model::id::JobId;
+use tidemill_test_servers::poll;
 
 use super::ControlBench;
 use super::agents::Agents;
 use super::events::{EventTail, monotonic_ns};
 use super::figures::Figures;
 use super::jobs;
-use tidemill_tests::cluster::until;
 
 /// Number of simulated task managers.
 const AGENTS: u32 = 50;
@@ -32,7 +32,7 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     let agents = Agents::start(AGENTS, slots, &cluster.addresses());
     let tasks = u64::from(bench.jobs * PARALLELISM * 2);
     start_jobs(bench, &cluster).await?;
-    until("every task is deployed", || async {
+    poll("every task is deployed", || async {
         (agents.counts.deployed.load(Ordering::Relaxed) == tasks).then_some(())
     })
     .await?;

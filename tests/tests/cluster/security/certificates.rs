@@ -7,6 +7,7 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec};
 use tidemill_security::Token;
+use tidemill_test_servers::poll;
 
 use super::probes::Probe;
 use super::site::{REMOTE, Site};
@@ -63,11 +64,11 @@ async fn certificates_renew_during_a_job_and_after_a_long_outage() -> Result<()>
     let expiring = Probe::worker(&site, "w9").await?;
     let refused =
         || async { expiring.page(&site, "w1", "/metrics").await.ok().filter(|page| page.contains("expired")) };
-    tidemill_tests::cluster::until("a certificate that is not renewed expires", refused).await?;
+    poll("a certificate that is not renewed expires", refused).await?;
     assert_eq!(site.until_checkpoint(job).await?.restarts, 0);
 
     site.running.clear();
-    tokio::time::sleep(Duration::from_secs(20)).await;
+    tidemill_test_servers::pace(Duration::from_secs(20)).await;
     // No process has a join file any more.
     for name in ["w1", "w2", "c1", "c2", "c3"] {
         site.start(name, &[REMOTE, BRIEF]).await?;

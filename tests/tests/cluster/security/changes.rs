@@ -7,7 +7,8 @@ use std::process::Stdio;
 use anyhow::{Context, Result};
 use serde_json::Value;
 use tidemill::job_client::JobClient;
-use tidemill_tests::cluster::{is_alive, until};
+use tidemill_test_servers::poll;
+use tidemill_tests::cluster::is_alive;
 use tidemill_tests::skip::is_root_or_skip;
 
 use super::site::{REMOTE, Site, succeeded};
@@ -58,7 +59,7 @@ async fn removals_name_their_jobs_and_end_streams_and_executors() -> Result<()> 
 }
 
 async fn rotate(site: &Site) -> Result<()> {
-    until("the rotation ends", || async { site.run("admin", "security rotate-ca").ok() }).await.map(drop)
+    poll("the rotation ends", || async { site.run("admin", "security rotate-ca").ok() }).await.map(drop)
 }
 
 #[tokio::test]
@@ -71,7 +72,7 @@ async fn fresh_join_token_replaces_outdated_keys() -> Result<()> {
     let first_ca = site.token("admin")?.trust.authorities.remove(0);
     let has_first = |bytes: &[u8]| bytes.windows(first_ca.len()).any(|part| part == first_ca);
     assert!(has_first(&stored));
-    until("w1 drops the first CA", || async {
+    poll("w1 drops the first CA", || async {
         fs::read(site.path("w1/credentials")).ok().filter(|now| !has_first(now))
     })
     .await?;
@@ -100,7 +101,7 @@ async fn fresh_join_token_replaces_outdated_keys() -> Result<()> {
     site.write("coordinator", site.run("admin", "security join-token coordinator")?)?;
     site.start("c2", &[REMOTE, "-Dsecurity.join-file=coordinator"]).await?;
     let add = format!("cluster add {}", site.address("c2", "raft"));
-    until("c2 is added", || async { site.run("admin", &add).ok() }).await?;
+    poll("c2 is added", || async { site.run("admin", &add).ok() }).await?;
     site.until_complete().await
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::{Command, Stdio};
 
 use anyhow::Result;
-use tidemill_tests::cluster::until;
+use tidemill_test_servers::poll;
 
 use super::site::{REMOTE, Site, succeeded};
 
@@ -69,7 +69,7 @@ async fn certificate_files_reload_and_mismatched_pairs_are_refused() -> Result<(
     fs::copy(site.path("renewed.key"), site.path("c1.key"))?;
     let look = format!("s_client -connect {}", site.address("c1", "client"));
     let renewed = || async { openssl(&site, &look).ok().filter(|shown| shown.contains(&site.text("renewed.pem"))) };
-    until("the new certificate is served", renewed).await?;
+    poll("the new certificate is served", renewed).await?;
     assert!(site.run("admin", "run JOB -- secret db")?.contains("cba"));
     site.refused("admin", "security rotate-ca", "security.certificate")
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use anyhow::{Context, Result, ensure};
@@ -12,7 +12,8 @@ use tempfile::TempDir;
 use tidemill::cli::local_cluster::Programs;
 use tidemill::job_client::{JobClient, JobDetails, Token};
 use tidemill_model::id::JobId;
-use tidemill_tests::cluster::{sorted_lines, until};
+use tidemill_test_servers::{KillOnDrop, RELAXED_TIMERS, poll};
+use tidemill_tests::cluster::sorted_lines;
 use tidemill_tests::orders;
 use tidemill_tests::orders_cluster::PACE;
 
@@ -22,32 +23,17 @@ use crate::JOB;
 pub(crate) const REMOTE: &str = "-Dsecurity.trust-own-user=false";
 
 /// Timeouts that a loaded machine does not reach, so that a restart is a finding.
-const CALM: [&str; 6] = [
-    "-Dcoordinator.raft.heartbeat-interval=200 ms",
-    "-Dcoordinator.raft.election-timeout-min=1 s",
-    "-Dcoordinator.raft.election-timeout-max=2 s",
-    "-Dheartbeat.timeout=10 s",
-    "-Dheartbeat.grace=5 s",
-    "-Dcoordinator.reconcile-timeout=20 s",
-];
+const TIMEOUTS: [&str; 3] =
+    ["-Dheartbeat.timeout=10 s", "-Dheartbeat.grace=5 s", "-Dcoordinator.reconcile-timeout=20 s"];
 
 /// Input for five minutes at `PACE`, so that the job ends only when a test releases it.
 const ORDERS: u64 = 120_000;
 
 static HOSTS: AtomicU8 = AtomicU8::new(1);
 
-/// A process that ends with the test.
-pub(crate) struct Process(pub(crate) Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        drop(self.0.kill().and_then(|()| self.0.wait()));
-    }
-}
-
 /// Coordinators are named `c1`, `c2`, ..., and task managers `w1`, `w2`, .... Relative paths are in the site's folder.
 pub(crate) struct Site {
-    pub(crate) running: BTreeMap<String, Process>,
+    pub(crate) running: BTreeMap<String, KillOnDrop>,
     /// The servers that `start` runs.
     pub(crate) programs: Programs,
     hosts: BTreeMap<String, String>,
@@ -83,7 +69,7 @@ impl Site {
         site.until_complete().await?;
         // A worker that knows only the first coordinator would be lost with it.
         let knows_all = |number| site.coordinators().iter().all(|it| is_stored(&site.path(&format!("w{number}")), it));
-        until("the workers know all coordinators", || async { (1..=workers).all(knows_all).then_some(()) }).await?;
+        poll("the workers know all coordinators", || async { (1..=workers).all(knows_all).then_some(()) }).await?;
         site.run("admin", &format!("login keys/admin.token {first}"))?;
         Ok(site)
     }
@@ -124,7 +110,8 @@ impl Site {
             command.arg(format!("-D{scope}.{port}.port={number}"));
         }
         let log = File::options().create(true).append(true).open(self.path(&format!("{name}.log")))?;
-        command.args(CALM).arg("-Dtaskmanager.numberOfTaskSlots=2").args(options).current_dir(&self.dir).stderr(log);
+        command.args(RELAXED_TIMERS.map(|timer| format!("-D{timer}"))).args(TIMEOUTS);
+        command.arg("-Dtaskmanager.numberOfTaskSlots=2").args(options).current_dir(&self.dir).stderr(log);
         let (process, ready) = first_line(command).await?;
         ensure!(ready.contains(" ready "), "{name} did not start: {}", self.text(&format!("{name}.log")));
         for (port, address) in ready.split_whitespace().filter_map(|word| word.split_once('=')) {
@@ -177,7 +164,7 @@ impl Site {
     pub(crate) async fn change_members(&self, user: &str, words: &str) -> Result<()> {
         let is_busy = |error: &anyhow::Error| format!("{error:#}").contains("another change is in progress");
         let decided = || async { Some(self.run(user, words)).filter(|outcome| !outcome.as_ref().is_err_and(is_busy)) };
-        until("the leader takes a change", decided).await?.map(drop)
+        poll("the leader takes a change", decided).await?.map(drop)
     }
 
     pub(crate) fn add_user(&self, user: &str, role: &str) -> Result<()> {
@@ -207,9 +194,9 @@ impl Site {
 
     /// Waits until each running coordinator votes and each running task manager is registered.
     pub(crate) async fn until_complete(&self) -> Result<()> {
-        until("every server has joined", || async {
+        poll("every server has joined", || async {
             let status = self.client().leader_status().await.ok()?;
-            let joined = |(name, process): (&String, &Process)| {
+            let joined = |(name, process): (&String, &KillOnDrop)| {
                 status.nodes.iter().any(|node| node.name == *name && node.voter)
                     || status.task_managers.iter().any(|worker| worker.process_id == process.0.id())
             };
@@ -220,7 +207,7 @@ impl Site {
 
     pub(crate) async fn until_logged(&self, name: &str, text: &str) -> Result<()> {
         let log = format!("{name}.log");
-        until(&format!("{name} logs {text:?}"), || async { self.text(&log).contains(text).then_some(()) }).await
+        poll(&format!("{name} logs {text:?}"), || async { self.text(&log).contains(text).then_some(()) }).await
     }
 
     pub(crate) async fn newest_job(&self) -> Result<JobId> {
@@ -249,7 +236,7 @@ impl Site {
         let client = self.client();
         let before = client.get_job(job).await?.checkpoints_completed;
         let went_on = |now: &JobDetails| now.checkpoints_completed >= before + 2 || now.status.is_terminal();
-        let details = until("a checkpoint", || async { client.get_job(job).await.ok().filter(went_on) }).await?;
+        let details = poll("a checkpoint", || async { client.get_job(job).await.ok().filter(went_on) }).await?;
         ensure!(!details.status.is_terminal(), "{:?}", details.history);
         Ok(details)
     }
@@ -259,7 +246,7 @@ impl Site {
         self.write("release", "")?;
         let client = self.client();
         let ended = || async { client.get_job(job).await.ok().filter(|details| details.status.is_terminal()) };
-        let details = until("the job ends", ended).await?;
+        let details = poll("the job ends", ended).await?;
         ensure!(details.status.name() == "FINISHED", "{:?}", details.history);
         orders::check(&sorted_lines(&self.path("out"))?, ORDERS)?;
         Ok(details)
@@ -283,8 +270,8 @@ pub(crate) fn succeeded(output: Output) -> Result<String> {
 }
 
 /// Starts a process and returns its first line, which is empty if the process ends first.
-pub(crate) async fn first_line(mut command: Command) -> Result<(Process, String)> {
-    let mut process = Process(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?);
+pub(crate) async fn first_line(mut command: Command) -> Result<(KillOnDrop, String)> {
+    let mut process = KillOnDrop(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?);
     let output = std::io::BufReader::new(process.0.stdout.take().context("a pipe")?);
     let line = tokio::task::spawn_blocking(|| std::io::BufRead::lines(output).next()).await?;
     Ok((process, line.transpose()?.unwrap_or_default()))

@@ -9,7 +9,7 @@ use tidemill_model::id::JobId;
 use tidemill_proto::pb;
 use tidemill_security::access::{Access, TABLE};
 use tidemill_security::{PrivateKey, Tls, Token};
-use tidemill_tests::cluster::until;
+use tidemill_test_servers::poll;
 use tidemill_tests::skip::is_root_or_skip;
 use tonic::Code;
 use uuid::Uuid;
@@ -108,7 +108,7 @@ async fn closed_cluster_relay_and_proxy_refuse_strangers() -> Result<()> {
     site.refused("stranger", "run JOB -- collect 3", "tidemill login")?;
 
     let job = site.start_orders("admin", "JOB", "").await?;
-    let relay = until("the relay's port", || async { loopback_port(site.running["w1"].0.id()).ok() }).await?;
+    let relay = poll("the relay's port", || async { loopback_port(site.running["w1"].0.id()).ok() }).await?;
     let handshake = data_handshake(job, site.client().task_managers().await?[0].id.0)?;
     let (_proxy, line) = first_line(site.command("admin", "proxy")).await?;
     let proxy = line.strip_prefix("TIDEMILL_COORDINATORS=").context("an address")?;
@@ -153,10 +153,10 @@ async fn worker_certificate_has_limited_rights_and_can_be_revoked() -> Result<()
     assert!(records_answer(&site, &worker).await?.contains("protocol version 99"));
     site.run("admin", "security revoke w9")?;
     assert!(worker.enroll(&site, "w9", &[]).await.is_err());
-    until("w1 knows", || async { records_answer(&site, &worker).await.ok().filter(String::is_empty) }).await?;
+    poll("w1 knows", || async { records_answer(&site, &worker).await.ok().filter(String::is_empty) }).await?;
     site.run("admin", "security join-token taskmanager --rotate")?;
     assert!(Probe::worker(&site, "w8").await.is_err());
     site.run("admin", "security revoke w1")?;
-    until("w1 is out", || async { site.client().task_managers().await.ok().filter(Vec::is_empty) }).await?;
+    poll("w1 is out", || async { site.client().task_managers().await.ok().filter(Vec::is_empty) }).await?;
     site.until_logged("w1", "revoked").await
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use tidemill::cli::local_cluster::Programs;
 use tidemill_model::execution::FailureKind;
-use tidemill_tests::cluster::until;
+use tidemill_test_servers::poll;
 use tidemill_tests::skip::skip;
 
 use super::probes::Probe;
@@ -76,7 +76,7 @@ async fn first_release_upgrades_and_secures_during_a_job() -> Result<()> {
         site.run("admin", &format!("run -p 2 old-job -- sequence 1000 100000 sums-{name}"))?;
     }
     site.run("stranger", "list")?;
-    until("the cluster closes", || async { site.run("admin", "cluster secure --close").ok() }).await?;
+    poll("the cluster closes", || async { site.run("admin", "cluster secure --close").ok() }).await?;
     site.start("c1", &OPEN).await?;
     site.refused("stranger", "list", "tidemill login")?;
 
@@ -98,10 +98,9 @@ async fn forced_close_ends_plain_connections_without_losing_records() -> Result<
     // Task managers of this release enroll with their next session.
     site.change_members("admin", "cluster transfer-leader").await?;
     let mut watcher = site.command("stranger", &format!("wait {job}"));
-    let mut watcher = super::site::Process(watcher.stderr(std::process::Stdio::null()).spawn()?);
+    let mut watcher = tidemill_test_servers::KillOnDrop(watcher.stderr(std::process::Stdio::null()).spawn()?);
     for plain in ["receives plain records", "uses the port for clients"] {
-        until(plain, || async { site.run("admin", "security status").ok().filter(|text| text.contains(plain)) })
-            .await?;
+        poll(plain, || async { site.run("admin", "security status").ok().filter(|text| text.contains(plain)) }).await?;
         site.refused("admin", "cluster secure --close", plain)?;
     }
     site.until_logged("w1", "received a certificate").await?;
@@ -109,10 +108,9 @@ async fn forced_close_ends_plain_connections_without_losing_records() -> Result<
     assert_eq!(Probe::default().get(&site, "w1", "/metrics").await?, 200);
 
     site.run("admin", "cluster secure --close --force")?;
-    until("the job restarts", || async { site.client().get_job(job).await.ok().filter(|job| job.restarts > 0) })
-        .await?;
+    poll("the job restarts", || async { site.client().get_job(job).await.ok().filter(|job| job.restarts > 0) }).await?;
     let closed = || async { Probe::default().get(&site, "w1", "/metrics").await.ok().filter(|status| *status == 401) };
-    until("w1 is closed", closed).await?;
+    poll("w1 is closed", closed).await?;
     site.finish_orders(job).await?;
     assert_eq!(watcher.0.wait()?.code(), Some(1), "the plain client has not seen the job's end");
     Ok(())

@@ -9,12 +9,12 @@ use tidemill::job_client::JobClient;
 use tidemill_model::job::JobStatus;
 use tidemill_proto::pb;
 use tidemill_security::access::{Access, TABLE};
-use tidemill_tests::cluster::until;
+use tidemill_test_servers::poll;
 use tidemill_tests::skip::is_root_or_skip;
 use tonic::Code;
 
 use super::probes::Probe;
-use super::site::{Process, REMOTE, Site, is_stored};
+use super::site::{REMOTE, Site, is_stored};
 
 #[tokio::test]
 async fn roles_are_enforced_and_audited_on_every_coordinator() -> Result<()> {
@@ -44,7 +44,7 @@ async fn roles_are_enforced_and_audited_on_every_coordinator() -> Result<()> {
     }
     let eve = Probe::user(&site.token("eve")?);
     assert_eq!((eve.get(&site, "c2", "/metrics").await?, eve.get(&site, "c2", "/raftlog").await?), (200, 403));
-    until("w1 knows eve", || async { eve.get(&site, "w1", "/metrics").await.ok().filter(|code| *code == 200) }).await?;
+    poll("w1 knows eve", || async { eve.get(&site, "w1", "/metrics").await.ok().filter(|code| *code == 200) }).await?;
 
     site.run("ann", &format!("savepoint {job} {}", site.path("saved").display()))?;
     site.run("ann", &format!("job give {job} bob"))?;
@@ -58,7 +58,7 @@ async fn roles_are_enforced_and_audited_on_every_coordinator() -> Result<()> {
     site.start("c2", &[REMOTE]).await?;
     site.run("admin", "user reset ann --role viewer")?;
     let trails = || ["c1", "c2", "c3"].map(|name| site.text(&format!("{name}/audit.jsonl")));
-    until("the trails agree", || async { trails().windows(2).all(|pair| pair[0] == pair[1]).then_some(()) }).await?;
+    poll("the trails agree", || async { trails().windows(2).all(|pair| pair[0] == pair[1]).then_some(()) }).await?;
     let audit = site.run("admin", "audit --since 1h --json")?;
     let lines: Vec<Value> = audit.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
     let done = lines.iter().filter(|line| line["caller"] == "ann" && line["index"].is_u64());
@@ -77,10 +77,10 @@ async fn roles_are_enforced_and_audited_on_every_coordinator() -> Result<()> {
 async fn proxy_follows_a_leader_kill_and_ends_with_its_program() -> Result<()> {
     let mut site = Site::secured(3, 2, &[]).await?;
     let mut command = site.command("admin", "run -p 2 JOB -- sequence 2000 100000 sums gate");
-    let mut program = Process(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
+    let mut program = tidemill_test_servers::KillOnDrop(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
     let running =
         || async { site.client().list_jobs().await.ok()?.pop().filter(|job| job.status == JobStatus::Running) };
-    until("the job runs", running).await?;
+    poll("the job runs", running).await?;
     let is_child = |process: &u32| {
         let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
         status.contains(&format!("PPid:\t{}\n", program.0.id()))
@@ -92,7 +92,7 @@ async fn proxy_follows_a_leader_kill_and_ends_with_its_program() -> Result<()> {
     site.write("gate.half", "")?;
     site.write("gate.end", "")?;
     assert!(program.0.wait()?.success());
-    until("the proxy ends", || async { (!tidemill_tests::cluster::is_alive(proxy)).then_some(()) }).await
+    poll("the proxy ends", || async { (!tidemill_tests::cluster::is_alive(proxy)).then_some(()) }).await
 }
 
 #[tokio::test]
@@ -163,7 +163,7 @@ async fn a_jobs_names_arguments_and_panic_stay_text_in_every_output() -> Result<
     let job = super::site::succeeded(site.command("admin", &words).args([TEXT, "gate"]).output()?)?.trim().to_owned();
     let admin = Probe::user(&site.token("admin")?);
     let named = || async { admin.page(&site, "c1", "/metrics").await.ok().filter(|page| page.contains("FORGED")) };
-    let page = until("the job has metrics", named).await?;
+    let page = poll("the job has metrics", named).await?;
     assert!(!page.contains("\nFORGED") && page.contains("<b>\\\"}\\\\") && page.contains("nosniff"), "{page}");
     site.write("gate", "")?;
     let failed = site.command("admin", &format!("wait {job}")).output()?;

@@ -15,7 +15,7 @@ use tidemill_files::{AvroFiles, FolderSink, FolderSource, Lines, Location, Parqu
 use tidemill_test_servers::{Folder, Service, output, s3_options, until};
 
 use crate::cluster::Cluster;
-use crate::ordeal::{assert_each_once, staged, survive};
+use crate::sink_contract::{assert_each_once, staged, survive};
 use crate::{assert_fails, embedded, read, sorted, write};
 
 pub(crate) static S3: LazyLock<Service> = LazyLock::new(Service::s3);

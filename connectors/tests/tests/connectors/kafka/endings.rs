@@ -8,7 +8,7 @@ use tidemill_test_servers::{output, until};
 use super::source::{first_partition, group};
 use super::{BROKER, TIME, Tail};
 use crate::cluster::Cluster;
-use crate::ordeal::assert_each_once;
+use crate::sink_contract::assert_each_once;
 use crate::sorted;
 
 fn committed(topic: &str) -> Option<i64> {

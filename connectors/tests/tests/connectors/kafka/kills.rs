@@ -9,7 +9,7 @@ use tidemill_test_servers::{Broker, until};
 
 use super::{TIME, Tail};
 use crate::cluster::Cluster;
-use crate::ordeal::assert_each_once;
+use crate::sink_contract::assert_each_once;
 
 /// The input topics, with their numbers of partitions.
 const INPUTS: [(&str, i32); 2] = [("left", 3), ("right", 4)];

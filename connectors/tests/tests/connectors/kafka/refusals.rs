@@ -9,7 +9,7 @@ use tidemill_test_servers::until;
 
 use super::{BROKER, Tail, open_transaction};
 use crate::cluster::Cluster;
-use crate::ordeal::staged;
+use crate::sink_contract::staged;
 use crate::{assert_fails, embedded, read, write};
 
 fn new_sink(topic: &str, (key, value): (&str, &str)) -> KafkaSink<String, Text> {

@@ -6,7 +6,9 @@ use tidemill_kafka::{Brokers, Header, KafkaSink, KafkaSource, Message};
 use tidemill_test_servers::Folder;
 
 use super::{BROKER, Tail, open_transaction};
-use crate::ordeal::{assert_each_at_least_once, assert_each_once, assert_each_once_in_order_by_digit, staged, survive};
+use crate::sink_contract::{
+    assert_each_at_least_once, assert_each_once, assert_each_once_in_order_by_digit, staged, survive,
+};
 use crate::{assert_fails, embedded};
 
 #[test]

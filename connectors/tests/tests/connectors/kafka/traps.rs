@@ -7,7 +7,7 @@ use tidemill_test_servers::until;
 
 use super::{BROKER, Tail};
 use crate::cluster::{Cluster, signal};
-use crate::ordeal::assert_each_once_in_order_by_digit;
+use crate::sink_contract::assert_each_once_in_order_by_digit;
 
 #[test]
 fn crashes_between_write_steps_lose_and_repeat_nothing() {

@@ -8,7 +8,7 @@ use tidemill_test_servers::{Postgres, free_port, until};
 
 use super::{SERVER, await_stream, database, new_table};
 use crate::cluster::Cluster;
-use crate::ordeal::staged;
+use crate::sink_contract::staged;
 use crate::{assert_fails, embedded, open, write};
 
 #[test]

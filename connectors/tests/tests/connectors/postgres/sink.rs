@@ -9,7 +9,7 @@ use tidemill_postgres::PostgresSink;
 use tidemill_test_servers::{Folder, Postgres};
 
 use super::{SERVER, database};
-use crate::ordeal::{assert_each_once_in_order_by_digit, survive};
+use crate::sink_contract::{assert_each_once_in_order_by_digit, survive};
 use crate::{assert_fails, write};
 
 fn new_table(name: &str, columns: &str) -> PostgresSink<Value> {

@@ -1,10 +1,11 @@
 //! The servers that need only a command line: S3, a schema registry, nginx, Redis and NATS.
 
-use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-use crate::process::{Folder, Process, free_port, installed, output, until};
+use crate::http;
+use crate::process::{Folder, Process, free_port, installed, output};
+use crate::wait::until;
 
 pub struct Service {
     /// The plain listener, as `host:port`.
@@ -49,21 +50,16 @@ impl Service {
         until("the server listens", || TcpStream::connect(&self.address).is_ok());
     }
 
-    /// Repeats an HTTP request, such as `PUT /bucket`, until it succeeds. Further lines are headers.
-    pub fn request(&self, request: &str, body: &[u8]) {
+    /// Repeats an HTTP request, such as `PUT /bucket`, until it succeeds. Returns the response's body.
+    pub fn request(&self, request: &str, body: &[u8]) -> String {
         // moto lets no anonymous request replace an object. It checks no signature.
         const LOGIN: &str = "Authorization: AWS4-HMAC-SHA256 Credential=tide/20260101/us-east-1/s3/aws4_request";
-        let (request, headers) = request.split_at(request.find("\r\n").unwrap_or(request.len()));
-        let head = format!(
-            "{request} HTTP/1.0{headers}\r\n{LOGIN}\r\nHost: {}\r\nContent-Length: {}\r\n\r\n",
-            self.address,
-            body.len()
-        );
+        let mut response = None;
         until("the server answers", || {
-            let (mut socket, mut answer) = (TcpStream::connect(&self.address).unwrap(), String::new());
-            socket.write_all(&[head.as_bytes(), body].concat()).unwrap();
-            socket.read_to_string(&mut answer).is_ok() && answer.split(' ').nth(1) == Some("200")
+            response = http::send(&self.address, &format!("{request}\r\n{LOGIN}"), body).and_then(http::body).ok();
+            response.is_some()
         });
+        response.unwrap()
     }
 
     /// Starts moto with the bucket `lake`. Use it through [`s3_options`].

@@ -11,7 +11,8 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
-use crate::process::{Folder, Process, free_port, installed, output, until};
+use crate::process::{Folder, Process, free_port, installed, output};
+use crate::wait::until;
 
 const TIME: Duration = Duration::from_secs(120);
 

@@ -8,20 +8,14 @@ use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
-/// The time limit of any wait. It allows for an overloaded machine.
-const PATIENCE: Duration = Duration::from_secs(240);
+/// A child process that gets SIGKILL when this value is dropped.
+pub struct KillOnDrop(pub Child);
 
-/// Waits until the condition holds. A slow check is repeated less often, so that it does not starve what it waits for.
-#[track_caller]
-pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    let mut checked = started;
-    while !holds() {
-        assert!(started.elapsed() < PATIENCE, "waited in vain until {what}");
-        std::thread::sleep((2 * checked.elapsed()).clamp(Duration::from_millis(100), Duration::from_secs(1)));
-        checked = Instant::now();
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        // The signal fails only if the process has exited.
+        drop(self.0.kill().and_then(|()| self.0.wait()));
     }
 }
 
@@ -105,7 +99,7 @@ pub struct Folder {
 
 impl Default for Folder {
     fn default() -> Self {
-        let path = tempfile::TempDir::with_prefix("tidemill-connectors-").unwrap().keep().display().to_string();
+        let path = tempfile::TempDir::with_prefix("tidemill-test-").unwrap().keep().display().to_string();
         Self { _removal: Process::finally(&["rm", "-rf", &path]), path }
     }
 }

@@ -3,7 +3,8 @@
 use std::process::Command;
 
 use crate::Service;
-use crate::process::{Folder, Process, free_port, installed, output, until};
+use crate::process::{Folder, Process, free_port, installed, output};
+use crate::wait::until;
 
 /// The account that replaces root, which PostgreSQL refuses.
 const UNPRIVILEGED: &str = "65534";
