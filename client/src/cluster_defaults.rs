@@ -12,10 +12,10 @@ use crate::submission::on_runtime;
 pub(crate) const VARIABLE: &str = "TIDEMILL_CLUSTER_DEFAULTS";
 
 /// Outlasts an election. Without a leader, the submission checks whether defaults were missed.
-const PATIENCE: Duration = Duration::from_secs(1);
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) fn of_cluster(coordinators: &[String]) -> Vec<String> {
-    let client = JobClient::new(coordinators.to_vec()).with_timeout(PATIENCE);
+    let client = JobClient::new(coordinators.to_vec()).with_timeout(CALL_TIMEOUT);
     let status = on_runtime("tidemill-client", |runtime| Ok(runtime.block_on(client.leader_status())?));
     status.map(|status| status.job_defaults).unwrap_or_default()
 }

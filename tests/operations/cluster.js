@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 
 /** @typedef {import("openapi").components["schemas"]} Schemas */
 
-const PATIENCE_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 
 /** @param {string} name */
 export function variable(name) {
@@ -28,7 +28,7 @@ const TEST_JOB = join(variable("TIDEMILL_BIN_DIR"), "tidemill-test-job");
  * @param {Record<string, string>} [variables]
  */
 export async function output(program, words, variables = {}) {
-  const options = { env: { ...process.env, ...variables }, timeout: 3 * PATIENCE_MS, maxBuffer: 1 << 26 };
+  const options = { env: { ...process.env, ...variables }, timeout: 3 * TIMEOUT_MS, maxBuffer: 1 << 26 };
   return (await promisify(execFile)(program, words, options)).stdout;
 }
 
@@ -39,7 +39,7 @@ export async function output(program, words, variables = {}) {
  * @returns {Promise<T>}
  */
 export async function eventually(attempt) {
-  for (const end = Date.now() + PATIENCE_MS; ; await setTimeout(200)) {
+  for (const end = Date.now() + TIMEOUT_MS; ; await setTimeout(200)) {
     try {
       return await attempt();
     } catch (error) {

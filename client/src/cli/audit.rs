@@ -9,7 +9,7 @@ use tidemill_model::config::parse_duration;
 use tidemill_model::time::Timestamp;
 use tidemill_model::visible::visible;
 
-use super::connect::{PATIENCE, target_client};
+use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::output::print;
 use super::shared_arguments::TargetArguments;
@@ -28,7 +28,7 @@ pub(super) struct AuditCommand {
 }
 
 pub(super) async fn run(given: Option<Vec<String>>, command: AuditCommand) -> Result<ExitCode, Error> {
-    let (lines, gaps) = target_client(command.target, given)?.with_timeout(PATIENCE).audit(command.since).await?;
+    let (lines, gaps) = target_client(command.target, given)?.with_timeout(CALL_TIMEOUT).audit(command.since).await?;
     for gap in gaps {
         eprintln!("warning: {}", visible(&gap));
     }

@@ -10,11 +10,11 @@ use super::shared_arguments::TargetArguments;
 use crate::job_client::JobClient;
 
 /// Timeout of interactive commands. An election takes well under a second.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Creates a client with the interactive timeout.
 pub(super) fn client(coordinators: Vec<String>) -> Result<JobClient, Error> {
-    Ok(patient_client(coordinators)?.with_timeout(PATIENCE))
+    Ok(patient_client(coordinators)?.with_timeout(CALL_TIMEOUT))
 }
 
 /// Creates a client with the default timeout. It uses the login to these coordinators, if there is one.

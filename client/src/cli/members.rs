@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use super::connect::{PATIENCE, target_client};
+use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::member_arguments::{AddCommand, MembersCommand, RemoveCommand, ReplaceCommand, TransferLeaderCommand};
 use super::output::print;
@@ -11,7 +11,7 @@ use crate::job_client::MembershipChanged;
 
 /// Lists the coordinators.
 pub(super) async fn members(before_command: Option<Vec<String>>, command: MembersCommand) -> Result<ExitCode, Error> {
-    let members = target_client(command.target, before_command)?.with_timeout(PATIENCE).members().await?;
+    let members = target_client(command.target, before_command)?.with_timeout(CALL_TIMEOUT).members().await?;
     print(&if command.json { json::members(&members) } else { text::members(&members) })
 }
 

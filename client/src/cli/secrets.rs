@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-use super::connect::{PATIENCE, target_client};
+use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::output::{print, warn};
 use super::shared_arguments::TargetArguments;
@@ -33,7 +33,7 @@ pub(super) enum SecretCommand {
 }
 
 pub(super) async fn run(given: Option<Vec<String>>, command: SecretCommand) -> Result<ExitCode, Error> {
-    let client = |target: TargetArguments| target_client(target, given).map(|client| client.with_timeout(PATIENCE));
+    let client = |target: TargetArguments| target_client(target, given).map(|client| client.with_timeout(CALL_TIMEOUT));
     print(&match command {
         SecretCommand::Set { target, name } => {
             if std::io::stdin().is_terminal() {

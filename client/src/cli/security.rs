@@ -11,7 +11,7 @@ use tidemill_model::visible::visible;
 use tidemill_security::pem;
 use tidemill_security::prepare::{ADMIN_TOKEN_FILE, prepare};
 
-use super::connect::{PATIENCE, target_client};
+use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::output::print;
 use super::shared_arguments::{ClusterArguments, TargetArguments};
@@ -89,7 +89,7 @@ pub(super) struct SecureCommand {
 }
 
 pub(super) async fn run(given: Option<Vec<String>>, command: SecurityCommand) -> Result<ExitCode, Error> {
-    let client = |target| target_client(target, given.clone()).map(|client| client.with_timeout(PATIENCE));
+    let client = |target| target_client(target, given.clone()).map(|client| client.with_timeout(CALL_TIMEOUT));
     print(&match command {
         SecurityCommand::Status { target, json } => {
             let status = client(target)?.security_status().await?;

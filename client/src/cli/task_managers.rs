@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use super::connect::{PATIENCE, target_client};
+use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::output::print;
 use super::task_manager_arguments::{DrainCommand, ListCommand, TaskManagerCommand, UndrainCommand};
@@ -16,7 +16,7 @@ const LOOK: Duration = Duration::from_millis(300);
 pub(super) async fn run(before_command: Option<Vec<String>>, command: TaskManagerCommand) -> Result<ExitCode, Error> {
     match command {
         TaskManagerCommand::List(ListCommand { target, json }) => {
-            let managers = target_client(target, before_command)?.with_timeout(PATIENCE).task_managers().await?;
+            let managers = target_client(target, before_command)?.with_timeout(CALL_TIMEOUT).task_managers().await?;
             print(&if json { json::task_manager_list(&managers) } else { text::task_managers(&managers) })
         }
         TaskManagerCommand::Drain(DrainCommand { target, task_manager, wait, json }) => {

@@ -11,7 +11,7 @@ use tidemill_model::config::parse_duration;
 use tidemill_model::security::Role;
 use tidemill_security::{Token, files};
 
-use super::connect::{PATIENCE, target_client};
+use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::job_name::JobName;
 use super::output::{print, warn};
@@ -89,7 +89,7 @@ pub(super) struct LoginCommand {
 }
 
 pub(super) async fn run(given: Option<Vec<String>>, command: UserCommand) -> Result<ExitCode, Error> {
-    let client = |target: TargetArguments| target_client(target, given).map(|client| client.with_timeout(PATIENCE));
+    let client = |target: TargetArguments| target_client(target, given).map(|client| client.with_timeout(CALL_TIMEOUT));
     print(&match command {
         UserCommand::Add { target, name, role, valid } => {
             client(target)?.put_user(name, UserChange::Add(role), valid).await?.reveal() + "\n"
@@ -116,7 +116,7 @@ pub(super) async fn run(given: Option<Vec<String>>, command: UserCommand) -> Res
 
 pub(super) async fn job(given: Option<Vec<String>>, command: JobCommand) -> Result<ExitCode, Error> {
     let JobCommand::Give { target, job, user } = command;
-    let client = target_client(target, given)?.with_timeout(PATIENCE);
+    let client = target_client(target, given)?.with_timeout(CALL_TIMEOUT);
     let job = job.find(&client).await?;
     warn(&client.give_job(job, user.clone()).await?);
     print(&format!("job {job} belongs to {user}\n"))
@@ -127,7 +127,7 @@ pub(super) async fn login(given: Option<Vec<String>>, command: LoginCommand) -> 
     let token = read_token(command.file)?;
     let mut coordinators = command.cluster.resolve_or(given, || Ok(token.coordinators.clone()))?;
     let status =
-        JobClient::new(coordinators.clone()).with_timeout(PATIENCE).with_token(&token).security_status().await?;
+        JobClient::new(coordinators.clone()).with_timeout(CALL_TIMEOUT).with_token(&token).security_status().await?;
     coordinators.extend(status.coordinators.iter().cloned());
     coordinators.sort();
     coordinators.dedup();

@@ -61,7 +61,7 @@ use crate::clock;
 /// Default time that a call spends searching for a responsive coordinator (`client.timeout`).
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time that a watch keeps retrying without a response from any coordinator.
-const WATCH_PATIENCE: Duration = Duration::from_secs(600);
+const WATCH_TIMEOUT: Duration = Duration::from_secs(600);
 /// Idle time after which a watch reconnects. A partitioned leader does not notice the partition immediately.
 const WATCH_SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Timeout for a small response before trying the next coordinator. Retrying is safe because calls are idempotent.
@@ -198,7 +198,7 @@ impl JobClient {
             let call = |mut stub: Stub| async move { stub.watch_job(read_request(job)).await };
             let mut stream = match self.ask(EligibleCoordinators::Reader, Some(ANSWER_TIMEOUT), call).await {
                 Ok(answer) => answer.into_inner(),
-                Err(error) if error.retryable() && clock::now() < heard + WATCH_PATIENCE => continue,
+                Err(error) if error.retryable() && clock::now() < heard + WATCH_TIMEOUT => continue,
                 Err(error) => return Err(error),
             };
             while let Some(details) = self.next_details(&mut stream).await? {

@@ -7,7 +7,7 @@ use tidemill::{
 };
 
 /// The time limit of any wait. It allows for an overloaded machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 struct TakenRecords<T>(Vec<T>);
 
@@ -51,7 +51,7 @@ pub(crate) fn read_until<R: SplitReader>(
     let (mut taken, mut status, started) = (TakenRecords(Vec::new()), None, Instant::now());
     while !is_enough(&taken.0, status.take()) {
         assert!(
-            started.elapsed() < PATIENCE,
+            started.elapsed() < TIMEOUT,
             "waited in vain after {} records; the reader is {:?}",
             taken.0.len(),
             reader.status()

@@ -53,10 +53,10 @@ impl Location {
                 ("s3", rest) => {
                     let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
                     // One request uploads a whole file.
-                    let patience = std::env::var_os("AWS_TIMEOUT")
+                    let timeout = std::env::var_os("AWS_TIMEOUT")
                         .is_none()
                         .then(|| ("AWS_TIMEOUT".to_owned(), "300s".to_owned()));
-                    let options: Vec<_> = patience.into_iter().chain(self.options.clone()).collect();
+                    let options: Vec<_> = timeout.into_iter().chain(self.options.clone()).collect();
                     let objects =
                         tidemill_storage::open_bucket(bucket, &options).map_err(|reason| invalid(reason.into()))?;
                     (objects, format!("s3://{bucket}"), prefix)

@@ -37,7 +37,7 @@ pub use input::{Feeder, FromTest};
 pub use output::{Observations, TestEvent, TestWriter, ToTest};
 
 /// Timeout for processing one element. Long enough that only a stuck flow exceeds it.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Capacity for progress reports. When the channel is full, outputs block until the test reads it.
 const PROGRESS_REPORTS: usize = 64;
@@ -257,7 +257,7 @@ impl Harness {
             select! {
                 recv(self.events) -> event => self.on_event(event.ok())?,
                 recv(self.progress) -> report => self.reached.extend(report),
-                default(PATIENCE) => {
+                default(TIMEOUT) => {
                     // A stuck task may never end, so do not wait for it on drop.
                     self.threads.0 = None;
                     return Err(Error::Stuck);

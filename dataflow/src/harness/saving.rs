@@ -56,7 +56,7 @@ impl Harness {
         self.executor.checkpoint(&CheckpointCommand { action, checkpoint, attempts, suspends: false });
         self.settle()?;
         while self.saved.len() < self.deployment.start.len() {
-            let event = self.events.recv_timeout(super::PATIENCE).map_err(|_| Error::Stuck)?;
+            let event = self.events.recv_timeout(super::TIMEOUT).map_err(|_| Error::Stuck)?;
             self.on_event(Some(event))?;
         }
         self.flow.plan().skips_checkpoints.store(self.skips_checkpoints, Ordering::SeqCst);

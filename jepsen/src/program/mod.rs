@@ -46,7 +46,7 @@ const MISSES_MAX: u32 = 3;
 const RECURRING_PER_CENT_MAX: usize = 5;
 
 /// Six servers share one machine with the job. With the default timers, a busy machine would keep deposing the leader.
-const CALM_TIMERS: [&str; 3] = [
+const RELAXED_TIMERS: [&str; 3] = [
     "coordinator.raft.heartbeat-interval=100 ms",
     "coordinator.raft.election-timeout-min=400 ms",
     "coordinator.raft.election-timeout-max=600 ms",
@@ -137,7 +137,7 @@ fn cluster(lock: &Lock, arguments: &Arguments, folder: &Path) -> anyhow::Result<
         binaries,
     };
     let mut cluster = Cluster::new(plan, Folders::make(folder)?)?;
-    cluster.coordinator_options = CALM_TIMERS.map(str::to_owned).to_vec();
+    cluster.coordinator_options = RELAXED_TIMERS.map(str::to_owned).to_vec();
     Ok(cluster)
 }
 

@@ -29,7 +29,7 @@ const STUCK: Duration = Duration::from_secs(120);
 /// Restarts since the last fault after which a job is in a loop.
 const RESTARTS_MAX: u32 = 20;
 /// Least time, and number of checkpoints, for which an endless job may write none of the lines that it lacks.
-const PATIENCE: (Duration, u64) = (Duration::from_secs(8), 3);
+const IDLE_LIMIT: (Duration, u64) = (Duration::from_secs(8), 3);
 
 /// Starts the runs of one test.
 pub(super) struct Runner<'a> {
@@ -81,7 +81,7 @@ impl<'a> Runner<'a> {
         let going = self.follow(&mut run, |_, details| {
             details.checkpoints.is_some()
                 && clock::now() > deadline
-                && (details.checkpoints_completed > PATIENCE.1 || clock::now() > deadline + nanos(STUCK / 4))
+                && (details.checkpoints_completed > IDLE_LIMIT.1 || clock::now() > deadline + nanos(STUCK / 4))
         })?;
         let outcome = self.end(run, going)?;
         let client = self.cluster.client(STUCK);
@@ -165,7 +165,7 @@ impl<'a> Runner<'a> {
 
     /// Waits for a finite job's end. An endless job runs until it has written `wanted`, or comes no closer.
     fn catch_up(&mut self, run: &mut Run, first: &Outcome, wanted: &Lines) -> anyhow::Result<RunContinuation> {
-        let patience = nanos(PATIENCE.0.max(3 * first.longest_silence()));
+        let silence_limit = nanos(IDLE_LIMIT.0.max(3 * first.longest_silence()));
         let (mut looks, mut shared, mut gained) = (0, None, (0, 0));
         self.follow(run, |outcome, details| {
             if first.is_finite() || std::mem::replace(&mut looks, outcome.growth.len()) == looks {
@@ -175,7 +175,8 @@ impl<'a> Runner<'a> {
             if std::mem::replace(&mut shared, now) != now {
                 gained = (clock::now(), details.checkpoints_completed);
             }
-            let is_idle = clock::now() > gained.0 + patience && details.checkpoints_completed > gained.1 + PATIENCE.1;
+            let is_idle =
+                clock::now() > gained.0 + silence_limit && details.checkpoints_completed > gained.1 + IDLE_LIMIT.1;
             shared == Some(wanted.total()) || is_idle
         })
     }

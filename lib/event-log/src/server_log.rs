@@ -12,7 +12,7 @@ use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::fmt::format::debug_fn;
 
 /// Time for which a line waits for a slow reader, in milliseconds.
-const PATIENCE_MS: u16 = 100;
+const TIMEOUT_MS: u16 = 100;
 
 /// Drops lines while their reader does not read, because a blocked log would block the server. Unlike a queue, it loses
 /// no line in a crash.
@@ -25,10 +25,10 @@ struct LossyLog<W> {
 impl<W: Write + AsFd> LossyLog<W> {
     /// Returns whether all of `text` was written.
     fn offer(&mut self, text: &[u8]) -> bool {
-        let patience = if self.dropped == 0 { PATIENCE_MS } else { 0 };
+        let timeout = if self.dropped == 0 { TIMEOUT_MS } else { 0 };
         // A writable pipe takes this many bytes without blocking.
         text.chunks(PIPE_BUF).all(|piece| {
-            let is_full = poll(&mut [PollFd::new(self.output.as_fd(), PollFlags::POLLOUT)], patience) == Ok(0);
+            let is_full = poll(&mut [PollFd::new(self.output.as_fd(), PollFlags::POLLOUT)], timeout) == Ok(0);
             !is_full && self.output.write_all(piece).is_ok()
         })
     }

@@ -34,7 +34,7 @@ impl CheckpointStorage {
     }
 
     /// Opens the folder with the given retry budget.
-    pub fn open_with(url: &str, patience: RetryBudget) -> Result<Self, Error> {
+    pub fn open_with(url: &str, retries: RetryBudget) -> Result<Self, Error> {
         match Place::parse(url)? {
             Place::Folder(path) => {
                 // Creates the root up front. Unlike its subfolders, the root is not removed with its last file.
@@ -46,7 +46,7 @@ impl CheckpointStorage {
                 Ok(Self::open_folder(url, path))
             }
             Place::Bucket { bucket, folder } => {
-                Self::open_bucket(url, bucket, folder, patience).map_err(|reason| refuse(url, reason))
+                Self::open_bucket(url, bucket, folder, retries).map_err(|reason| refuse(url, reason))
             }
         }
     }
@@ -97,9 +97,9 @@ impl CheckpointStorage {
     }
 
     #[cfg(feature = "s3")]
-    fn open_bucket(url: &str, bucket: &str, folder: &str, patience: RetryBudget) -> Result<Self, String> {
+    fn open_bucket(url: &str, bucket: &str, folder: &str, retries: RetryBudget) -> Result<Self, String> {
         let root = object_store::path::Path::parse(folder.trim_matches('/')).map_err(|error| error.to_string())?;
-        Ok(Self::of_store(Store::Bucket(Bucket::new(super::s3::open(bucket, patience)?, root)), url))
+        Ok(Self::of_store(Store::Bucket(Bucket::new(super::s3::open(bucket, retries)?, root)), url))
     }
 
     pub(super) fn of_store(store: Store, url: &str) -> Self {

@@ -56,8 +56,8 @@ fn transfers() -> io::Result<&'static Runtime> {
 }
 
 /// Creates the client for a bucket.
-pub(super) fn open(bucket: &str, patience: RetryBudget) -> Result<Arc<dyn ObjectStore>, String> {
-    open_as(std::env::vars(), bucket, patience)
+pub(super) fn open(bucket: &str, retries: RetryBudget) -> Result<Arc<dyn ObjectStore>, String> {
+    open_as(std::env::vars(), bucket, retries)
 }
 
 /// Creates the client for a bucket as checkpoints use it. `options` override the environment's `AWS_*` variables.
@@ -74,18 +74,18 @@ pub fn open_bucket(bucket: &str, options: &[(String, String)]) -> Result<Arc<dyn
 fn open_as(
     environment: impl Iterator<Item = (String, String)>,
     bucket: &str,
-    patience: RetryBudget,
+    retries: RetryBudget,
 ) -> Result<Arc<dyn ObjectStore>, String> {
-    build(environment.filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty()), bucket, patience)
+    build(environment.filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty()), bucket, retries)
 }
 
 fn build(
     settings: impl Iterator<Item = (String, String)>,
     bucket: &str,
-    patience: RetryBudget,
+    retries: RetryBudget,
 ) -> Result<Arc<dyn ObjectStore>, String> {
     let runtime = transfers().map_err(|error| error.to_string())?;
-    let (tries, retry_timeout) = match patience {
+    let (tries, retry_timeout) = match retries {
         RetryBudget::Long => (6, Duration::from_secs(20)),
         RetryBudget::Short => (2, Duration::from_secs(3)),
     };

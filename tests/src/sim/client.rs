@@ -19,7 +19,7 @@ use super::world::{World, node_id};
 use crate::invariants::Violation;
 
 /// Timeout of one request.
-const PATIENCE: Time = 2 * SECOND;
+const CALL_TIMEOUT: Time = 2 * SECOND;
 
 /// A client's next request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -130,7 +130,7 @@ impl World {
         let number = client.number;
         let node = client.node;
         let request = Request { client: index, number, node, job: client.job.spec.id, wish: client.wish };
-        self.after(PATIENCE, Event::ClientTimer { client: index, number });
+        self.after(CALL_TIMEOUT, Event::ClientTimer { client: index, number });
         for delay in self.network.datagram(Process::Client(index), Process::Coordinator(node)) {
             self.after(delay, Event::Request { to: node, request: Box::new(request.clone()) });
         }

@@ -40,16 +40,16 @@ pub(crate) struct Search {
     hint: Option<Node>,
     followed: bool,
     misses: usize,
-    patience: Time,
+    timeout: Time,
     backoff: Time,
 }
 
 impl Search {
     pub(crate) fn new(turn: Node) -> Self {
         let session = Session::Pausing;
-        let patience = WELCOME_TIMEOUTS.0;
+        let timeout = WELCOME_TIMEOUTS.0;
         let backoff = BACKOFF.0;
-        Self { session, generation: 0, turn, hint: None, followed: false, misses: 0, patience, backoff }
+        Self { session, generation: 0, turn, hint: None, followed: false, misses: 0, timeout, backoff }
     }
 }
 
@@ -123,8 +123,8 @@ impl World {
         self.connections.insert(connection, fresh);
         let hello = self.places[place].hello();
         self.send_up(connection, ToCoordinator::Hello(Box::new(hello)));
-        let patience = self.places[place].search.patience;
-        self.session_later(place, patience, SessionTimer::NoWelcome);
+        let timeout = self.places[place].search.timeout;
+        self.session_later(place, timeout, SessionTimer::NoWelcome);
     }
 
     /// Handles a failed connection attempt. Backs off only after trying every coordinator.
@@ -134,7 +134,7 @@ impl World {
         search.misses += 1;
         if search.misses >= count {
             search.misses = 0;
-            search.patience = (search.patience * 2).min(WELCOME_TIMEOUTS.1);
+            search.timeout = (search.timeout * 2).min(WELCOME_TIMEOUTS.1);
             return self.pause_search(place);
         }
         let delay = self.network.delay();
@@ -147,7 +147,7 @@ impl World {
         self.session_lost(place);
         let search = &mut self.places[place].search;
         search.backoff = BACKOFF.0;
-        search.patience = WELCOME_TIMEOUTS.0;
+        search.timeout = WELCOME_TIMEOUTS.0;
         search.misses = 0;
         self.pause_search(place);
     }

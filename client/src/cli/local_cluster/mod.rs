@@ -353,8 +353,8 @@ impl LocalCluster {
         process.signal(signal).map_err(Error::io("signal", format!("process {}", process.pid)))
     }
 
-    async fn wait_for_end(&mut self, name: ProcessName, patience: Duration) -> Result<(), Error> {
-        let deadline = clock::now() + patience;
+    async fn wait_for_end(&mut self, name: ProcessName, timeout: Duration) -> Result<(), Error> {
+        let deadline = clock::now() + timeout;
         while let Some(pid) = self.pid(name) {
             if clock::now() >= deadline {
                 return Err(Error::Unstoppable { name, pid });

@@ -141,8 +141,8 @@ pub(super) async fn check(directory: &str) -> Result<(), String> {
 }
 
 /// Opens the storage on a blocking thread, because opening a local folder accesses the disk.
-async fn open(directory: String, patience: RetryBudget) -> Result<CheckpointStorage, Error> {
-    let opened = tokio::task::spawn_blocking(move || CheckpointStorage::open_with(&directory, patience)).await;
+async fn open(directory: String, retries: RetryBudget) -> Result<CheckpointStorage, Error> {
+    let opened = tokio::task::spawn_blocking(move || CheckpointStorage::open_with(&directory, retries)).await;
     opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }
 

@@ -99,8 +99,9 @@ pub(super) async fn replace_dead_leaders(log: Arc<RaftLog>, settings: RaftSettin
         let silence = log.contact().silence();
         let is_idle = log.state().read(ClusterState::is_idle);
         let interval = settings.beat(is_idle);
-        let patience = SILENCE_MIN.max(interval * 5 / 4);
-        pause = if is_idle { until_next(interval) } else { patience.checked_sub(silence).unwrap_or(patience) };
+        let silence_limit = SILENCE_MIN.max(interval * 5 / 4);
+        pause =
+            if is_idle { until_next(interval) } else { silence_limit.checked_sub(silence).unwrap_or(silence_limit) };
         if !vote.committed || NodeId(vote.leader_id.voted_for) == log.node_id() {
             // Only another vote brings a leader to probe.
             pause = Duration::MAX;
@@ -113,20 +114,20 @@ pub(super) async fn replace_dead_leaders(log: Arc<RaftLog>, settings: RaftSettin
         if dismissed && returned && log.may_stand() {
             // Openraft cannot restore the lease within this term, so only a new term ends the dismissal.
             let _stopped = log.raft().trigger().elect(false).await;
-        } else if !dismissed && silence >= patience && is_refusing(&log, &vote, patience).await {
+        } else if !dismissed && silence >= silence_limit && is_refusing(&log, &vote, silence_limit).await {
             if log.contact().dismiss(vote.leader_id.term) {
                 campaign(&log, vote).await;
             }
-        } else if silence >= patience && silence < 2 * patience {
+        } else if silence >= silence_limit && silence < 2 * silence_limit {
             // A killed process needs a moment to close its port.
             pause = TURN / 2;
         }
     }
 }
 
-async fn is_refusing(log: &RaftLog, vote: &Vote, patience: Duration) -> bool {
+async fn is_refusing(log: &RaftLog, vote: &Vote, silence_limit: Duration) -> bool {
     let Some(leader) = log.members().remove(&NodeId(vote.leader_id.voted_for)) else { return false };
-    let probe = timeout(patience, TcpStream::connect(leader.raft_address)).await;
+    let probe = timeout(silence_limit, TcpStream::connect(leader.raft_address)).await;
     matches!(probe, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
 }
 
