@@ -322,7 +322,6 @@ impl Cluster {
         self.clients.run(async move { client.leader_status().await })?.context("ask the leader")
     }
 
-    /// Returns the leader's host.
     pub fn leader(&self) -> anyhow::Result<Host> {
         let status = self.leader_status()?;
         let name = &status.leader().context("the leader names itself")?.name;

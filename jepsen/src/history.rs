@@ -45,7 +45,6 @@ pub enum CallKind {
     },
     /// Adds to a list.
     Append { value: i64 },
-    /// Reads a list.
     ReadList,
     /// Submits the job named by the key.
     Submit,
@@ -86,7 +85,6 @@ impl CallKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "type")]
 pub enum Outcome {
-    /// Answered.
     Ok { output: Answer },
     /// The call definitely had no effect.
     Fail { error: String },

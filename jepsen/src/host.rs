@@ -81,7 +81,6 @@ impl<'de> Deserialize<'de> for Host {
     }
 }
 
-/// An invalid host name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("read host {0:?}: hosts are c1.., t1.. and k1")]
 pub struct NoHost(String);

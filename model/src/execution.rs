@@ -67,7 +67,6 @@ pub enum FailureKind {
     GraphMismatch,
     /// An executor process exited while it had tasks.
     ExecutorLost,
-    /// A task manager was lost.
     TaskManagerLost,
     /// A data connection broke, and its in-flight batches were lost.
     ConnectionLost,

@@ -28,7 +28,6 @@ pub enum Error {
          upgrade coordinators first, then task managers, then clients"
     )]
     Newer { peer: String, theirs: u32 },
-    /// The peer sent no version.
     #[error("cannot talk to {peer}: no protocol version was sent; upgrade that process")]
     Missing { peer: String },
 }

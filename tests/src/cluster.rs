@@ -143,7 +143,6 @@ impl TestCluster {
         self.leader_of(&self.leader_status().await?)
     }
 
-    /// Returns the process name of the leader in `status`.
     pub fn leader_of(&self, status: &ClusterStatus) -> Result<ProcessName> {
         let address = status.leader().context("the leader names itself")?.client_address.clone();
         let addresses = self.processes.addresses();

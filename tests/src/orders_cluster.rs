@@ -141,7 +141,6 @@ impl OrdersCluster {
         orders::check(&sorted_lines(Path::new(&self.text(output)?))?, self.lines)
     }
 
-    /// Returns a task manager's process name.
     pub fn task_manager(&self, name: &TaskManagerName) -> Result<ProcessName> {
         let mut processes = (1..=self.task_managers).map(ProcessName::TaskManager);
         processes.find(|process| process.to_string() == name.0).with_context(|| format!("which process is {name}?"))

@@ -17,7 +17,6 @@ use tidemill_dataflow::engine::snapshot::SnapshotIndex;
 /// The public types that a program can put into its own state.
 type PublicTypes = (Either<BadRecord, SmolStr>, Stamped<TimeWindow>, CustomState, TimeDomain);
 
-/// A sink that only has state.
 #[derive(Clone)]
 struct StateOnlySink;
 

@@ -14,7 +14,6 @@ pub use by_hand::{first_splits, take, wait_for_status};
 pub use marks::{MarkedFixture, check_marked_sink};
 pub use source::{SourceFixture, check_source};
 
-/// Doc tests for the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/connectors/own.md")]
 struct ManualDocTests;

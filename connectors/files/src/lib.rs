@@ -23,7 +23,6 @@ pub use sink::FolderSink;
 pub use source::FolderSource;
 pub use tidemill_types::TimeUnit;
 
-/// Doc tests for the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/connectors/files.md")]
 struct ManualDocTests;

@@ -15,7 +15,6 @@ pub use protobuf::{Protobuf, ProtobufReader};
 pub use registry::{Registry, SubjectWriter};
 pub use tidemill_types::TimeUnit;
 
-/// Doc tests for the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/connectors/formats.md")]
 struct ManualDocTests;

@@ -220,7 +220,6 @@ impl<T: Data, E: Encode<T>> BatchSink<T> for HttpSink<T, E> {
     }
 }
 
-/// Doc tests for the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/connectors/http.md")]
 struct ManualDocTests;

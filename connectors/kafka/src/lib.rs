@@ -16,7 +16,6 @@ pub use message::{BadMessage, Header, Message};
 pub use sink::{AtLeastOnce, KafkaSink};
 pub use source::{KafkaRecords, KafkaSource, KeyedMessages, Messages, StartingOffsets, StoppingOffsets, Values};
 
-/// Doc tests for the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/connectors/kafka.md")]
 struct ManualDocTests;

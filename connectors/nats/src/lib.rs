@@ -178,7 +178,6 @@ impl<T: Data, E: Encode<T>> BatchSink<T> for NatsSink<T, E> {
     }
 }
 
-/// Doc tests for the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/connectors/nats.md")]
 struct ManualDocTests;

@@ -16,7 +16,6 @@ pub use change::Change;
 pub use database::Database;
 pub use sink::{ChangeSink, PostgresSink};
 
-/// Doc tests for the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/connectors/postgres.md")]
 struct ManualDocTests;

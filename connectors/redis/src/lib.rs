@@ -151,7 +151,6 @@ impl<T: Data, E: Encode<T>> BatchSink<T> for RedisSink<T, E> {
     }
 }
 
-/// Doc tests for the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/connectors/redis.md")]
 struct ManualDocTests;

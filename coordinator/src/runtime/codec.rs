@@ -28,7 +28,6 @@ pub const NEWEST: u8 = OPERATIONS;
 pub enum Error {
     #[error("cannot decode {what}: the value is empty, so the file is damaged")]
     Empty { what: &'static str },
-    /// Written by a newer release.
     #[error("cannot decode {what}: format version {version} is newer than {NEWEST}; run the release that wrote it")]
     Version { what: &'static str, version: u8 },
     #[error("cannot decode {what}: {source}; the file is damaged")]

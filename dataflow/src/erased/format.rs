@@ -26,7 +26,6 @@ impl<'de> DeserializeSeed<'de> for SeedAdapter<'_, 'de> {
     }
 }
 
-/// A single-use deserializer.
 struct SingleUseDeserializer<D>(Option<D>, Names);
 
 impl<D> SingleUseDeserializer<D> {

@@ -66,7 +66,6 @@ impl Cluster {
         control.map(|control| control.environment(&self.binaries.library)).unwrap_or_default()
     }
 
-    /// Returns the disk of a host.
     pub fn disk(&mut self, host: Host) -> anyhow::Result<&mut Disk> {
         let disks = self.disks.as_mut().map_err(|missing| anyhow!("find the disk of {host}: {missing}"))?;
         disks.get_mut(&host).with_context(|| format!("find the disk of {host}: it runs no server"))

@@ -100,7 +100,6 @@ fn replace(cluster: &mut Cluster, host: Host, old: NodeId) -> anyhow::Result<()>
     })
 }
 
-/// Returns a host's member id.
 pub(super) fn member(cluster: &Cluster, host: Host) -> anyhow::Result<NodeId> {
     let name = host.to_string();
     let nodes = cluster.leader_status()?.nodes;

@@ -41,7 +41,6 @@ impl Channels {
         Self { is_forwarding: true, ..Self::new(self.guard.clone()) }
     }
 
-    /// Returns the shared channel to `address`.
     pub fn shared(&self, address: &str) -> Result<Channel, Status> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(channel) = known.get(address) {

@@ -11,7 +11,6 @@ pub enum Error {
          file:///data/checkpoints"
     )]
     Url { url: String, reason: String },
-    /// A path is invalid or escapes the job's folder.
     #[error("cannot use checkpoint file {path:?}: the path is empty, or leads out of the job's folder")]
     Path { path: String },
     #[error("cannot read {file}: the file is missing, so this checkpoint cannot be restored")]
@@ -59,7 +58,6 @@ pub enum Error {
     Moved { folder: String },
     #[error("cannot delete {folder}: a checkpoint shares its files; delete the job's folder above it")]
     Checkpoint { folder: String },
-    /// A probe file was read back with different content.
     #[error("storage check failed: {file} was read back with different content")]
     Unfaithful { file: String },
     #[error("cannot {action} {file}: {source}")]

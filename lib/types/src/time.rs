@@ -10,7 +10,6 @@ pub(crate) const DAY_NANOS: i128 = 86_400_000_000_000;
 /// The unit of a number that counts time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TimeUnit {
-    /// Seconds.
     Seconds,
     /// Thousandths of a second.
     Milliseconds,

@@ -14,7 +14,6 @@ pub enum Error {
         /// The most similar known keys, best first.
         nearest: Vec<&'static str>,
     },
-    /// A value that its option does not allow.
     #[error("invalid value {value:?} for option {key}; write {allowed}")]
     Value {
         key: String,
@@ -23,7 +22,6 @@ pub enum Error {
         /// Description of the allowed values.
         allowed: String,
     },
-    /// A file gives one option twice.
     #[error("option {key} is given twice; remove one")]
     Repeated { key: String },
     /// An override without an equals sign.

@@ -33,7 +33,6 @@ pub enum Error {
          (pipeline.max-parallelism, if it is set)"
     )]
     Parallelism { vertex: JobVertexId, parallelism: u32, max_parallelism: u32 },
-    /// An edge to a vertex that does not exist.
     #[error("invalid job graph: an edge names vertex {vertex}, which does not exist")]
     UnknownVertex { vertex: JobVertexId },
     #[error("invalid job graph: vertex {vertex} is reachable from itself; a data flow has no cycles")]

@@ -3,13 +3,11 @@
 /// A message violates the wire contract. Each `field` has the form `Message.field`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A required field is absent.
     #[error("cannot decode {field}: the sender omitted this required field")]
     Missing { field: &'static str },
     /// An id or hash has the wrong number of bytes.
     #[error("cannot decode {field}: {actual} bytes, expected {expected}")]
     Length { field: &'static str, actual: usize, expected: usize },
-    /// An enum is unspecified, or has a value that this release does not know.
     #[error("cannot decode {field}: this release does not know the value {value}; upgrade this process")]
     UnknownEnum { field: &'static str, value: i32 },
     /// A required list or name is empty.

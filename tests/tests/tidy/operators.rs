@@ -102,7 +102,6 @@ macro_rules! some {
     } };
 }
 some! {
-    /// Shuffles.
     shuffle: Shuffle;
 }
 macro_rules! options {

@@ -45,7 +45,6 @@ pub enum Error {
     },
     #[error("cannot find job {0} in this cluster; see `tidemill list`")]
     UnknownJob(JobId),
-    /// The replica has stopped.
     #[error("cannot serve the request: the coordinator has stopped: {reason}")]
     Stopped { reason: String },
 }
@@ -67,7 +66,6 @@ pub struct JobObservation {
     pub figures: Vec<(TaskManagerName, Duration, Arc<ExecutorFigures>)>,
 }
 
-/// An accepted job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AcceptedJob {
     /// False if an earlier call already submitted the same job.
@@ -135,7 +133,6 @@ impl LeaderHandle {
         self.context.epoch
     }
 
-    /// Submits a job.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     pub async fn submit(&self, spec: JobSpec) -> Result<AcceptedJob, Error> {
         let id = spec.id;

@@ -89,7 +89,6 @@ pub(super) struct JobMasterActor {
     ticks: Option<OwnedTask>,
 }
 
-/// An event for the engine.
 pub(super) struct EngineEvent(pub(super) JobMasterEvent);
 
 /// A decision about the job has been applied, at this index.

@@ -85,7 +85,6 @@ pub(super) fn identity(folder: &Path) -> Option<(u64, u64)> {
     std::fs::metadata(folder.join("LOCK")).ok().map(|file| (file.dev(), file.ino()))
 }
 
-/// State of the sync thread.
 pub(super) struct SyncThreadState {
     pub(super) database: Arc<Database>,
     pub(super) notes: Arc<Notes>,

@@ -33,7 +33,6 @@ pub enum Error {
     /// Leadership ended, or a concurrent membership change took precedence.
     #[error("the membership change has an unknown outcome: {reason}; see `tidemill cluster members`, then retry")]
     Unknown { reason: String },
-    /// Openraft refused the request.
     #[error("cannot change membership: {reason}")]
     Refused { reason: String },
     #[error(
@@ -119,7 +118,6 @@ impl RaftLog {
         self.forget_learner(replaced).await
     }
 
-    /// Removes a member.
     pub async fn remove_member(&self, node: NodeId) -> Result<(), Error> {
         if self.voters().contains(&node) {
             self.change(ChangeMembers::RemoveVoters(BTreeSet::from([node.0]))).await?;

@@ -45,7 +45,6 @@ pub enum Error {
     Settings(String),
     #[error(transparent)]
     Storage(#[from] super::storage::Error),
-    /// Openraft stopped.
     #[error("cannot run Raft: {0}; see this coordinator's log")]
     Fatal(String),
     /// The first membership is refused.

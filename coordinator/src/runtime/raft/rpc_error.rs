@@ -34,7 +34,6 @@ pub enum RpcError {
         "cannot serve Raft call: the leader's port has refused a connection, so this coordinator awaits an election"
     )]
     Dismissed,
-    /// The call violates the protocol.
     #[error("cannot serve Raft call: {0}")]
     Malformed(String),
     /// This replica's Raft has stopped or cannot write.

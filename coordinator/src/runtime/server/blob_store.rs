@@ -34,7 +34,6 @@ pub enum Error {
         /// `blob.max-size`.
         limit: u64,
     },
-    /// The content's hash differs from the blob id.
     #[error("cannot store blob {blob}: the received bytes have the hash {actual}; upload the blob again")]
     Hash { blob: BlobId, actual: BlobId },
     #[error("cannot read blob {blob}: this coordinator's copy is damaged; it is fetched from a peer, so try again")]

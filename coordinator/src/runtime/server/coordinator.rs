@@ -41,7 +41,6 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A failure to start a coordinator.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A port is in use or not permitted.
     #[error("cannot listen on {address} for {purpose}: {source}; choose another port or stop the process using it")]
     Listen {
         /// `host:port`.

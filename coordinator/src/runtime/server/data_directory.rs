@@ -24,7 +24,6 @@ pub enum Error {
     },
     #[error("cannot {action} {}: {source}; check the path, its permissions and the disk", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
-    /// The identity is damaged.
     #[error("cannot read {}: {source}; empty the whole directory, start the coordinator again and run `tidemill cluster \
          replace`", path.display())]
     Damaged { path: PathBuf, source: codec::Error },

@@ -39,7 +39,6 @@ impl Entries<'static> for ElementAccess<'_, '_> {
     }
 }
 
-/// The fields of a struct.
 pub(super) struct Fields<'a, 'b> {
     pub(super) inventor: &'a mut SampleGenerator<'b>,
     pub(super) names: &'static [&'static str],

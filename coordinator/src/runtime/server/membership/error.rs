@@ -90,7 +90,6 @@ pub enum Error {
         /// Number of remaining voters that respond.
         alive: usize,
     },
-    /// A learner cannot lead.
     #[error("cannot transfer leadership: {name} is a learner; `tidemill cluster add` makes it a voter")]
     Learner { name: String },
     /// The successor is down. A transfer would leave the cluster leaderless until the next election.
