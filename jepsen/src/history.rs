@@ -36,7 +36,9 @@ pub enum CallKind {
     /// Reads a register.
     Read,
     /// Sets a register.
-    Write { value: i64 },
+    Write {
+        value: i64,
+    },
     /// Sets a register if it has an expected value.
     Cas {
         /// Expected value; `None`: unset.
@@ -44,7 +46,9 @@ pub enum CallKind {
         value: i64,
     },
     /// Adds to a list.
-    Append { value: i64 },
+    Append {
+        value: i64,
+    },
     ReadList,
     /// Submits the job named by the key.
     Submit,
@@ -85,11 +89,17 @@ impl CallKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "type")]
 pub enum Outcome {
-    Ok { output: Answer },
+    Ok {
+        output: Answer,
+    },
     /// The call definitely had no effect.
-    Fail { error: String },
+    Fail {
+        error: String,
+    },
     /// The call may have taken effect, or may do so later.
-    Info { error: String },
+    Info {
+        error: String,
+    },
 }
 
 impl Outcome {

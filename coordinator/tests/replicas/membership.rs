@@ -150,6 +150,10 @@ async fn wiped_voter_gets_a_new_node_id() {
     assert!(refused.message().contains(&format!("replace {name}")), "{refused}");
     assert_eq!(cluster.running[&wiped].node().identity().await.member, None);
 
+    let mistyped = pb::ReplaceMember { member: name.clone(), raft_address: cluster.places[leader].raft_address() };
+    let refused = cluster.change(Change::Replace(mistyped)).await.expect_err("the cluster would shrink");
+    assert!(refused.message().contains("votes already"), "{refused}");
+
     let raft_address = cluster.places[wiped].raft_address();
     let replace = pb::ReplaceMember { member: name.clone(), raft_address };
     let replaced = cluster.change(Change::Replace(replace)).await.expect("an empty directory in its place");

@@ -93,6 +93,12 @@ impl RaftLog {
         Ok(NodeId(ALLOTTED_FROM + written.map_err(|error| refused(&error))?.log_id.index()))
     }
 
+    /// Tells whether `node` was added to the running cluster after `other` had become a member.
+    #[must_use]
+    pub fn joined_after(node: NodeId, other: NodeId) -> bool {
+        node.0 >= ALLOTTED_FROM && node > other
+    }
+
     /// Adds a learner, which receives the log but does not vote.
     pub async fn add_learner(&self, node: NodeId, member: Member) -> Result<(), Error> {
         self.change(ChangeMembers::AddNodes(BTreeMap::from([(node.0, member)]))).await

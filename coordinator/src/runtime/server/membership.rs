@@ -12,7 +12,7 @@ use tidemill_model::id::NodeId;
 use super::bootstrap::{Identified, adopt, identify};
 use super::node::{Node, Replica};
 use crate::runtime::codec;
-use crate::runtime::raft::{Member, MemberView, MembershipError};
+use crate::runtime::raft::{Member, MemberView, MembershipError, RaftLog};
 use crate::runtime::spawn::spawn;
 
 mod error;
@@ -218,6 +218,11 @@ async fn number(
         }
         if !others(&node) {
             return Err(Error::Itself { member: node, address: address.to_owned() });
+        }
+        // A later voter may have joined by itself, or in an interrupted replacement.
+        let votes = replica.log.member_views().get(&node).is_some_and(|view| view.voter);
+        if votes && replaces.is_some_and(|old| !RaftLog::joined_after(node, old)) {
+            return Err(Error::VotesAlready { name });
         }
         return Ok(node);
     }

@@ -111,6 +111,7 @@ impl Node {
             | membership::Error::SameName { .. }
             | membership::Error::SameAddress { .. }
             | membership::Error::Itself { .. }
+            | membership::Error::VotesAlready { .. }
             | membership::Error::Copy { .. }
             | membership::Error::LastVoter { .. }
             | membership::Error::NoQuorumLeft { .. }

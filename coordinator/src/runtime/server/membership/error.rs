@@ -64,6 +64,10 @@ pub enum Error {
     /// The replacement is the member that it should replace.
     #[error("cannot replace coordinator {member}: the one at {address} is that member itself; give an empty directory")]
     Itself { member: NodeId, address: String },
+    #[error(
+        "cannot use {name} as a replacement: {name} votes already; check the address, or run `tidemill cluster remove`"
+    )]
+    VotesAlready { name: String },
     #[error(transparent)]
     Adoption(#[from] bootstrap::Error),
     #[error(
