@@ -150,7 +150,9 @@ impl LeaderSearch {
             }
         }
         let coordinators = self.coordinators.clone();
-        match (no_leader, not_found, not_initialized) {
+        // A removed coordinator knows no leader, which must not hide that the members refuse the caller.
+        let denials = self.refusals.values().filter(|refusal| matches!(refusal, Refusal::Denied(_))).count();
+        match (no_leader.filter(|_| 2 * denials <= self.refusals.len()), not_found, not_initialized) {
             (Some(last), _, _) => Error::NoLeader { coordinators, last },
             (None, Some(message), _) => Error::NotFound(message),
             (None, None, true) => Error::NotInitialized,
@@ -248,6 +250,10 @@ mod tests {
         assert!(matches!(search.give_up(), Error::AllUnreachable { last, .. } if last == "a:1: connection refused"));
         search.refused("b:1", Refusal::NoLeader("no quorum".to_owned())).unwrap();
         assert!(matches!(search.give_up(), Error::NoLeader { last, .. } if last == "b:1: no quorum"));
+        for member in ["a:1", "c:1"] {
+            search.refused(member, Refusal::Denied("access denied".to_owned())).unwrap();
+        }
+        assert_eq!(search.give_up(), Error::Refused("access denied".to_owned()));
     }
 
     #[test]
