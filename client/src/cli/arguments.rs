@@ -197,17 +197,21 @@ Example:
     Secure(SecureCommand),
 }
 
+fn positive(text: &str) -> Result<NonZeroU32, &'static str> {
+    text.parse().map_err(|_| "give a whole number of at least 1")
+}
+
 /// Arguments of `cluster start`.
 #[derive(Debug, Args)]
 pub(super) struct StartCommand {
     /// Number of coordinators; 3 tolerate one failure, 5 tolerate two [default: 3].
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = positive)]
     pub(super) coordinators: Option<NonZeroU32>,
     /// Number of task managers [default: 2].
     #[arg(long, value_name = "N")]
     pub(super) taskmanagers: Option<u32>,
     /// Number of task slots per task manager [default: 2].
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = positive)]
     pub(super) slots: Option<NonZeroU32>,
     /// The cluster's folder.
     #[arg(long, value_name = "DIR")]
@@ -276,7 +280,7 @@ pub(super) struct RunCommand {
     #[arg(value_name = "PROGRAM")]
     pub(super) program: PathBuf,
     /// The parallelism of operators that do not set their own.
-    #[arg(short, long, value_name = "N")]
+    #[arg(short, long, value_name = "N", value_parser = positive)]
     pub(super) parallelism: Option<NonZeroU32>,
     /// Return when the job is accepted, and print its id on standard output.
     #[arg(short, long)]
@@ -308,7 +312,7 @@ pub(super) struct InfoCommand {
     #[arg(value_name = "PROGRAM")]
     pub(super) program: PathBuf,
     /// The parallelism of operators that do not set their own.
-    #[arg(short, long, value_name = "N")]
+    #[arg(short, long, value_name = "N", value_parser = positive)]
     pub(super) parallelism: Option<NonZeroU32>,
     /// A file with options of the job: TOML, or YAML as in Flink's config.yaml.
     #[arg(long, value_name = "FILE")]

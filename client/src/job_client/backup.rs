@@ -102,7 +102,7 @@ impl PartialFile {
     fn finish(mut self) -> io::Result<u64> {
         let digest = std::mem::take(&mut self.digest).finalize();
         if digest[..] != self.tail[..] {
-            return Err(io::Error::other("the download is incomplete or damaged; try again"));
+            return Err(io::Error::other("the download is incomplete or damaged"));
         }
         self.file.flush()?;
         tidemill_durable::publish(self.file.get_ref(), &self.partial, &self.path)?;
@@ -121,7 +121,7 @@ impl Drop for PartialFile {
 }
 
 fn unwritable(path: &Path, error: &io::Error) -> Error {
-    Error::File { path: path.display().to_string(), reason: error.to_string() }
+    Error::File { path: path.display().to_string(), reason: format!("{error}; check the path and try again") }
 }
 
 fn broken(path: &Path, reason: &str) -> Error {

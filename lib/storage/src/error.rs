@@ -7,7 +7,7 @@ use super::store::Refusal;
 pub enum Error {
     /// The folder's URL is invalid or unsupported.
     #[error(
-        "cannot use checkpoint folder {url:?}: {reason}; give an absolute path or a URL such as \
+        "cannot use folder {url:?}: {reason}; give an absolute path or a URL such as \
          file:///data/checkpoints"
     )]
     Url { url: String, reason: String },

@@ -228,7 +228,7 @@ impl JobStorage {
                 let gone = matches!(error, Error::Missing { .. } | Error::OtherFolder { .. });
                 if gone { Ok(None) } else { Err(error) }
             }
-            Err(refusal) => Err(Error::store("look at", &self.name(path), refusal)),
+            Err(refusal) => Err(Error::store("access", &self.name(path), refusal)),
         }
     }
 

@@ -20,7 +20,7 @@ pub enum Error {
         dir: PathBuf,
     },
     /// A system call failed.
-    #[error("cannot {action} {}: {source}", path.display())]
+    #[error("cannot {action} {}: {source}; check the path", path.display())]
     Io {
         /// Failed operation, as a verb.
         action: &'static str,
