@@ -160,12 +160,12 @@ fn records(env: &Environment, output: &str) {
 
 /// Emits customers who have not ordered for ten minutes.
 #[derive(Clone)]
-struct Silence {
+struct InactivityAlert {
     latest: ValueState<i64>,
     back: OutputTag<(u64, i64)>,
 }
 
-impl KeyedProcessFunction<u64, Order> for Silence {
+impl KeyedProcessFunction<u64, Order> for InactivityAlert {
     type Out = (u64, i64);
 
     fn open(&mut self, states: &mut StateRegistry<'_, u64>) -> Result<(), UserError> {
@@ -203,7 +203,7 @@ impl KeyedProcessFunction<u64, Order> for Silence {
 /// Reports inactive customers, with new or returning customers as a side output.
 fn silence(env: &Environment, output: &str) {
     let back = OutputTag::new("back");
-    let rule = Silence { latest: ValueState::default(), back: back.clone() };
+    let rule = InactivityAlert { latest: ValueState::default(), back: back.clone() };
     let silent = orders(env).key_by(|order| order.customer).process(rule).uid("silence");
     silent.side_output(&back).write_as_json(format!("{output}/back")).uid("back");
     silent.write_as_json(format!("{output}/silent")).uid("output");

@@ -13,7 +13,7 @@ use tidemill_model::id::JobId;
 use tidemill_model::job::{JobResult, JobSpec, JobStatus, StopMode};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::embedded::{self, Remote};
+use crate::embedded::{self, HandleLink};
 use crate::job_client::{JobClient, SavepointError};
 use crate::notice::losses;
 use crate::result::Outcome;
@@ -56,11 +56,11 @@ pub struct JobHandle {
     id: JobId,
     name: String,
     execute_index: u32,
-    place: Place,
+    place: JobLocation,
     awaited: AwaitedResults,
 }
 
-enum Place {
+enum JobLocation {
     Embedded(EmbeddedJob),
     /// The coordinators, and the timeout of a call.
     Cluster(Vec<String>, Duration),
@@ -79,7 +79,7 @@ struct EmbeddedJob {
 impl EmbeddedJob {
     fn start(spec: JobSpec, flow: Arc<Flow>) -> Result<Self, submission::Error> {
         let ((started, log), (stops, requests)) = (oneshot::channel(), mpsc::channel(2));
-        let run = move || embedded::run(spec, flow, Some(Remote { started, stops: requests }));
+        let run = move || embedded::run(spec, flow, Some(HandleLink { started, stops: requests }));
         let thread =
             std::thread::Builder::new().name(THREAD.to_owned()).spawn(run).map_err(submission::Error::Runtime)?;
         match on_runtime(THREAD, |runtime| Ok(runtime.block_on(log)))? {
@@ -126,12 +126,12 @@ fn client(coordinators: &[String], timeout: Duration) -> JobClient {
 impl JobHandle {
     pub(crate) fn start(name: &str, execute_index: u32, job: Job, awaited: AwaitedResults) -> Result<Self, Error> {
         let (id, place) = match job {
-            Job::Embedded(spec, flow) => (spec.id, Place::Embedded(EmbeddedJob::start(*spec, flow)?)),
+            Job::Embedded(spec, flow) => (spec.id, JobLocation::Embedded(EmbeddedJob::start(*spec, flow)?)),
             Job::Submitted(submission) => {
-                let place = Place::Cluster(submission.coordinators.clone(), submission.timeout);
+                let place = JobLocation::Cluster(submission.coordinators.clone(), submission.timeout);
                 (submission::start(*submission)?, place)
             }
-            Job::Earlier(outcome) => (outcome.result.job, Place::Earlier(outcome)),
+            Job::Earlier(outcome) => (outcome.result.job, JobLocation::Earlier(outcome)),
         };
         Ok(Self { id, name: name.to_owned(), execute_index, place, awaited })
     }
@@ -151,12 +151,12 @@ impl JobHandle {
     /// The cluster is unreachable.
     pub fn status(&self) -> Result<JobStatus, Error> {
         match &self.place {
-            Place::Embedded(job) => Ok(job.state(self.id)?.status),
-            Place::Cluster(coordinators, timeout) => {
+            JobLocation::Embedded(job) => Ok(job.state(self.id)?.status),
+            JobLocation::Cluster(coordinators, timeout) => {
                 let (id, client) = (self.id, || client(coordinators, *timeout));
                 Ok(block_on(async || client().get_job(id).await)?.map_err(submission::Error::from)?.status)
             }
-            Place::Earlier(_) => {
+            JobLocation::Earlier(_) => {
                 let reason =
                     "cannot repeat JobHandle::status in an executor; call it only after the last job has started";
                 // The program may discard the error, and poll for ever.
@@ -172,18 +172,18 @@ impl JobHandle {
     /// The job failed, was cancelled or was stopped at a savepoint, or the cluster is unreachable.
     pub fn wait(self) -> Result<JobExecutionResult, Error> {
         let outcome: Outcome = match self.place {
-            Place::Embedded(mut job) => {
+            JobLocation::Embedded(mut job) => {
                 job.join();
                 job.outcome.take().ok_or(Error::JobCanceled { job: self.id })??.into()
             }
-            Place::Cluster(coordinators, timeout) => {
+            JobLocation::Cluster(coordinators, timeout) => {
                 block_on(async || submission::wait(&client(&coordinators, timeout), self.id).await)??.into()
             }
             // The client got an error here, or it would have passed the result on.
-            Place::Earlier(outcome) if outcome.result.net_runtime.is_zero() => {
+            JobLocation::Earlier(outcome) if outcome.result.net_runtime.is_zero() => {
                 return Err(Error::JobCanceled { job: self.id });
             }
-            Place::Earlier(outcome) => return Ok(JobExecutionResult::new(self.execute_index, outcome)),
+            JobLocation::Earlier(outcome) => return Ok(JobExecutionResult::new(self.execute_index, outcome)),
         };
         self.awaited.insert(self.execute_index, outcome.result.clone());
         losses(&self.name, &outcome.result.accumulators).for_each(|warning| eprintln!("{warning}"));
@@ -213,8 +213,8 @@ impl JobHandle {
     /// `None` cancels the job.
     fn stop(&self, how: Option<StopMode>) -> Result<(), Error> {
         match &self.place {
-            Place::Embedded(job) => job.stop(how),
-            Place::Cluster(coordinators, timeout) => {
+            JobLocation::Embedded(job) => job.stop(how),
+            JobLocation::Cluster(coordinators, timeout) => {
                 let (id, client) = (self.id, || client(coordinators, *timeout));
                 let asked = block_on(async || match how {
                     Some(how) => client().stop_job(id, how).await,
@@ -224,7 +224,7 @@ impl JobHandle {
                     asked.map_err(submission::Error::from)?;
                 }
             }
-            Place::Earlier(_) => {}
+            JobLocation::Earlier(_) => {}
         }
         Ok(())
     }
@@ -237,7 +237,7 @@ impl JobHandle {
     pub fn stop_at_savepoint(&mut self, folder: &str) -> Result<(), Error> {
         let (id, refused) = (self.id, |error| Error::Stop(Box::new(error)));
         let saved = match &mut self.place {
-            Place::Embedded(job) => {
+            JobLocation::Embedded(job) => {
                 if job.state(id)?.spec.settings.checkpointing.is_none() {
                     return Err(refused(SavepointError::NoCheckpoints { job: id }));
                 }
@@ -250,10 +250,10 @@ impl JobHandle {
                     embedded::newest_checkpoint(&state).of_suspended(&state.status, Some((target, folder))).await
                 })?
             }
-            Place::Cluster(coordinators, timeout) => {
+            JobLocation::Cluster(coordinators, timeout) => {
                 block_on(async || client(coordinators, *timeout).suspend_job(id, Some(folder)).await)?
             }
-            Place::Earlier(_) => return Ok(()),
+            JobLocation::Earlier(_) => return Ok(()),
         };
         saved.map(drop).map_err(refused)
     }

@@ -16,29 +16,29 @@ pub fn record_text<T: Serialize>(record: &T) -> String {
     let mut text = String::new();
     match catch_unwind(AssertUnwindSafe(|| record.serialize(Renderer(&mut text)))) {
         Ok(Ok(())) => text,
-        Ok(Err(Stop::Full)) => text + "...",
-        Ok(Err(Stop::Failed)) | Err(_) => format!("a {} that cannot be shown", std::any::type_name::<T>()),
+        Ok(Err(StopReason::Full)) => text + "...",
+        Ok(Err(StopReason::Failed)) | Err(_) => format!("a {} that cannot be shown", std::any::type_name::<T>()),
     }
 }
 
 /// Why rendering ended early.
 #[derive(Debug)]
-enum Stop {
+enum StopReason {
     /// The size limit was reached.
     Full,
     /// The record's `Serialize` implementation failed.
     Failed,
 }
 
-impl Display for Stop {
+impl Display for StopReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("show record")
     }
 }
 
-impl std::error::Error for Stop {}
+impl std::error::Error for StopReason {}
 
-impl ser::Error for Stop {
+impl ser::Error for StopReason {
     fn custom<T: Display>(_message: T) -> Self {
         Self::Failed
     }
@@ -47,13 +47,13 @@ impl ser::Error for Stop {
 struct Renderer<'a>(&'a mut String);
 
 impl<'a> Renderer<'a> {
-    fn put(&mut self, text: impl Display) -> Result<(), Stop> {
+    fn put(&mut self, text: impl Display) -> Result<(), StopReason> {
         // Written by parts, so that a long text is never held as a whole.
-        write!(BoundedWriter(self.0), "{text}").map_err(|_| Stop::Full)
+        write!(BoundedWriter(self.0), "{text}").map_err(|_| StopReason::Full)
     }
 
     /// Opens a compound value and stores its closing delimiter.
-    fn open(mut self, name: &str, open: &str, close: &'static str) -> Result<Compound<'a>, Stop> {
+    fn open(mut self, name: &str, open: &str, close: &'static str) -> Result<Compound<'a>, StopReason> {
         self.put(name)?;
         self.put(open)?;
         Ok(Compound { renderer: self, close, first: true })
@@ -84,7 +84,7 @@ struct Compound<'a> {
 }
 
 impl Compound<'_> {
-    fn part<T: Serialize + ?Sized>(&mut self, label: Option<&str>, value: &T) -> Result<(), Stop> {
+    fn part<T: Serialize + ?Sized>(&mut self, label: Option<&str>, value: &T) -> Result<(), StopReason> {
         if !std::mem::take(&mut self.first) {
             self.renderer.put(", ")?;
         }
@@ -95,14 +95,14 @@ impl Compound<'_> {
         value.serialize(Renderer(self.renderer.0))
     }
 
-    fn close(mut self) -> Result<(), Stop> {
+    fn close(mut self) -> Result<(), StopReason> {
         self.renderer.put(self.close)
     }
 }
 
 macro_rules! plain {
     ($($method:ident: $type:ty),* $(,)?) => {
-        $(fn $method(mut self, value: $type) -> Result<(), Stop> {
+        $(fn $method(mut self, value: $type) -> Result<(), StopReason> {
             self.put(format_args!("{value:?}"))
         })*
     };
@@ -110,7 +110,7 @@ macro_rules! plain {
 
 impl<'a> ser::Serializer for Renderer<'a> {
     type Ok = ();
-    type Error = Stop;
+    type Error = StopReason;
     type SerializeSeq = Compound<'a>;
     type SerializeTuple = Compound<'a>;
     type SerializeTupleStruct = Compound<'a>;
@@ -126,27 +126,27 @@ impl<'a> ser::Serializer for Renderer<'a> {
         serialize_f32: f32, serialize_f64: f64,
     }
 
-    fn serialize_none(mut self) -> Result<(), Stop> {
+    fn serialize_none(mut self) -> Result<(), StopReason> {
         self.put("None")
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Stop> {
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), StopReason> {
         self.serialize_newtype_struct("Some", value)
     }
 
-    fn serialize_unit(mut self) -> Result<(), Stop> {
+    fn serialize_unit(mut self) -> Result<(), StopReason> {
         self.put("()")
     }
 
-    fn serialize_unit_struct(mut self, name: &'static str) -> Result<(), Stop> {
+    fn serialize_unit_struct(mut self, name: &'static str) -> Result<(), StopReason> {
         self.put(name)
     }
 
-    fn serialize_unit_variant(mut self, _: &'static str, _: u32, variant: &'static str) -> Result<(), Stop> {
+    fn serialize_unit_variant(mut self, _: &'static str, _: u32, variant: &'static str) -> Result<(), StopReason> {
         self.put(variant)
     }
 
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> Result<(), Stop> {
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> Result<(), StopReason> {
         let mut compound = self.open(name, "(", ")")?;
         compound.part(None, value)?;
         compound.close()
@@ -158,19 +158,19 @@ impl<'a> ser::Serializer for Renderer<'a> {
         _: u32,
         variant: &'static str,
         value: &T,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), StopReason> {
         self.serialize_newtype_struct(variant, value)
     }
 
-    fn serialize_seq(self, _: Option<usize>) -> Result<Compound<'a>, Stop> {
+    fn serialize_seq(self, _: Option<usize>) -> Result<Compound<'a>, StopReason> {
         self.open("", "[", "]")
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Compound<'a>, Stop> {
+    fn serialize_tuple(self, _: usize) -> Result<Compound<'a>, StopReason> {
         self.open("", "(", ")")
     }
 
-    fn serialize_tuple_struct(self, name: &'static str, _: usize) -> Result<Compound<'a>, Stop> {
+    fn serialize_tuple_struct(self, name: &'static str, _: usize) -> Result<Compound<'a>, StopReason> {
         self.open(name, "(", ")")
     }
 
@@ -180,15 +180,15 @@ impl<'a> ser::Serializer for Renderer<'a> {
         _: u32,
         variant: &'static str,
         _: usize,
-    ) -> Result<Compound<'a>, Stop> {
+    ) -> Result<Compound<'a>, StopReason> {
         self.open(variant, "(", ")")
     }
 
-    fn serialize_map(self, _: Option<usize>) -> Result<Compound<'a>, Stop> {
+    fn serialize_map(self, _: Option<usize>) -> Result<Compound<'a>, StopReason> {
         self.open("", "{", "}")
     }
 
-    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Compound<'a>, Stop> {
+    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Compound<'a>, StopReason> {
         self.open(name, " { ", " }")
     }
 
@@ -198,7 +198,7 @@ impl<'a> ser::Serializer for Renderer<'a> {
         _: u32,
         variant: &'static str,
         _: usize,
-    ) -> Result<Compound<'a>, Stop> {
+    ) -> Result<Compound<'a>, StopReason> {
         self.open(variant, " { ", " }")
     }
 }
@@ -207,13 +207,13 @@ macro_rules! unlabelled {
     ($($trait:ident: $method:ident),* $(,)?) => {
         $(impl ser::$trait for Compound<'_> {
             type Ok = ();
-            type Error = Stop;
+            type Error = StopReason;
 
-            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Stop> {
+            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), StopReason> {
                 self.part(None, value)
             }
 
-            fn end(self) -> Result<(), Stop> {
+            fn end(self) -> Result<(), StopReason> {
                 self.close()
             }
         })*
@@ -231,13 +231,13 @@ macro_rules! labelled {
     ($($trait:ident),*) => {
         $(impl ser::$trait for Compound<'_> {
             type Ok = ();
-            type Error = Stop;
+            type Error = StopReason;
 
-            fn serialize_field<T: Serialize + ?Sized>(&mut self, label: &'static str, value: &T) -> Result<(), Stop> {
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, label: &'static str, value: &T) -> Result<(), StopReason> {
                 self.part(Some(label), value)
             }
 
-            fn end(self) -> Result<(), Stop> {
+            fn end(self) -> Result<(), StopReason> {
                 self.close()
             }
         })*
@@ -248,18 +248,18 @@ labelled!(SerializeStruct, SerializeStructVariant);
 
 impl ser::SerializeMap for Compound<'_> {
     type Ok = ();
-    type Error = Stop;
+    type Error = StopReason;
 
-    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Stop> {
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), StopReason> {
         self.part(None, key)
     }
 
-    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Stop> {
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), StopReason> {
         self.renderer.put(": ")?;
         value.serialize(Renderer(self.renderer.0))
     }
 
-    fn end(self) -> Result<(), Stop> {
+    fn end(self) -> Result<(), StopReason> {
         self.close()
     }
 }

@@ -45,7 +45,7 @@ impl Recorder {
 
 /// A worker's choice of coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Preference {
+pub enum CoordinatorChoice {
     /// Uses one coordinator until a call fails, then moves to the next.
     Roaming,
     /// Always uses this coordinator, even while it is isolated.
@@ -67,18 +67,18 @@ pub struct Client {
     number: u64,
     recorder: Recorder,
     coordinators: Vec<(Host, OnceClient)>,
-    preference: Preference,
+    preference: CoordinatorChoice,
     current: usize,
 }
 
 impl Client {
     /// Creates a client of a cluster's coordinators.
     #[must_use]
-    pub fn new(recorder: Recorder, cluster: &Cluster, preference: Preference) -> Self {
+    pub fn new(recorder: Recorder, cluster: &Cluster, preference: CoordinatorChoice) -> Self {
         let once = |address| cluster.token.iter().fold(OnceClient::new(address, CALL_TIMEOUT), OnceClient::with_token);
         let coordinators: Vec<(Host, OnceClient)> =
             cluster.addresses().into_iter().map(|(host, address)| (host, once(address))).collect();
-        let pinned = |(host, _): &(Host, OnceClient)| preference == Preference::Pinned(*host);
+        let pinned = |(host, _): &(Host, OnceClient)| preference == CoordinatorChoice::Pinned(*host);
         let current = coordinators.iter().position(pinned).unwrap_or(0);
         Self { number: recorder.fresh_client(), recorder, coordinators, preference, current }
     }
@@ -105,7 +105,7 @@ impl Client {
             // The call may still take effect, so its logical process cannot be reused.
             self.number = self.recorder.fresh_client();
         }
-        if !answered && self.preference == Preference::Roaming {
+        if !answered && self.preference == CoordinatorChoice::Roaming {
             self.current = (self.current + 1) % self.coordinators.len();
         }
         answered

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::host::Host;
 use crate::process::procfs::ProcessKey;
-use crate::schedule::{Fault, Minimum, Work};
+use crate::schedule::{Fault, MinimumCounts, PhaseJob};
 use crate::sequence::record::SequenceRecord;
 
 /// An executed phase.
@@ -16,8 +16,8 @@ pub struct PhaseTimes {
     pub name: String,
     pub from: u64,
     pub to: u64,
-    pub minimum: Minimum,
-    pub work: Work,
+    pub minimum: MinimumCounts,
+    pub work: PhaseJob,
 }
 
 /// An executed fault.
@@ -30,13 +30,13 @@ pub struct FaultRecord {
     pub from: u64,
     /// Time just before the fault was undone.
     pub to: u64,
-    pub proof: Proof,
+    pub proof: FaultEvidence,
 }
 
 /// Whether a fault fired.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Proof {
+pub enum FaultEvidence {
     /// The fault fired, with this evidence.
     Fired(Vec<String>),
     /// There is no evidence that the fault fired.

@@ -8,7 +8,7 @@ use anyhow::Context;
 use tidemill_model::id::JobId;
 
 use crate::bug::DiskBug;
-use crate::client::{Client, Preference, Recorder, Request};
+use crate::client::{Client, CoordinatorChoice, Recorder, Request};
 use crate::clock;
 use crate::cluster::{Cluster, Folders, Plan, SLOTS};
 use crate::history::CallKind;
@@ -17,7 +17,7 @@ use crate::nemesis;
 use crate::observe::{self, ProcessWatch, SampleCollector};
 use crate::process::{self, procfs};
 use crate::record::{PhaseTimes, Run};
-use crate::schedule::{Fault, Form, Phase, Schedule, Work};
+use crate::schedule::{ExpectedEnd, Fault, Phase, PhaseJob, Schedule};
 use crate::seed::Stream;
 use crate::sequence::conduct::SequenceDriver;
 use crate::workload::{Stage, metadata, registers};
@@ -106,18 +106,18 @@ impl Stepper {
         let jobs = metadata::Jobs::default();
         let mut workers = Vec::new();
         for number in 0..REGISTER_WORKERS {
-            let client = client(Preference::Roaming);
+            let client = client(CoordinatorChoice::Roaming);
             let chance = chance("registers", number);
             workers.push(cluster.clients.spawn(registers::run(client, stage.clone(), keys.clone(), chance, PACE)));
         }
         for number in 0..JOB_WORKERS {
-            let client = client(Preference::Roaming);
+            let client = client(CoordinatorChoice::Roaming);
             let chance = chance("jobs", number);
             workers.push(cluster.clients.spawn(metadata::run(client, stage.clone(), jobs.clone(), chance, PACE)));
         }
         // One worker is pinned to each coordinator, so isolated coordinators still receive calls.
         for host in cluster.addresses().into_keys() {
-            let client = client(Preference::Pinned(host));
+            let client = client(CoordinatorChoice::Pinned(host));
             let chance = chance("pinned", u64::from(host.number));
             let worker = registers::run(client, stage.clone(), keys.clone(), chance, PINNED_PACE);
             workers.push(cluster.clients.spawn(worker));
@@ -162,8 +162,8 @@ impl Stepper {
         let from = clock::now();
         self.stage.enter(&phase.name);
         match phase.work {
-            Work::Stream => self.break_things(cluster, phase, run)?,
-            Work::Sequence(form) => self.sequence(cluster, phase, form, run)?,
+            PhaseJob::Stream => self.break_things(cluster, phase, run)?,
+            PhaseJob::Sequence(form) => self.sequence(cluster, phase, form, run)?,
         }
         let name = phase.name.clone();
         let to = clock::now();
@@ -189,7 +189,13 @@ impl Stepper {
     }
 
     /// Runs a sequence phase, first cancelling the streaming job to free its slots.
-    fn sequence(&mut self, cluster: &mut Cluster, phase: &Phase, form: Form, run: &mut Run) -> anyhow::Result<()> {
+    fn sequence(
+        &mut self,
+        cluster: &mut Cluster,
+        phase: &Phase,
+        form: ExpectedEnd,
+        run: &mut Run,
+    ) -> anyhow::Result<()> {
         self.end_stream(cluster, run)?;
         let mut conduct = SequenceDriver::new(cluster, &self.folder, phase, form)?;
         let mut stepped = conduct.begin(cluster);
@@ -221,7 +227,7 @@ impl Stepper {
                 keys.push(read);
             }
         }
-        let mut client = Client::new(self.recorder.clone(), cluster, Preference::Roaming);
+        let mut client = Client::new(self.recorder.clone(), cluster, CoordinatorChoice::Roaming);
         cluster.clients.run(async move {
             for (phase, key, kind) in keys {
                 let request = match kind {

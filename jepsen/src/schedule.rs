@@ -77,18 +77,18 @@ impl Entry {
 /// The job that runs during a phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Work {
+pub enum PhaseJob {
     /// The streaming job, which faults must not disturb.
     #[default]
     Stream,
     /// A job whose output is checked record by record. The streaming job has ended by then.
-    Sequence(Form),
+    Sequence(ExpectedEnd),
 }
 
 /// The expected end of a sequence job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Form {
+pub enum ExpectedEnd {
     /// The job consumes all its input.
     Finished,
     /// The job stops at a savepoint. A second job resumes with more subtasks and finishes.
@@ -101,7 +101,7 @@ pub enum Form {
 
 /// Event counts below which a phase is inconclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Minimum {
+pub struct MinimumCounts {
     pub leader_changes: u32,
     /// Number of completed checkpoints.
     pub checkpoints: u32,
@@ -118,9 +118,9 @@ pub struct Phase {
     pub time_ms: u64,
     /// Non-overlapping faults in time order.
     pub faults: Vec<Entry>,
-    pub minimum: Minimum,
+    pub minimum: MinimumCounts,
     #[serde(default)]
-    pub work: Work,
+    pub work: PhaseJob,
 }
 
 /// A whole run.
@@ -170,8 +170,8 @@ fn fault(chance: &mut Stream, at_ms: u64, fault: Fault, target: Target, for_ms: 
 }
 
 fn phase(name: &str, time_ms: u64, leader_changes: u32, faults: Vec<Entry>) -> Phase {
-    let minimum = Minimum { leader_changes, ..Minimum::default() };
-    Phase { name: name.to_owned(), time_ms, faults, minimum, work: Work::Stream }
+    let minimum = MinimumCounts { leader_changes, ..MinimumCounts::default() };
+    Phase { name: name.to_owned(), time_ms, faults, minimum, work: PhaseJob::Stream }
 }
 
 /// Builds the continuous integration suite: each leader fault once, with the default timers.
@@ -258,7 +258,7 @@ mod tests {
             }
             let end = phase.faults.last().map_or(0, |entry| entry.at_ms + entry.for_ms);
             // Sequence phases need no margin, because the harness waits for the job to recover.
-            let recovery = if phase.work == Work::Stream { 3_000 } else { 0 };
+            let recovery = if phase.work == PhaseJob::Stream { 3_000 } else { 0 };
             assert!(end + recovery < phase.time_ms, "{}: no time to recover", phase.name);
         }
     }

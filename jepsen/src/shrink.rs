@@ -9,7 +9,7 @@ use crate::check::plane::BASELINE;
 use crate::check::verdict::Verdict;
 use crate::commands::{Placement, run_schedule};
 use crate::rundir::{RunDir, Verdicts};
-use crate::schedule::{Entry, Minimum, Phase, Schedule};
+use crate::schedule::{Entry, MinimumCounts, Phase, Schedule};
 
 /// Limit on the idle time before and after a remaining fault.
 const GAP_MS: u64 = 4_000;
@@ -87,7 +87,12 @@ fn with_faults(schedule: &Schedule, kept: &[(usize, Entry)]) -> Schedule {
             faults.push(Entry { at_ms, ..*entry });
         }
         let is_needed = !faults.is_empty() || phase.name == BASELINE;
-        is_needed.then(|| Phase { time_ms: new_end + GAP_MS, faults, minimum: Minimum::default(), ..phase.clone() })
+        is_needed.then(|| Phase {
+            time_ms: new_end + GAP_MS,
+            faults,
+            minimum: MinimumCounts::default(),
+            ..phase.clone()
+        })
     };
     Schedule { phases: schedule.phases.iter().enumerate().filter_map(shrink).collect(), ..schedule.clone() }
 }

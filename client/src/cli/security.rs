@@ -36,7 +36,7 @@ pub(super) enum SecurityCommand {
         target: TargetArguments,
         /// The new machine's role.
         #[arg(ignore_case = true)]
-        role: Joiner,
+        role: JoinRole,
         /// First invalidate all earlier join tokens. Machines that have joined are not affected.
         #[arg(long)]
         rotate: bool,
@@ -68,7 +68,7 @@ pub(super) enum SecurityCommand {
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-pub(super) enum Joiner {
+pub(super) enum JoinRole {
     /// Valid for one hour; brings a vote and all keys.
     Coordinator,
     /// Valid until it is rotated.
@@ -98,8 +98,8 @@ pub(super) async fn run(given: Option<Vec<String>>, command: SecurityCommand) ->
         SecurityCommand::JoinToken { target, role, rotate } => {
             let tokens = client(target)?.join_tokens(rotate).await?;
             match role {
-                Joiner::Coordinator => tokens.coordinator + "\n",
-                Joiner::Taskmanager => tokens.taskmanager + "\n",
+                JoinRole::Coordinator => tokens.coordinator + "\n",
+                JoinRole::Taskmanager => tokens.taskmanager + "\n",
             }
         }
         SecurityCommand::Ca(target) => pem(&client(target)?.security_status().await?.secured()?.authorities),

@@ -24,7 +24,7 @@ use tidemill_model::time::Timestamp;
 use tokio::sync::{mpsc, oneshot};
 
 use self::interrupt::RunningJob;
-use self::task_manager::{EmbeddedTaskManager, Memory};
+use self::task_manager::{EmbeddedTaskManager, MemoryBlobStore};
 use crate::job_client::JobSavepoint;
 use crate::notice::{restarted, tell};
 use crate::submission::{Error, JobOutcome, on_runtime};
@@ -43,7 +43,7 @@ const EXIT_OUTPUT_CLOSED: i32 = 141;
 const TELLING_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A job's connection to its [`JobHandle`](crate::JobHandle).
-pub(crate) struct Remote {
+pub(crate) struct HandleLink {
     /// Takes the cluster's log once the job is accepted.
     pub(crate) started: oneshot::Sender<Arc<MemoryLog>>,
     /// How to end the job. `None` cancels it.
@@ -51,7 +51,7 @@ pub(crate) struct Remote {
 }
 
 /// Runs a job to completion in this process. May be called inside a Tokio runtime.
-pub(crate) fn run(spec: JobSpec, flow: Arc<Flow>, remote: Option<Remote>) -> Result<JobOutcome, Error> {
+pub(crate) fn run(spec: JobSpec, flow: Arc<Flow>, remote: Option<HandleLink>) -> Result<JobOutcome, Error> {
     on_runtime("tidemill-embedded", |runtime| {
         savepoint::check(runtime, &spec.settings, &flow)?;
         runtime.block_on(run_cluster(spec, flow, remote))
@@ -59,8 +59,8 @@ pub(crate) fn run(spec: JobSpec, flow: Arc<Flow>, remote: Option<Remote>) -> Res
 }
 
 /// Passes a handle's requests to the leader. Never returns.
-async fn obey(remote: Option<Remote>, log: Arc<MemoryLog>, leader: &LeaderHandle, job: JobId) {
-    if let Some(Remote { started, mut stops }) = remote {
+async fn obey(remote: Option<HandleLink>, log: Arc<MemoryLog>, leader: &LeaderHandle, job: JobId) {
+    if let Some(HandleLink { started, mut stops }) = remote {
         drop(started.send(log));
         while let Some(stop) = stops.recv().await {
             let asked = match stop {
@@ -74,7 +74,7 @@ async fn obey(remote: Option<Remote>, log: Arc<MemoryLog>, leader: &LeaderHandle
     std::future::pending::<()>().await;
 }
 
-async fn run_cluster(spec: JobSpec, flow: Arc<Flow>, remote: Option<Remote>) -> Result<JobOutcome, Error> {
+async fn run_cluster(spec: JobSpec, flow: Arc<Flow>, remote: Option<HandleLink>) -> Result<JobOutcome, Error> {
     let job = spec.id;
     // Declared first to be dropped last: dropping the guard exits an interrupted program.
     let mut running = RunningJob::begin();
@@ -92,7 +92,7 @@ async fn run_cluster(spec: JobSpec, flow: Arc<Flow>, remote: Option<Remote>) -> 
         .ok()
         .and_then(|leader| leader.clone())
         .ok_or_else(|| Error::Runtime(std::io::Error::other("the embedded coordinator did not start")))?;
-    let memory = Memory::default();
+    let memory = MemoryBlobStore::default();
     let mut task_manager = EmbeddedTaskManager::start(&leader, &spec, flow, memory.clone()).await?;
     leader.submit(spec).await.map_err(|error| Error::Program(error.to_string()))?;
     let end = tokio::select! {
@@ -238,7 +238,7 @@ async fn wait_until_clean(log: &dyn ReplicatedLog, job: JobId) {
     }
 }
 
-fn collected(result: &JobResult, memory: &Memory) -> Vec<(CollectedPart, Bytes)> {
+fn collected(result: &JobResult, memory: &MemoryBlobStore) -> Vec<(CollectedPart, Bytes)> {
     let find = |part: &CollectedPart| memory.get(part.blob).map(|records| (part.clone(), records));
     result.collected.iter().filter_map(find).collect()
 }

@@ -36,9 +36,9 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The embedded cluster's blob store: collected records by SHA-256.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Memory(Arc<Mutex<BTreeMap<BlobId, Bytes>>>);
+pub(super) struct MemoryBlobStore(Arc<Mutex<BTreeMap<BlobId, Bytes>>>);
 
-impl Memory {
+impl MemoryBlobStore {
     pub(super) fn get(&self, blob: BlobId) -> Option<Bytes> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&blob).cloned()
     }
@@ -70,7 +70,7 @@ impl EmbeddedTaskManager {
         leader: &LeaderHandle,
         spec: &JobSpec,
         flow: Arc<Flow>,
-        memory: Memory,
+        memory: MemoryBlobStore,
     ) -> Result<Self, Error> {
         let id = TaskManagerId(Uuid::new_v4());
         let name = TaskManagerName("embedded".to_owned());
@@ -144,7 +144,7 @@ struct Agent {
     job: JobId,
     flow: Arc<Flow>,
     settings: JobSettings,
-    memory: Memory,
+    memory: MemoryBlobStore,
     inbox: SessionInbox,
     runtime: Handle,
     events: Sender<ExecutorEvent>,

@@ -4,7 +4,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use tidemill_model::id::ClusterId;
 use tidemill_proto::{convert, pb};
 
-use super::connections::{Stub, Verdict};
+use super::connections::{CallFailureKind, Stub};
 use super::leader_search::{EligibleCoordinators, LeaderSearch, Refusal};
 use super::{ANSWER_TIMEOUT, ATTACH_PAUSE_MAX, ClusterStatus, Error, JobClient, pause};
 use crate::clock;
@@ -126,8 +126,8 @@ impl JobClient {
         let call = |mut stub: Stub| async move { stub.cluster_status(pb::ClusterStatusRequest::default()).await };
         match self.try_one(EligibleCoordinators::Leader, (address, forwarded), Some(ANSWER_TIMEOUT), &call).await {
             Ok(answer) => ClusterStatus::try_from(answer.into_inner()).map_err(|error| self.malformed(&error)),
-            Err(Verdict::Final(error)) => Err(error),
-            Err(Verdict::Next(refusal)) => {
+            Err(CallFailureKind::Final(error)) => Err(error),
+            Err(CallFailureKind::Next(refusal)) => {
                 let mut search = LeaderSearch::new(vec![address.to_owned()], None, 0);
                 search.refused(address, refusal)?;
                 Err(search.give_up())

@@ -81,7 +81,7 @@ pub(crate) struct Route {
 
 /// Classification of a failed call.
 #[derive(Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum CallFailureKind {
     /// Try another coordinator.
     Next(Refusal),
     /// Trying another coordinator would not help.
@@ -152,39 +152,41 @@ impl Connections {
 }
 
 /// Classifies a failed call. A status without Tidemill's error detail comes from the transport.
-pub(crate) fn judge(audience: EligibleCoordinators, coordinator: &str, status: &tonic::Status) -> Verdict {
+pub(crate) fn judge(audience: EligibleCoordinators, coordinator: &str, status: &tonic::Status) -> CallFailureKind {
     let message = status.message().to_owned();
     let Some(detail) = convert::error_detail(status) else {
         return judge_transport(coordinator, status);
     };
     match detail.kind() {
-        pb::ErrorKind::User => Verdict::Final(Error::Refused(message)),
-        pb::ErrorKind::NotLeader => Verdict::Next(Refusal::NotLeader { leader: detail.leader }),
+        pb::ErrorKind::User => CallFailureKind::Final(Error::Refused(message)),
+        pb::ErrorKind::NotLeader => CallFailureKind::Next(Refusal::NotLeader { leader: detail.leader }),
         // Calls are idempotent, so retrying after an unknown outcome is safe.
-        pb::ErrorKind::NoLeader | pb::ErrorKind::UnknownOutcome => Verdict::Next(Refusal::NoLeader(message)),
-        pb::ErrorKind::NotInitialized => Verdict::Next(Refusal::NotInitialized),
+        pb::ErrorKind::NoLeader | pb::ErrorKind::UnknownOutcome => CallFailureKind::Next(Refusal::NoLeader(message)),
+        pb::ErrorKind::NotInitialized => CallFailureKind::Next(Refusal::NotInitialized),
         pb::ErrorKind::NotFound => match audience {
             EligibleCoordinators::Leader | EligibleCoordinators::Upload | EligibleCoordinators::Reader => {
-                Verdict::Final(Error::NotFound(message))
+                CallFailureKind::Final(Error::NotFound(message))
             }
-            EligibleCoordinators::Anyone => Verdict::Next(Refusal::NotFound(message)),
+            EligibleCoordinators::Anyone => CallFailureKind::Next(Refusal::NotFound(message)),
         },
         pb::ErrorKind::Internal | pb::ErrorKind::Unspecified => match audience {
             EligibleCoordinators::Leader | EligibleCoordinators::Upload => {
-                Verdict::Final(Error::Internal { coordinator: coordinator.to_owned(), message })
+                CallFailureKind::Final(Error::Internal { coordinator: coordinator.to_owned(), message })
             }
-            EligibleCoordinators::Reader | EligibleCoordinators::Anyone => Verdict::Next(Refusal::Unreachable(message)),
+            EligibleCoordinators::Reader | EligibleCoordinators::Anyone => {
+                CallFailureKind::Next(Refusal::Unreachable(message))
+            }
         },
     }
 }
 
-fn judge_transport(coordinator: &str, status: &tonic::Status) -> Verdict {
+fn judge_transport(coordinator: &str, status: &tonic::Status) -> CallFailureKind {
     let message = status.message().to_owned();
     match status.code() {
         tonic::Code::InvalidArgument | tonic::Code::OutOfRange | tonic::Code::ResourceExhausted => {
-            Verdict::Final(Error::Refused(message))
+            CallFailureKind::Final(Error::Refused(message))
         }
-        tonic::Code::Unimplemented => Verdict::Final(Error::Internal {
+        tonic::Code::Unimplemented => CallFailureKind::Final(Error::Internal {
             coordinator: coordinator.to_owned(),
             message:
                 "the server does not know this call; upgrade the coordinator, or check that the address is its client \
@@ -192,7 +194,7 @@ fn judge_transport(coordinator: &str, status: &tonic::Status) -> Verdict {
                     .to_owned(),
         }),
         tonic::Code::Unauthenticated => {
-            Verdict::Next(Refusal::Denied(format!("request to coordinator {coordinator} failed: {message}")))
+            CallFailureKind::Next(Refusal::Denied(format!("request to coordinator {coordinator} failed: {message}")))
         }
         tonic::Code::Ok
         | tonic::Code::Cancelled
@@ -205,7 +207,7 @@ fn judge_transport(coordinator: &str, status: &tonic::Status) -> Verdict {
         | tonic::Code::Aborted
         | tonic::Code::Internal
         | tonic::Code::Unavailable
-        | tonic::Code::DataLoss => Verdict::Next(Refusal::Unreachable(reason(status))),
+        | tonic::Code::DataLoss => CallFailureKind::Next(Refusal::Unreachable(reason(status))),
     }
 }
 

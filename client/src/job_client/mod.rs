@@ -41,7 +41,7 @@ use tidemill_proto::{convert, pb};
 pub use tidemill_security::Token;
 
 pub use self::backup::BackupSummary;
-use self::connections::{Connections, Route, Stub, Verdict, judge};
+use self::connections::{CallFailureKind, Connections, Route, Stub, judge};
 pub use self::error::Error;
 pub use self::fall_back::{FallBack, FallBackError};
 use self::leader_search::{EligibleCoordinators, LeaderSearch, Refusal, Step};
@@ -262,8 +262,8 @@ impl JobClient {
                     }
                     return Ok(value);
                 }
-                Err(Verdict::Final(error)) => return Err(error),
-                Err(Verdict::Next(refusal)) => search.refused(&address, refusal)?,
+                Err(CallFailureKind::Final(error)) => return Err(error),
+                Err(CallFailureKind::Next(refusal)) => search.refused(&address, refusal)?,
             }
         }
     }
@@ -274,7 +274,7 @@ impl JobClient {
         (address, forwarded): (&str, bool),
         answer_timeout: Option<Duration>,
         call: &F,
-    ) -> Result<T, Verdict>
+    ) -> Result<T, CallFailureKind>
     where
         F: Fn(Stub) -> A,
         A: Future<Output = Result<T, tonic::Status>>,
@@ -282,7 +282,7 @@ impl JobClient {
         let stub = self
             .connections
             .stub(address, Route { forwarded, upload: audience == EligibleCoordinators::Upload })
-            .map_err(Verdict::Next)?;
+            .map_err(CallFailureKind::Next)?;
         let answer = match answer_timeout {
             None => call(stub).await,
             Some(limit) => match tokio::time::timeout(limit, call(stub)).await {
@@ -304,12 +304,12 @@ impl JobClient {
             Err(status) => {
                 let leader = self.remembered_leader().unwrap_or_default();
                 match judge(EligibleCoordinators::Leader, &leader, &status) {
-                    Verdict::Final(error) => Err(error),
-                    Verdict::Next(Refusal::NotLeader { leader }) => {
+                    CallFailureKind::Final(error) => Err(error),
+                    CallFailureKind::Next(Refusal::NotLeader { leader }) => {
                         self.remember_leader(leader);
                         Ok(None)
                     }
-                    Verdict::Next(
+                    CallFailureKind::Next(
                         Refusal::NoLeader(_)
                         | Refusal::NotInitialized
                         | Refusal::NotFound(_)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidemill_dataflow::flow::FlowBuilder;
 use tidemill_dataflow::function::{EVENT_TIMERS, PROCESSING_TIMERS};
-use tidemill_dataflow::harness::{Bench, Error as HarnessError, Feeder, FromTest, Harness};
+use tidemill_dataflow::harness::{Error as HarnessError, Feeder, FromTest, Harness, TestEndpoints};
 use tidemill_dataflow::record::Control;
 use tidemill_dataflow::support::counter::Counters;
 
@@ -48,7 +48,7 @@ pub struct TestInput<T> {
 }
 
 enum Stage {
-    Described(Bench),
+    Described(TestEndpoints),
     Running(Box<Harness>),
 }
 
@@ -133,7 +133,7 @@ impl TestJob {
     pub fn with_arguments<A: Into<String>>(arguments: impl IntoIterator<Item = A>) -> Result<Self, Error> {
         let one = ["-p", "1"].map(str::to_owned);
         let environment = Environment::with_arguments(one.into_iter().chain(arguments.into_iter().map(Into::into)))?;
-        Ok(Self { environment, mode: RuntimeMode::Streaming, stage: Stage::Described(Bench::default()) })
+        Ok(Self { environment, mode: RuntimeMode::Streaming, stage: Stage::Described(TestEndpoints::default()) })
     }
 
     /// Sets whether aggregates emit final results (batch) or running updates (streaming, the default).
@@ -156,7 +156,7 @@ impl TestJob {
         Self { mode, ..self }
     }
 
-    fn bench(&mut self) -> &mut Bench {
+    fn bench(&mut self) -> &mut TestEndpoints {
         match &mut self.stage {
             Stage::Described(bench) => bench,
             Stage::Running(_) => panic!("describe the whole job before the first call that feeds it"),

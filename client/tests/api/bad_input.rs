@@ -110,12 +110,12 @@ fn panic_names_operator_subtask_and_borrowed_record() {
 }
 
 /// Discards a sink handle of either type.
-trait End: Sized {
+trait IgnoreSink: Sized {
     fn end(self) {}
 }
 
-impl End for tidemill::DataSink {}
-impl End for tidemill::FileSink {}
+impl IgnoreSink for tidemill::DataSink {}
+impl IgnoreSink for tidemill::FileSink {}
 
 #[test]
 fn panic_shows_a_consumed_record_without_heap_data() {

@@ -169,12 +169,12 @@ fn window_joins_and_co_groups_recover() {
 /// Internally tagged enum, common in JSON input. Its `Deserialize` needs a self-describing format.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
-enum Seen {
+enum TaggedEvent {
     Even { key: u64, count: u64 },
     Odd { key: u64, count: Option<u64> },
 }
 
-impl Seen {
+impl TaggedEvent {
     fn new(key: u64, count: u64) -> Self {
         if key.is_multiple_of(2) { Self::Even { key, count } } else { Self::Odd { key, count: Some(count) } }
     }
@@ -191,13 +191,14 @@ impl Seen {
 fn tagged_enum_state_recovers() {
     check(
         |env, fail_once| {
-            let seen = numbers(env, "numbers").map(|number| Seen::new(number % KEYS, 1)).uid("seen");
-            let sums = seen.key_by(|seen: &Seen| seen.parts().0).reduce(|sum: &mut Seen, seen: Seen| {
-                *sum = Seen::new(sum.parts().0, sum.parts().1 + seen.parts().1);
-            });
+            let seen = numbers(env, "numbers").map(|number| TaggedEvent::new(number % KEYS, 1)).uid("seen");
+            let sums =
+                seen.key_by(|seen: &TaggedEvent| seen.parts().0).reduce(|sum: &mut TaggedEvent, seen: TaggedEvent| {
+                    *sum = TaggedEvent::new(sum.parts().0, sum.parts().1 + seen.parts().1);
+                });
             sums.uid("sums").process(fail_once).uid("fails").collect()
         },
-        (0..COUNT).map(|number| Seen::new(number % KEYS, number / KEYS + 1)),
+        (0..COUNT).map(|number| TaggedEvent::new(number % KEYS, number / KEYS + 1)),
     );
 }
 

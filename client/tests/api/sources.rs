@@ -252,14 +252,14 @@ impl WatermarkGenerator<(char, i64)> for EndlessDiscovery {
 
 /// Forwards records and notes the watermark at each arrival. Sets `over` when the watermark passes `limit`.
 #[derive(Clone)]
-struct Watch {
+struct WatermarkRecorder {
     limit: i64,
     over: Arc<AtomicBool>,
     highest: Arc<AtomicI64>,
     seen: Arc<Mutex<Vec<(char, i64, i64)>>>,
 }
 
-impl ProcessFunction<(char, i64)> for Watch {
+impl ProcessFunction<(char, i64)> for WatermarkRecorder {
     type Out = (char, i64);
 
     fn process(
@@ -283,7 +283,7 @@ impl ProcessFunction<(char, i64)> for Watch {
 fn watermarks(parallelism: u32, idle: Option<Duration>, limit: i64, splits: Vec<Numbers>) -> Vec<(char, i64, i64)> {
     let script = Script::new(Boundedness::Unbounded, vec![splits]);
     let over = Arc::clone(&script.over);
-    let watch = Watch { limit, over, highest: Arc::default(), seen: Arc::default() };
+    let watch = WatermarkRecorder { limit, over, highest: Arc::default(), seen: Arc::default() };
     let seen = Arc::clone(&watch.seen);
     let env = environment(parallelism);
     let strategy = WatermarkStrategy::new(|record: &(char, i64)| record.1, EndlessDiscovery);

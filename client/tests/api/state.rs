@@ -276,11 +276,11 @@ fn each_subtask_sees_all_broadcast_records() {
 
 /// Emits, at the end of input, each key and count whose count is in the broadcast set.
 #[derive(Clone, Default)]
-struct Wanted {
+struct BroadcastFilter {
     count: ValueState<u64>,
 }
 
-impl KeyedBroadcastProcessFunction<String, String, u64> for Wanted {
+impl KeyedBroadcastProcessFunction<String, String, u64> for BroadcastFilter {
     type State = BTreeSet<u64>;
     type Out = (String, u64);
 
@@ -340,7 +340,7 @@ fn keyed_functions_see_their_keys_and_all_broadcast_records() {
             .generate_sequence(1..100, None)
             .flat_map(|number| (0..number).map(move |_| format!("word {number}")).collect::<Vec<_>>());
         let wanted = env.generate_sequence(0..1_000, None).map(|number| number * 7).filter(|number| *number != 666);
-        let found = words.key_by(String::clone).connect_broadcast(wanted).process(Wanted::default()).collect();
+        let found = words.key_by(String::clone).connect_broadcast(wanted).process(BroadcastFilter::default()).collect();
         let mut found = env.execute("wanted").unwrap().collected(&found).unwrap();
         found.sort_by_key(|(_, count)| *count);
         let oracle = (7..100).step_by(7).map(|number| (format!("word {number}"), number)).collect::<Vec<_>>();
@@ -352,7 +352,11 @@ fn keyed_functions_see_their_keys_and_all_broadcast_records() {
 fn an_error_in_a_broadcast_record_names_the_operator() {
     let env = environment(2, "streaming");
     let words = env.from_collection(vec!["a".to_owned()]).key_by(String::clone);
-    words.connect_broadcast(env.from_collection(vec![666])).process(Wanted::default()).name("Wanted").discard();
+    words
+        .connect_broadcast(env.from_collection(vec![666]))
+        .process(BroadcastFilter::default())
+        .name("Wanted")
+        .discard();
     let failure = failure(env.execute("wanted"));
     assert_eq!((failure.operator.as_deref(), failure.message.as_str()), (Some("Wanted"), "no such count"));
 }

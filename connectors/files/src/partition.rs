@@ -117,7 +117,7 @@ thread_local! {
     static CURRENT: RefCell<Vec<FolderField>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Runs code that decodes [`Filled`] records with these fields.
+/// Runs code that decodes [`WithPartitionFields`] records with these fields.
 pub(crate) fn filling<R>(fields: &mut Vec<FolderField>, decode: impl FnOnce() -> R) -> R {
     CURRENT.with_borrow_mut(|current| std::mem::swap(current, fields));
     let decoded = decode();
@@ -128,9 +128,9 @@ pub(crate) fn filling<R>(fields: &mut Vec<FolderField>, decode: impl FnOnce() ->
 /// A struct that gets the folders' fields after those of its line.
 #[derive(Clone, Serialize)]
 #[serde(transparent)]
-pub(crate) struct Filled<T>(pub(crate) T);
+pub(crate) struct WithPartitionFields<T>(pub(crate) T);
 
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for Filled<T> {
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for WithPartitionFields<T> {
     fn deserialize<D: Deserializer<'de>>(line: D) -> Result<Self, D::Error> {
         T::deserialize(FolderFieldAdapter(line)).map(Self)
     }

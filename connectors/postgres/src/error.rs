@@ -6,14 +6,14 @@ use postgres::error::SqlState;
 use tidemill::{UserError, permanent};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Class {
+pub(crate) enum ErrorClass {
     Passing,
     Lasting,
     /// A type, a constraint, a limit or a trigger refuses the values.
     Row,
 }
 
-impl Class {
+impl ErrorClass {
     pub(crate) fn of(error: &postgres::Error) -> Self {
         error.code().map_or(Self::Passing, |state| Self::of_state(state.code()))
     }
@@ -39,11 +39,11 @@ pub(crate) fn causes(error: &postgres::Error) -> String {
 pub(crate) fn explain(action: &str, error: UserError) -> UserError {
     let Some(cause) = error.downcast_ref::<postgres::Error>() else { return error };
     let text = format!("cannot {action}: {}", causes(cause));
-    match Class::of(cause) {
-        Class::Passing => text.into(),
-        Class::Lasting if cause.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
+    match ErrorClass::of(cause) {
+        ErrorClass::Passing => text.into(),
+        ErrorClass::Lasting if cause.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
             permanent(format!("{text}; docs/connectors/postgres.md lists what the role needs"))
         }
-        Class::Lasting | Class::Row => permanent(text),
+        ErrorClass::Lasting | ErrorClass::Row => permanent(text),
     }
 }

@@ -20,7 +20,7 @@ const FILTER: &str = "info,openraft=error";
 #[command(version, args_conflicts_with_subcommands = true, subcommand_precedence_over_arg = true)]
 struct Arguments {
     #[command(subcommand)]
-    offline: Option<Offline>,
+    offline: Option<OfflineCommand>,
     /// A file of options: TOML, or YAML as in Flink's config.yaml.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -34,7 +34,7 @@ struct Arguments {
 
 /// Operations on the data directory of a stopped coordinator, usually run through `tidemill admin`.
 #[derive(Debug, Subcommand)]
-enum Offline {
+enum OfflineCommand {
     /// Create a new cluster from a backup, in an empty data directory.
     Restore {
         /// The backup file.
@@ -108,13 +108,13 @@ fn try_main() -> anyhow::Result<()> {
     runtime.block_on(run(settings))
 }
 
-async fn run_offline(offline: Offline) -> anyhow::Result<()> {
+async fn run_offline(offline: OfflineCommand) -> anyhow::Result<()> {
     let (plan, confirm) = match offline {
-        Offline::Restore { file, dir, name, raft, client, confirm, jobs } => {
+        OfflineCommand::Restore { file, dir, name, raft, client, confirm, jobs } => {
             let member = Member { name, raft_address: raft, client_address: client };
             (RecoveryPlan::restore(&file, &dir, member, &jobs).await?, confirm)
         }
-        Offline::Recover { dir, force_new_cluster, confirm, jobs } => {
+        OfflineCommand::Recover { dir, force_new_cluster, confirm, jobs } => {
             let plan = RecoveryPlan::recover(&dir, &jobs).await?;
             if !force_new_cluster {
                 say(&format!("{}\nNothing was changed. To go on, give --force-new-cluster.\n", plan.report))?;

@@ -84,7 +84,7 @@ async fn cluster_grows_to_five_and_shrinks_to_one_under_load() {
         cluster.run_another().await;
     }
     let stop = Arc::new(AtomicBool::new(false));
-    let addresses = cluster.places.iter().map(crate::support::Place::client_address).collect();
+    let addresses = cluster.places.iter().map(crate::support::NodeFixture::client_address).collect();
     let load = load(addresses, Arc::clone(&stop));
     for index in 1..5 {
         let changed = cluster.change(add(&cluster, index)).await.expect("it waits to be added");

@@ -26,7 +26,7 @@ use tonic::transport::{Channel, Endpoint};
 use uuid::Uuid;
 
 /// One coordinator's directory and ports, stable across restarts.
-pub(crate) struct Place {
+pub(crate) struct NodeFixture {
     pub(crate) name: String,
     /// The advertised host.
     pub(crate) host: &'static str,
@@ -37,7 +37,7 @@ pub(crate) struct Place {
 
 /// A test cluster; `running` is keyed by index into `places`.
 pub(crate) struct Cluster {
-    pub(crate) places: Vec<Place>,
+    pub(crate) places: Vec<NodeFixture>,
     pub(crate) running: BTreeMap<usize, Coordinator>,
     pub(crate) snapshot_every: u64,
     pub(crate) chaos_api: ChaosApi,
@@ -52,7 +52,7 @@ fn reserve() -> TcpSocket {
     socket
 }
 
-impl Place {
+impl NodeFixture {
     pub(crate) fn new(name: &str) -> Self {
         let reserved = Arc::new([reserve(), reserve()]);
         Self {
@@ -127,7 +127,7 @@ impl Place {
 impl Cluster {
     /// Creates `count` places without starting their coordinators.
     pub(crate) fn of(count: usize) -> Self {
-        let places = (1..=count).map(|index| Place::new(&format!("c{index}"))).collect();
+        let places = (1..=count).map(|index| NodeFixture::new(&format!("c{index}"))).collect();
         Self { places, running: BTreeMap::new(), snapshot_every: 10_000, chaos_api: ChaosApi::Open, slowdown: 1 }
     }
 
@@ -140,7 +140,7 @@ impl Cluster {
     }
 
     pub(crate) fn join(&self) -> Vec<String> {
-        self.places.iter().map(Place::raft_address).collect()
+        self.places.iter().map(NodeFixture::raft_address).collect()
     }
 
     pub(crate) async fn run(&mut self, index: usize) {
@@ -222,7 +222,7 @@ impl Cluster {
     /// Adds a place and starts a coordinator that waits to join.
     pub(crate) async fn run_another(&mut self) -> usize {
         let index = self.places.len();
-        self.places.push(Place::new(&format!("c{}", index + 1)));
+        self.places.push(NodeFixture::new(&format!("c{}", index + 1)));
         self.run(index).await;
         index
     }

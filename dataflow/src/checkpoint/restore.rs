@@ -12,7 +12,9 @@ use tidemill_model::mutant::{self, Mutant};
 use tidemill_storage::JobStorage;
 
 use super::{Error, StateName, waiting_runtime};
-use crate::engine::snapshot::{ContentIndex, FileIndex, Form, Location, SnapshotIndex, StateId, StateIndex, StateType};
+use crate::engine::snapshot::{
+    ContentIndex, FileIndex, Location, SnapshotIndex, StateId, StateIndex, StateType, ValueEncoding,
+};
 #[cfg(feature = "rocksdb")]
 use crate::engine::snapshot::{StoreIndex, StoredFile};
 use crate::engine::state_shape::StateShape;
@@ -67,7 +69,7 @@ impl Snapshot {
     ///
     /// # Errors
     /// The shape is incompatible, or the types differ and the state is in wire form, which is not self-describing.
-    fn content(&self, id: &StateId, wanted: StateType<'_>) -> Result<Option<(Form, &ContentIndex)>, Error> {
+    fn content(&self, id: &StateId, wanted: StateType<'_>) -> Result<Option<(ValueEncoding, &ContentIndex)>, Error> {
         let Some(state) = self.index.state(id) else { return Ok(None) };
         let StateType { types, shape } = wanted;
         let types = stored_names(types);
@@ -83,7 +85,7 @@ impl Snapshot {
         // match.
         let stored = matches!(state.content, ContentIndex::Stored(_));
         let first = usize::from(!stored && StateShape::of_types(&state.types).is_some());
-        if state.form == Form::Wire && state.types.get(first..) != types.get(first..) {
+        if state.form == ValueEncoding::Wire && state.types.get(first..) != types.get(first..) {
             return Err(Error::Types { state: StateName(id.clone()), old: state.types.clone(), new: types });
         }
         Ok(Some((state.form, &state.content)))
@@ -227,7 +229,7 @@ impl RestoredSnapshots {
 
     /// Builds the error for an undecodable state. For the described form, the error names the old and new types.
     pub(crate) fn unreadable(&self, id: &StateId, types: &[&str], source: crate::record::Error) -> Error {
-        let described = |state: &&StateIndex| state.form == Form::Described;
+        let described = |state: &&StateIndex| state.form == ValueEncoding::Described;
         let old = self.snapshots.iter().filter_map(|snapshot| snapshot.index.state(id)).find(described);
         let state = StateName(id.clone());
         match old {

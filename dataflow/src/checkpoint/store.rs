@@ -10,8 +10,8 @@ use tidemill_model::id::ExecutionVertexId;
 
 use super::Error;
 use super::file::{CheckpointFile, INLINE_BYTES_MAX};
-use super::subtask::Place;
-use crate::engine::snapshot::{ContentIndex, Form, Location, StateId, StateIndex, StoreIndex, StoredFile};
+use super::subtask::StoredRange;
+use crate::engine::snapshot::{ContentIndex, Location, StateId, StateIndex, StoreIndex, StoredFile, ValueEncoding};
 use crate::state::StoreFiles;
 
 /// Number of files uploaded concurrently. Each is held in memory during the upload.
@@ -32,14 +32,16 @@ pub(super) struct StoredFiles {
 /// Writes the files that the base does not have.
 pub(super) async fn keep(
     files: &StoreFiles,
-    base: Option<&BTreeMap<String, Place>>,
+    base: Option<&BTreeMap<String, StoredRange>>,
     (file, vertex): (&CheckpointFile, ExecutionVertexId),
 ) -> Result<StoredFiles, Error> {
     let wanted = |name: &&String| name.ends_with(TABLE) || MANIFEST.iter().any(|prefix| name.starts_with(prefix));
     let kept = files.names().iter().filter(wanted).map(|name| async move {
         let known = base.and_then(|base| base.get(name)).filter(|_| name.ends_with(TABLE));
         let handle = match known.cloned() {
-            Some(Place { path, offset, length, checksum }) => StateHandle::File { path, offset, length, checksum },
+            Some(StoredRange { path, offset, length, checksum }) => {
+                StateHandle::File { path, offset, length, checksum }
+            }
             None => write(&files.folder().join(name), file.beside(vertex, name)).await?,
         };
         Ok::<_, Error>((name.clone(), handle))
@@ -74,14 +76,14 @@ impl StoredFiles {
             files.push(StoredFile { name: name.clone(), location });
         }
         let content = ContentIndex::Store(StoreIndex { next_state: self.next_state, files });
-        Ok(StateIndex { id: StateId::store(), types: Vec::new(), shape: None, form: Form::Wire, content })
+        Ok(StateIndex { id: StateId::store(), types: Vec::new(), shape: None, form: ValueEncoding::Wire, content })
     }
 
     /// Returns the tables' locations, for reuse by a later snapshot.
-    pub(super) fn places(self) -> BTreeMap<String, Place> {
+    pub(super) fn places(self) -> BTreeMap<String, StoredRange> {
         let place = |(name, handle): (String, StateHandle)| match handle {
             StateHandle::File { path, offset, length, checksum } if name.ends_with(TABLE) => {
-                Some((name, Place { path, offset, length, checksum }))
+                Some((name, StoredRange { path, offset, length, checksum }))
             }
             StateHandle::File { .. } | StateHandle::Inline(_) => None,
         };

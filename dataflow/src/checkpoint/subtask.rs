@@ -12,7 +12,7 @@ use tidemill_model::id::ExecutionVertexId;
 use super::file::{CheckpointFile, INLINE_BYTES_MAX, Range};
 use super::{Content, Error, KeptText, Piece, StateName, StatePart, store};
 use crate::engine::snapshot::{
-    ContentIndex, FileIndex, Form, GroupIndex, Location, SnapshotIndex, StateId, StateIndex,
+    ContentIndex, FileIndex, GroupIndex, Location, SnapshotIndex, StateId, StateIndex, ValueEncoding,
 };
 use crate::engine::stored_type::stored_names;
 use crate::state::{FrozenState, FrozenValue, LaterFiles};
@@ -28,12 +28,12 @@ struct WrittenGroup {
     version: u64,
     keys: u64,
     /// `None` if the group is empty or stored inline.
-    place: Option<Place>,
+    place: Option<StoredRange>,
 }
 
 /// A byte range of a file in the checkpoint storage.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct StoredRange {
     pub(super) path: String,
     pub(super) offset: u64,
     pub(super) length: u64,
@@ -45,9 +45,9 @@ pub(super) struct Place {
 pub(super) struct IncrementalBase {
     groups: BTreeMap<(StateId, u32), WrittenGroup>,
     /// Staged pieces, by mark.
-    pieces: BTreeMap<(StateId, u64), Place>,
+    pieces: BTreeMap<(StateId, u64), StoredRange>,
     /// The store's immutable files, by name.
-    files: BTreeMap<String, Place>,
+    files: BTreeMap<String, StoredRange>,
 }
 
 /// The point at which a snapshot was taken.
@@ -67,10 +67,10 @@ impl SnapshotPoint {
 
     /// Returns the encoding for values. Final snapshots use the program's wire form: few savepoints contain them, and
     /// every finishing job waits for them.
-    fn form(self) -> Form {
+    fn form(self) -> ValueEncoding {
         match self {
-            Self::Barrier(CheckpointKind::Savepoint) => Form::Described,
-            Self::Barrier(CheckpointKind::Periodic) | Self::End => Form::Wire,
+            Self::Barrier(CheckpointKind::Savepoint) => ValueEncoding::Described,
+            Self::Barrier(CheckpointKind::Periodic) | Self::End => ValueEncoding::Wire,
         }
     }
 }
@@ -84,7 +84,7 @@ struct SnapshotInProgress<'a> {
     range: Range,
     states: Vec<StateIndex>,
     /// Reused key groups and pieces: index in `states`, index within that state, and location.
-    older: Vec<(usize, usize, Place)>,
+    older: Vec<(usize, usize, StoredRange)>,
     /// Copied file texts, each with its index in `states`.
     texts: Vec<(usize, &'a KeptText)>,
     versions: BTreeMap<(StateId, u32), u64>,
@@ -120,7 +120,7 @@ async fn write_parts(
     file: &mut CheckpointFile,
 ) -> Result<(SubtaskState, IncrementalBase), Error> {
     let reused = |base: &IncrementalBase| parts.iter().map(|part| base.reusable(part)).sum::<usize>();
-    let base = base.filter(|base| occasion.form() == Form::Wire && reused(base) <= OLDER_RANGES_MAX);
+    let base = base.filter(|base| occasion.form() == ValueEncoding::Wire && reused(base) <= OLDER_RANGES_MAX);
     let range = Range::begin(file);
     let mut writing = SnapshotInProgress {
         vertex,
@@ -143,7 +143,7 @@ async fn write_parts(
 impl IncrementalBase {
     /// Counts the ranges of older files that a snapshot of this state would reuse.
     fn reusable(&self, part: &StatePart) -> usize {
-        let places: Vec<&Place> = match &part.content {
+        let places: Vec<&StoredRange> = match &part.content {
             Content::Keyed(frozen) if frozen.stored().is_none() => {
                 let groups = frozen.groups().into_iter();
                 groups
@@ -162,7 +162,7 @@ impl IncrementalBase {
         ranges
     }
 
-    fn piece(&self, state: &StateId, piece: &Piece) -> Option<&Place> {
+    fn piece(&self, state: &StateId, piece: &Piece) -> Option<&StoredRange> {
         self.pieces.get(&(state.clone(), piece.mark))
     }
 
@@ -189,7 +189,7 @@ impl<'a> SnapshotInProgress<'a> {
                 let (form, value) = self.value(&part.id, value.as_ref()).await?;
                 (form, ContentIndex::File(FileIndex { value, pieces: self.pieces(&part.id, pieces).await? }))
             }
-            Content::InFlight(bytes) => (Form::Wire, ContentIndex::Value(self.bytes(bytes.clone()).await?)),
+            Content::InFlight(bytes) => (ValueEncoding::Wire, ContentIndex::Value(self.bytes(bytes.clone()).await?)),
             Content::Keyed(frozen) => match frozen.stored().filter(|_| self.occasion.keeps_files()) {
                 Some(stored) => {
                     self.store.get_or_insert_with(|| LaterFiles::clone(&stored.files));
@@ -199,11 +199,11 @@ impl<'a> SnapshotInProgress<'a> {
                             id: part.id.pages(),
                             types: Vec::new(),
                             shape: None,
-                            form: Form::Wire,
+                            form: ValueEncoding::Wire,
                             content,
                         });
                     }
-                    (Form::Wire, ContentIndex::Stored(stored.number))
+                    (ValueEncoding::Wire, ContentIndex::Stored(stored.number))
                 }
                 None => (form, ContentIndex::Keyed(self.keyed(&part.id, frozen.as_ref()).await?)),
             },
@@ -219,7 +219,7 @@ impl<'a> SnapshotInProgress<'a> {
         Ok(())
     }
 
-    async fn value(&mut self, id: &StateId, value: &dyn FrozenValue) -> Result<(Form, Location), Error> {
+    async fn value(&mut self, id: &StateId, value: &dyn FrozenValue) -> Result<(ValueEncoding, Location), Error> {
         let encoded = value.encode(self.occasion.form());
         let (form, bytes) = encoded.map_err(|source| Error::Record { state: StateName(id.clone()), source })?;
         Ok((form, self.bytes(bytes).await?))
@@ -291,11 +291,11 @@ impl<'a> SnapshotInProgress<'a> {
             }
         }
         let mut base = match self.occasion.form() {
-            Form::Wire => IncrementalBase {
+            ValueEncoding::Wire => IncrementalBase {
                 pieces: places_of_pieces(parts, &self.states, &handles),
                 ..base_of(&self.states, &self.versions, &handles)
             },
-            Form::Described => IncrementalBase::default(),
+            ValueEncoding::Described => IncrementalBase::default(),
         };
         if let Some(store) = self.store.take() {
             let files = store.files().map_err(Error::Store)?;
@@ -341,7 +341,7 @@ fn places_of_pieces(
     parts: &[StatePart],
     states: &[StateIndex],
     handles: &[StateHandle],
-) -> BTreeMap<(StateId, u64), Place> {
+) -> BTreeMap<(StateId, u64), StoredRange> {
     let mut places = BTreeMap::new();
     for part in parts {
         if let Content::Pieces(_, pieces) = &part.content
@@ -357,11 +357,11 @@ fn places_of_pieces(
 }
 
 /// Returns a location's range in a file, or `None` if its bytes are inline. `handles` lacks the index's handle.
-fn place_of(location: &Location, handles: &[StateHandle]) -> Option<Place> {
+fn place_of(location: &Location, handles: &[StateHandle]) -> Option<StoredRange> {
     let Location { handle, offset: within, length, checksum } = *location;
     match handles.get(usize::try_from(handle).ok()?.checked_sub(1)?)? {
         StateHandle::File { path, offset, .. } => {
-            Some(Place { path: path.clone(), offset: offset + within, length, checksum })
+            Some(StoredRange { path: path.clone(), offset: offset + within, length, checksum })
         }
         StateHandle::Inline(_) => None,
     }
@@ -374,7 +374,7 @@ fn new_location(offset: u64, bytes: &[u8]) -> Location {
 
 /// Appends a range of an older file to `handles`, merging it into the last handle if adjacent. Returns the range's
 /// offset within the last handle.
-fn join(handles: &mut Vec<StateHandle>, place: Place, first_is_new: bool) -> u64 {
+fn join(handles: &mut Vec<StateHandle>, place: StoredRange, first_is_new: bool) -> u64 {
     let joinable = handles.len() > usize::from(first_is_new);
     if let Some(StateHandle::File { path, offset, length, checksum }) = handles.last_mut().filter(|_| joinable)
         && *path == place.path
@@ -386,7 +386,7 @@ fn join(handles: &mut Vec<StateHandle>, place: Place, first_is_new: bool) -> u64
         *length += place.length;
         return *length - place.length;
     }
-    let Place { path, offset, length, checksum } = place;
+    let StoredRange { path, offset, length, checksum } = place;
     handles.push(StateHandle::File { path, offset, length, checksum });
     0
 }

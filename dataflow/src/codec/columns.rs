@@ -7,7 +7,7 @@ pub(super) type Kind = (&'static str, usize);
 
 /// How the parts of a value are laid out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Parts {
+pub(super) enum PartLayout {
     /// One column per part.
     Fixed(usize),
     /// One column for all parts.
@@ -19,23 +19,23 @@ pub(super) enum Parts {
 /// Columns of a type, inferred from the values seen so far.
 #[derive(Debug)]
 pub(super) struct Columns {
-    places: Vec<Place>,
+    places: Vec<ColumnNode>,
     at: usize,
     /// Incomplete values: position, layout and number of parts seen.
-    open: Vec<(usize, Parts, usize)>,
+    open: Vec<(usize, PartLayout, usize)>,
     /// Whether each position received only one kind of value.
     pub(super) are_steady: bool,
 }
 
 #[derive(Debug, Default)]
-struct Place {
+struct ColumnNode {
     kind: Option<Kind>,
     parts: BTreeMap<usize, usize>,
 }
 
 impl Default for Columns {
     fn default() -> Self {
-        Self { places: vec![Place::default()], at: 0, open: Vec::new(), are_steady: true }
+        Self { places: vec![ColumnNode::default()], at: 0, open: Vec::new(), are_steady: true }
     }
 }
 
@@ -56,7 +56,7 @@ impl Columns {
         let next = self.places.len();
         let part = *self.places[of].parts.entry(number).or_insert(next);
         if part == next {
-            self.places.push(Place::default());
+            self.places.push(ColumnNode::default());
         }
         part
     }
@@ -68,13 +68,13 @@ impl Columns {
     }
 
     /// Starts a compound value.
-    pub(super) fn open(&mut self, parts: Parts) {
+    pub(super) fn open(&mut self, parts: PartLayout) {
         match parts {
             // A single-part value shares the column of its part.
-            Parts::Fixed(1) => {}
-            Parts::Fixed(count) => self.see(("fields", count)),
-            Parts::List => self.see(("list", 0)),
-            Parts::Map => self.see(("map", 0)),
+            PartLayout::Fixed(1) => {}
+            PartLayout::Fixed(count) => self.see(("fields", count)),
+            PartLayout::List => self.see(("list", 0)),
+            PartLayout::Map => self.see(("map", 0)),
         }
         self.open.push((self.at, parts, 0));
     }
@@ -86,10 +86,10 @@ impl Columns {
         let number = *count;
         *count += 1;
         self.at = match parts {
-            Parts::Fixed(1) => of,
-            Parts::Fixed(_) => self.part(of, number),
-            Parts::List => self.part(of, 0),
-            Parts::Map => self.part(of, number % 2),
+            PartLayout::Fixed(1) => of,
+            PartLayout::Fixed(_) => self.part(of, number),
+            PartLayout::List => self.part(of, 0),
+            PartLayout::Map => self.part(of, number % 2),
         };
     }
 

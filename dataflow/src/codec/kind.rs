@@ -15,7 +15,7 @@ const LOOKED_AT: usize = 1024;
 
 /// Encoding of a type, ordered from fastest to most general.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Carrier {
+pub(crate) enum TypeEncoding {
     /// By field position.
     Position,
     /// Always by position, because the type reads and writes different field names.
@@ -31,15 +31,15 @@ pub(crate) enum Carrier {
 #[derive(Debug, Default)]
 struct Kind {
     /// Unset while the choice depends on real values. An error explains why no value round-trips.
-    known: OnceLock<Result<Carrier, String>>,
+    known: OnceLock<Result<TypeEncoding, String>>,
     /// Set once the type has been probed without real values.
     is_begun: OnceLock<()>,
     /// Samples collected while the encoding is undecided.
-    seen: Mutex<Seen>,
+    seen: Mutex<ObservedValues>,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct ObservedValues {
     texts: Texts,
     lists: u32,
 }
@@ -56,13 +56,13 @@ fn kind(of: TypeId) -> &'static Kind {
 }
 
 impl Kind {
-    fn find<T: Data>(&self, texts: &Texts) -> Option<&Result<Carrier, String>> {
+    fn find<T: Data>(&self, texts: &Texts) -> Option<&Result<TypeEncoding, String>> {
         let mut columns = Columns::default();
         let found = match explore(texts, &mut |from| attempt::<T>(from, &mut columns)) {
-            TrialOutcome::ByPosition => Ok(Carrier::Position),
-            TrialOutcome::ByPositionOnly => Ok(Carrier::PositionOnly),
-            TrialOutcome::ByPositionWithoutGaps => Ok(Carrier::PositionWithoutGaps),
-            TrialOutcome::ByName => Ok(Carrier::Name),
+            TrialOutcome::ByPosition => Ok(TypeEncoding::Position),
+            TrialOutcome::ByPositionOnly => Ok(TypeEncoding::PositionOnly),
+            TrialOutcome::ByPositionWithoutGaps => Ok(TypeEncoding::PositionWithoutGaps),
+            TrialOutcome::ByName => Ok(TypeEncoding::Name),
             TrialOutcome::Lost(error) => Err(error.to_string()),
             TrialOutcome::Unsure => return None,
         };
@@ -70,7 +70,7 @@ impl Kind {
     }
 
     /// Probes the type without real values. Returns `None` if undecided.
-    fn begin<T: Data>(&self) -> Option<&Result<Carrier, String>> {
+    fn begin<T: Data>(&self) -> Option<&Result<TypeEncoding, String>> {
         self.is_begun.get_or_init(|| {
             self.find::<T>(&Texts::default());
         });
@@ -79,8 +79,8 @@ impl Kind {
 
     /// Probes the type with samples from the first, second, fourth list, and so on.
     #[cold]
-    fn look<'a, T: Data>(&self, values: impl Iterator<Item = &'a T>) -> &Result<Carrier, String> {
-        static UNKNOWN: Result<Carrier, String> = Ok(Carrier::TriedPosition);
+    fn look<'a, T: Data>(&self, values: impl Iterator<Item = &'a T>) -> &Result<TypeEncoding, String> {
+        static UNKNOWN: Result<TypeEncoding, String> = Ok(TypeEncoding::TriedPosition);
         if let Some(known) = self.begin::<T>() {
             return known;
         }
@@ -111,7 +111,7 @@ pub(crate) fn check<T: Data>() -> Result<(), Error> {
 }
 
 /// Returns the encoding of a type, sampling `values` if undecided.
-pub(crate) fn carrier<'a, T: Data>(values: impl Iterator<Item = &'a T>) -> Result<Carrier, Error> {
+pub(crate) fn carrier<'a, T: Data>(values: impl Iterator<Item = &'a T>) -> Result<TypeEncoding, Error> {
     let kind = kind(TypeId::of::<T>());
     let known = kind.known.get().unwrap_or_else(|| kind.look(values));
     known.as_ref().copied().map_err(|reason| lost::<T>(reason))

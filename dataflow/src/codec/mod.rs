@@ -20,7 +20,7 @@ mod trial;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
 
-pub(crate) use self::kind::{Carrier, carrier, check};
+pub(crate) use self::kind::{TypeEncoding, carrier, check};
 pub(crate) use self::trial::example;
 use crate::erased::Error;
 
@@ -40,7 +40,7 @@ pub(crate) enum Purpose {
 ///
 /// # Errors
 /// A value cannot be serialized or does not round-trip.
-pub(crate) fn encode_list<B>(list: &impl Serialize, carrier: Carrier, purpose: Purpose) -> Result<Vec<u8>, Error>
+pub(crate) fn encode_list<B>(list: &impl Serialize, carrier: TypeEncoding, purpose: Purpose) -> Result<Vec<u8>, Error>
 where
     B: Serialize + DeserializeOwned,
 {
@@ -71,17 +71,17 @@ pub(crate) fn is_named(bytes: &[u8]) -> bool {
 }
 
 /// Encodes a value by field position. Returns `None` if it needs the named form.
-pub(crate) fn encode_value<T: Serialize + DeserializeOwned>(value: &T, carrier: Carrier) -> Option<Vec<u8>> {
+pub(crate) fn encode_value<T: Serialize + DeserializeOwned>(value: &T, carrier: TypeEncoding) -> Option<Vec<u8>> {
     by_position::<T>(value, carrier)
 }
 
-fn by_position<B: Serialize + DeserializeOwned>(value: &impl Serialize, carrier: Carrier) -> Option<Vec<u8>> {
+fn by_position<B: Serialize + DeserializeOwned>(value: &impl Serialize, carrier: TypeEncoding) -> Option<Vec<u8>> {
     match carrier {
-        Carrier::Position | Carrier::PositionOnly => trial::serialize(value),
-        Carrier::PositionWithoutGaps if trial::leaves_out(value) => None,
-        Carrier::PositionWithoutGaps => trial::serialize(value),
-        Carrier::TriedPosition => trial::round_trip::<B>(value),
-        Carrier::Name => None,
+        TypeEncoding::Position | TypeEncoding::PositionOnly => trial::serialize(value),
+        TypeEncoding::PositionWithoutGaps if trial::leaves_out(value) => None,
+        TypeEncoding::PositionWithoutGaps => trial::serialize(value),
+        TypeEncoding::TriedPosition => trial::round_trip::<B>(value),
+        TypeEncoding::Name => None,
     }
 }
 

@@ -16,7 +16,7 @@ const VALUES_MAX: usize = 2048;
 
 /// Outcome of one value's round trip.
 #[derive(Debug)]
-pub(super) enum Trip {
+pub(super) enum RoundTripResult {
     /// Succeeded by field position.
     ByPosition,
     /// Succeeded only by position: the type reads and writes different names.
@@ -70,7 +70,7 @@ pub(super) fn round_trip<B: Serialize + DeserializeOwned>(value: &impl Serialize
 }
 
 /// Round-trips a value. `columns` accumulates over all values of the type.
-fn trip<T: Serialize + DeserializeOwned>(value: &T, columns: &mut Columns) -> Trip {
+fn trip<T: Serialize + DeserializeOwned>(value: &T, columns: &mut Columns) -> RoundTripResult {
     let has_gaps = leaves_out(value);
     if !has_gaps {
         columns.begin();
@@ -79,14 +79,14 @@ fn trip<T: Serialize + DeserializeOwned>(value: &T, columns: &mut Columns) -> Tr
         let _ = value.serialize(&mut writer);
         *columns = writer.into_columns();
         if columns.are_steady && round_trip::<T>(value).is_some() {
-            return if named::has_names(value) { Trip::ByPosition } else { Trip::ByPositionOnly };
+            return if named::has_names(value) { RoundTripResult::ByPosition } else { RoundTripResult::ByPositionOnly };
         }
     }
-    let Ok(bytes) = named::encode(value, Vec::new()) else { return Trip::Refused };
+    let Ok(bytes) = named::encode(value, Vec::new()) else { return RoundTripResult::Refused };
     match named::decode::<T>(&bytes) {
-        Ok(_) if has_gaps => Trip::ByNameWithGaps,
-        Ok(_) => Trip::ByName,
-        Err(error) => Trip::Lost(error),
+        Ok(_) if has_gaps => RoundTripResult::ByNameWithGaps,
+        Ok(_) => RoundTripResult::ByName,
+        Err(error) => RoundTripResult::Lost(error),
     }
 }
 
@@ -94,7 +94,7 @@ fn trip<T: Serialize + DeserializeOwned>(value: &T, columns: &mut Columns) -> Tr
 pub(super) fn attempt<T: Serialize + DeserializeOwned>(
     from: &mut dyn Format<'static>,
     columns: &mut Columns,
-) -> Result<Trip, Error> {
+) -> Result<RoundTripResult, Error> {
     catching(|| Ok(trip(&invent::<T>(from)?, columns)))
 }
 
@@ -126,7 +126,7 @@ pub(crate) fn example<T: DeserializeOwned>() -> Option<T> {
 
 /// Accumulated round-trip outcomes.
 #[derive(Default)]
-struct Trips {
+struct RoundTripResults {
     by_position: bool,
     without_names: bool,
     by_name: bool,
@@ -134,15 +134,15 @@ struct Trips {
     lost: Option<Error>,
 }
 
-impl Trips {
-    fn add(&mut self, trip: Trip) {
+impl RoundTripResults {
+    fn add(&mut self, trip: RoundTripResult) {
         match trip {
-            Trip::ByPosition => self.by_position = true,
-            Trip::ByPositionOnly => (self.by_position, self.without_names) = (true, true),
-            Trip::ByName => self.by_name = true,
-            Trip::ByNameWithGaps => self.with_gaps = true,
-            Trip::Lost(error) => self.lost = Some(error),
-            Trip::Refused => {}
+            RoundTripResult::ByPosition => self.by_position = true,
+            RoundTripResult::ByPositionOnly => (self.by_position, self.without_names) = (true, true),
+            RoundTripResult::ByName => self.by_name = true,
+            RoundTripResult::ByNameWithGaps => self.with_gaps = true,
+            RoundTripResult::Lost(error) => self.lost = Some(error),
+            RoundTripResult::Refused => {}
         }
     }
 
@@ -162,9 +162,9 @@ impl Trips {
 /// Classifies the type whose values `attempt` generates.
 pub(super) fn explore(
     texts: &Texts,
-    attempt: &mut dyn FnMut(&mut dyn Format<'static>) -> Result<Trip, Error>,
+    attempt: &mut dyn FnMut(&mut dyn Format<'static>) -> Result<RoundTripResult, Error>,
 ) -> TrialOutcome {
-    let mut trips = Trips::default();
+    let mut trips = RoundTripResults::default();
     let mut is_whole = false;
     for (number, style) in STYLES.into_iter().enumerate() {
         let mut inventor = SampleGenerator::new(style, texts);
@@ -172,7 +172,7 @@ pub(super) fn explore(
             inventor.begin();
             match attempt(&mut inventor) {
                 Ok(trip) => {
-                    trips.add(if inventor.is_thin { Trip::ByName } else { trip });
+                    trips.add(if inventor.is_thin { RoundTripResult::ByName } else { trip });
                     if !inventor.made() || count == VALUES_MAX {
                         is_whole |= inventor.is_complete();
                         break;
@@ -189,7 +189,9 @@ pub(super) fn explore(
         }
     }
     // Success or failure of the minimal value does not generalize to other values.
-    if let Ok(trip @ (Trip::ByName | Trip::ByNameWithGaps)) = attempt(&mut SampleGenerator::new(EMPTY, texts)) {
+    if let Ok(trip @ (RoundTripResult::ByName | RoundTripResult::ByNameWithGaps)) =
+        attempt(&mut SampleGenerator::new(EMPTY, texts))
+    {
         trips.add(trip);
     }
     trips.found(is_whole)

@@ -33,7 +33,7 @@ struct Channel {
 
 /// Role of an unprocessed element in the current unaligned checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Arrival {
+pub enum InFlightRole {
     /// Channel state: sent before the barrier, but not reflected in the snapshot.
     InFlight,
     /// The awaited barrier, which needs no further processing.
@@ -397,27 +397,27 @@ impl Alignment {
 
     /// Classifies a control element for the unaligned checkpoint. For batches, use
     /// [`is_in_flight`](Self::is_in_flight).
-    pub fn arrive(&mut self, channel: usize, control: Control) -> Arrival {
+    pub fn arrive(&mut self, channel: usize, control: Control) -> InFlightRole {
         let Some(overtaking) = self.overtaking.filter(|_| self.channels[channel].in_flight) else {
-            return Arrival::Other;
+            return InFlightRole::Other;
         };
         match control {
             // A finished producer resends this element, behind its `Ending`.
-            Control::Watermark(END_OF_TIME) => Arrival::Other,
-            Control::Watermark(_) => Arrival::InFlight,
+            Control::Watermark(END_OF_TIME) => InFlightRole::Other,
+            Control::Watermark(_) => InFlightRole::InFlight,
             Control::Barrier(checkpoint) if checkpoint == overtaking => {
                 self.channels[channel].in_flight = false;
-                Arrival::Barrier
+                InFlightRole::Barrier
             }
             // The producer abandoned the older checkpoint, so its barrier will never arrive.
             Control::Barrier(checkpoint) if checkpoint > overtaking => {
                 self.give_up();
-                Arrival::Other
+                InFlightRole::Other
             }
             // The producer is restored as finished and resends this element.
             Control::EndOfInput => {
                 self.channels[channel].in_flight = false;
-                Arrival::Other
+                InFlightRole::Other
             }
             // Older barriers are stale, and a restarted producer does not restore idleness.
             Control::Barrier(_)
@@ -430,7 +430,7 @@ impl Alignment {
             | Control::SplitBegins
             | Control::SplitsWait(_)
             | Control::Completed(_)
-            | Control::FinishedBefore => Arrival::Other,
+            | Control::FinishedBefore => InFlightRole::Other,
         }
     }
 

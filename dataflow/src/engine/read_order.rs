@@ -9,7 +9,7 @@ use super::channel_set::ChannelSet;
 const EXTRA_TURNS: usize = 7;
 
 /// The result of asking a channel for an element.
-pub(crate) enum Offer<T> {
+pub(crate) enum PollResult<T> {
     Element(T),
     Empty,
     /// The channel may have elements, but must not be read now.
@@ -35,10 +35,10 @@ impl ReadOrder {
     pub(crate) fn take<T>(
         &mut self,
         lags: Option<impl Fn(usize) -> bool>,
-        mut ask: impl FnMut(usize) -> Offer<T>,
+        mut ask: impl FnMut(usize) -> PollResult<T>,
     ) -> Option<(usize, T)> {
         if let Some(lags) = lags.filter(|_| self.extra < EXTRA_TURNS)
-            && let Some(taken) = self.find(|channel| if lags(channel) { ask(channel) } else { Offer::Blocked })
+            && let Some(taken) = self.find(|channel| if lags(channel) { ask(channel) } else { PollResult::Blocked })
         {
             self.extra += 1;
             return Some(taken);
@@ -48,13 +48,13 @@ impl ReadOrder {
         Some((channel, element))
     }
 
-    fn find<T>(&mut self, mut ask: impl FnMut(usize) -> Offer<T>) -> Option<(usize, T)> {
+    fn find<T>(&mut self, mut ask: impl FnMut(usize) -> PollResult<T>) -> Option<(usize, T)> {
         for (mut from, end) in [(self.next, usize::MAX), (0, self.next)] {
             while let Some(channel) = self.ready.first_from(from).filter(|channel| *channel < end) {
                 match ask(channel) {
-                    Offer::Element(element) => return Some((channel, element)),
-                    Offer::Empty => self.ready.remove(channel),
-                    Offer::Blocked => {}
+                    PollResult::Element(element) => return Some((channel, element)),
+                    PollResult::Empty => self.ready.remove(channel),
+                    PollResult::Blocked => {}
                 }
                 from = channel + 1;
             }
@@ -70,7 +70,7 @@ mod tests {
     /// Returns the channels of the first turns at a gate with three channels.
     fn turns(count: usize, lagging: &[usize], empty: &[usize]) -> String {
         let mut order = ReadOrder::new(3);
-        let ask = |index| if empty.contains(&index) { Offer::Empty } else { Offer::Element(()) };
+        let ask = |index| if empty.contains(&index) { PollResult::Empty } else { PollResult::Element(()) };
         let turn = |_| order.take(Some(|index| lagging.contains(&index)), ask);
         (0..count).filter_map(turn).map(|(channel, ())| channel.to_string()).collect()
     }

@@ -72,7 +72,7 @@ pub struct StateIndex {
     #[serde(skip)]
     pub shape: Option<StateShape>,
     /// Encoding of the values.
-    pub form: Form,
+    pub form: ValueEncoding,
     /// Location of the data.
     pub content: ContentIndex,
 }
@@ -96,7 +96,7 @@ impl<'a> StateType<'a> {
 
 /// How values are encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Form {
+pub enum ValueEncoding {
     /// Wire encoding, for the program that wrote the values.
     Wire,
     /// Self-describing encoding, also readable by later versions of the types.
@@ -288,16 +288,16 @@ mod tests {
         let store = ContentIndex::Store(StoreIndex { next_state: 4, files });
         let file = ContentIndex::File(FileIndex { value: location, pieces: vec![location] });
         let states = vec![
-            state(id("sums"), &["u64"], Form::Wire, keyed),
-            state(id("offset"), &[], Form::Described, value),
-            state(id("counts"), &[], Form::Wire, ContentIndex::Stored(3)),
-            state(StateId::store(), &[], Form::Wire, store),
-            state(id("part"), &[], Form::Described, file),
+            state(id("sums"), &["u64"], ValueEncoding::Wire, keyed),
+            state(id("offset"), &[], ValueEncoding::Described, value),
+            state(id("counts"), &[], ValueEncoding::Wire, ContentIndex::Stored(3)),
+            state(StateId::store(), &[], ValueEncoding::Wire, store),
+            state(id("part"), &[], ValueEncoding::Described, file),
         ];
         SnapshotIndex { finished: false, states }
     }
 
-    fn state(id: StateId, types: &[&str], form: Form, content: ContentIndex) -> StateIndex {
+    fn state(id: StateId, types: &[&str], form: ValueEncoding, content: ContentIndex) -> StateIndex {
         let types = types.iter().map(|name| (*name).to_owned()).collect();
         StateIndex { id, types, shape: None, form, content }
     }

@@ -47,9 +47,9 @@ impl BatchBytes {
 
 /// The number of channels that leave one output, or enter one gate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Width(pub(crate) usize);
+pub(crate) struct ChannelCount(pub(crate) usize);
 
-impl Width {
+impl ChannelCount {
     /// Returns a local channel's capacity in elements.
     pub(crate) fn room(self) -> usize {
         (ROOM_OF_ALL / self.0.max(1)).clamp(ROOM_MIN, ROOM_MAX)
@@ -87,7 +87,9 @@ mod tests {
 
     #[test]
     fn an_output_stays_within_its_budget() {
-        for (width, budget) in (1..=256).flat_map(|width| [4 << 20, 64 << 20].map(|budget| (Width(width), budget))) {
+        for (width, budget) in
+            (1..=256).flat_map(|width| [4 << 20, 64 << 20].map(|budget| (ChannelCount(width), budget)))
+        {
             for heap in [0, 100, 1000] {
                 let batches = width.0 * (width.room().max(8) + 2);
                 let held = |budget| batches * width.batch_bytes(budget).records(24, heap) * (32 + heap);
@@ -98,7 +100,7 @@ mod tests {
 
     #[test]
     fn only_wide_exchanges_pause() {
-        let micros = |width| Width(width).output_pause().map(|pause| pause.as_micros());
+        let micros = |width| ChannelCount(width).output_pause().map(|pause| pause.as_micros());
         assert_eq!([2, 16, 32, 128, 512].map(micros), [None, None, Some(4096), Some(65_536), Some(100_000)]);
     }
 }

@@ -8,7 +8,7 @@ use super::{Elements, Entries, Error, Format, Item, RequestedKind, Seed, Variant
 
 /// How a format is asked for the name of a field or variant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Names {
+pub(crate) enum IdentifierRequest {
     /// With `deserialize_identifier`.
     Own,
     /// With `deserialize_str`. Some formats reject strings, such as enum tags, as identifiers.
@@ -16,7 +16,7 @@ pub(crate) enum Names {
 }
 
 /// Adapts an erased seed to `DeserializeSeed`.
-pub(crate) struct SeedAdapter<'a, 'de>(pub(crate) &'a mut dyn Seed<'de>, pub(crate) Names);
+pub(crate) struct SeedAdapter<'a, 'de>(pub(crate) &'a mut dyn Seed<'de>, pub(crate) IdentifierRequest);
 
 impl<'de> DeserializeSeed<'de> for SeedAdapter<'_, 'de> {
     type Value = ();
@@ -26,7 +26,7 @@ impl<'de> DeserializeSeed<'de> for SeedAdapter<'_, 'de> {
     }
 }
 
-struct SingleUseDeserializer<D>(Option<D>, Names);
+struct SingleUseDeserializer<D>(Option<D>, IdentifierRequest);
 
 impl<D> SingleUseDeserializer<D> {
     fn take(&mut self) -> Result<D, Error> {
@@ -63,7 +63,7 @@ impl<'de, D: Deserializer<'de>> Format<'de> for SingleUseDeserializer<D> {
             RequestedKind::String => format.deserialize_string(into),
             RequestedKind::Bytes => format.deserialize_bytes(into),
             RequestedKind::ByteBuf => format.deserialize_byte_buf(into),
-            RequestedKind::Identifier if self.1 == Names::Text => format.deserialize_str(into),
+            RequestedKind::Identifier if self.1 == IdentifierRequest::Text => format.deserialize_str(into),
             RequestedKind::Identifier => format.deserialize_identifier(into),
             RequestedKind::Option => format.deserialize_option(into),
             RequestedKind::Unit => format.deserialize_unit(into),
@@ -85,7 +85,7 @@ impl<'de, D: Deserializer<'de>> Format<'de> for SingleUseDeserializer<D> {
 }
 
 /// Adapts an erased visitor to `Visitor`.
-struct VisitorAdapter<'a, 'de>(&'a mut dyn Visit<'de>, Names);
+struct VisitorAdapter<'a, 'de>(&'a mut dyn Visit<'de>, IdentifierRequest);
 
 macro_rules! pass {
     ($($method:ident($type:ty) => $item:ident;)*) => {
@@ -153,7 +153,7 @@ impl<'de> Visitor<'de> for VisitorAdapter<'_, 'de> {
 }
 
 /// A compound value.
-struct CompoundAccess<A>(A, Names);
+struct CompoundAccess<A>(A, IdentifierRequest);
 
 impl<'de, A: SeqAccess<'de>> Elements<'de> for CompoundAccess<A> {
     fn next(&mut self, seed: &mut dyn Seed<'de>) -> Result<bool, Error> {
@@ -180,7 +180,7 @@ impl<'de, A: MapAccess<'de>> Entries<'de> for CompoundAccess<A> {
 }
 
 /// A variant, and how far it was read.
-struct OneOf<A, V>(Stage<A, V>, Names);
+struct OneOf<A, V>(Stage<A, V>, IdentifierRequest);
 
 /// The name of a variant is read first.
 enum Stage<A, V> {

@@ -16,7 +16,7 @@ mod reader;
 
 use std::fmt::{self, Display};
 
-pub(crate) use self::format::{Names, SeedAdapter};
+pub(crate) use self::format::{IdentifierRequest, SeedAdapter};
 pub(crate) use self::reader::PendingValue;
 
 /// Why a value could not be read.

@@ -16,12 +16,12 @@ use tidemill_model::job::RuntimeMode;
 
 use self::channel::InputChannel;
 use self::element::{ChannelItem, ChannelLoss, Element, ReadPurpose};
-pub(crate) use self::intake::{ChainIntake, Intake};
+pub(crate) use self::intake::{ChainIntake, ElementConsumer};
 use self::overtaking::UnalignedSnapshot;
-use crate::engine::alignment::{Alignment, Arrival};
+use crate::engine::alignment::{Alignment, InFlightRole};
 use crate::engine::pieces::Pieces;
-use crate::engine::read_order::{Offer, ReadOrder};
-use crate::engine::width::Width;
+use crate::engine::read_order::{PollResult, ReadOrder};
+use crate::engine::width::ChannelCount;
 use crate::figures::Activity;
 use crate::network::doorbell::{Doorbell, WakeCondition};
 use crate::network::wiring::ReceivingHalf;
@@ -119,13 +119,13 @@ impl InputGate {
         }
         let ask = |index: usize| {
             if !alignment.readable(index) {
-                return Offer::Blocked;
+                return PollResult::Blocked;
             }
             match channels[index].pop_waiting() {
-                Some(element) => Offer::Element(Ok(element)),
+                Some(element) => PollResult::Element(Ok(element)),
                 // In-flight elements must pass through the waiting queue.
-                None if alignment.is_in_flight(index) => Offer::Blocked,
-                None => channels[index].try_take(turn).map_or(Offer::Empty, Offer::Element),
+                None if alignment.is_in_flight(index) => PollResult::Blocked,
+                None => channels[index].try_take(turn).map_or(PollResult::Empty, PollResult::Element),
             }
         };
         let taken = order.take(alignment.latest().map(|_| |index| alignment.lags(index)), ask);
@@ -139,7 +139,7 @@ impl InputGate {
     /// A wide gate first pauses, so that one wake-up serves many producers.
     fn take(&mut self, turn: ReadPurpose) -> Result<Option<(usize, ChannelItem)>, Stopped> {
         loop {
-            let pause = Width(self.channels.len()).gate_pause().filter(|_| self.is_fed);
+            let pause = ChannelCount(self.channels.len()).gate_pause().filter(|_| self.is_fed);
             let (rest, due) = (pause.map_or(WakeCondition::Sleep, |_| WakeCondition::Pause), self.context.until_due());
             let wait = |woken: &_| self.context.wait_for_signal(woken, due.into_iter().chain(pause).min());
             let woken = self.context.meter().during(Activity::Idle, || self.bell.rest(rest, wait)).transpose()?;
@@ -236,13 +236,13 @@ fn keeps_waiting(
 ) -> bool {
     let arrival = match element.control() {
         Some(control) => alignment.arrive(index, control),
-        None if alignment.is_in_flight(index) => Arrival::InFlight,
-        None => Arrival::Other,
+        None if alignment.is_in_flight(index) => InFlightRole::InFlight,
+        None => InFlightRole::Other,
     };
     match arrival {
-        Arrival::Barrier => return false,
-        Arrival::Other => {}
-        Arrival::InFlight => {
+        InFlightRole::Barrier => return false,
+        InFlightRole::Other => {}
+        InFlightRole::InFlight => {
             if let Err(reason) = overtaking.keep(channel, element) {
                 context.decline(overtaking.checkpoint(), reason);
                 alignment.give_up();
@@ -255,13 +255,13 @@ fn keeps_waiting(
 /// A chain that is fed by an exchange.
 pub(crate) struct InputTask {
     gate: InputGate,
-    next: Box<dyn Intake>,
+    next: Box<dyn ElementConsumer>,
     /// Checkpoint of the last barrier pushed, until `take_reached` clears it.
     reached: Option<u64>,
 }
 
 impl InputTask {
-    pub(crate) fn new(gate: InputGate, next: Box<dyn Intake>) -> Self {
+    pub(crate) fn new(gate: InputGate, next: Box<dyn ElementConsumer>) -> Self {
         Self { gate, next, reached: None }
     }
 
@@ -368,7 +368,7 @@ impl InputTask {
             self.gate.alignment.expect_end();
         }
         let gate = &mut self.gate;
-        let may_wait = gate.unmerged + 1 < Width(gate.channels.len()).controls_per_merge();
+        let may_wait = gate.unmerged + 1 < ChannelCount(gate.channels.len()).controls_per_merge();
         if let Control::Watermark(time) = control
             && time != END_OF_TIME
             && may_wait

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidemill_model::execution::{Failure, FailureKind};
 
-use crate::codec::{Carrier, Purpose, carrier};
+use crate::codec::{Purpose, TypeEncoding, carrier};
 use crate::engine::channel_set::ChannelSet;
 use crate::engine::throughput_estimate::ThroughputEstimate;
 use crate::engine::width::BatchBytes;
@@ -169,7 +169,7 @@ struct OutputChannel<T> {
     /// Whether a downstream operator needs the records' event times.
     timed: bool,
     /// The record encoding; `None` until the first batch is sent.
-    carrier: Option<Carrier>,
+    carrier: Option<TypeEncoding>,
     half: SendingHalf,
     flight: ThroughputEstimate,
     size: SizeEstimate,
@@ -271,8 +271,8 @@ impl<T: Data> OutputChannel<T> {
 
     /// Returns the record encoding. The first record must round-trip even on a local channel, so a program that works
     /// locally also works in a cluster.
-    fn carrier(&mut self, context: &TaskContext) -> Result<Carrier, Stopped> {
-        if let Some(known) = self.carrier.filter(|known| *known != Carrier::TriedPosition) {
+    fn carrier(&mut self, context: &TaskContext) -> Result<TypeEncoding, Stopped> {
+        if let Some(known) = self.carrier.filter(|known| *known != TypeEncoding::TriedPosition) {
             return Ok(known);
         }
         let found = carrier(self.batch.records.iter()).and_then(|found| {

@@ -33,7 +33,7 @@ pub(crate) struct SourceFigures {
 }
 
 #[derive(Debug)]
-struct Times {
+struct ActivityTimes {
     watch: Stopwatch,
     activity: Activity,
     since: Duration,
@@ -41,7 +41,7 @@ struct Times {
     totals: [Duration; 5],
 }
 
-impl Default for Times {
+impl Default for ActivityTimes {
     fn default() -> Self {
         Self {
             watch: Stopwatch::start(),
@@ -52,7 +52,7 @@ impl Default for Times {
     }
 }
 
-impl Times {
+impl ActivityTimes {
     fn settle(&mut self) {
         let now = self.watch.elapsed();
         self.totals[self.activity as usize] += now.saturating_sub(std::mem::replace(&mut self.since, now));
@@ -65,7 +65,7 @@ impl Times {
 
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
-    times: Mutex<Times>,
+    times: Mutex<ActivityTimes>,
     records_received: AtomicU64,
     records_sent: AtomicU64,
     bytes_received: AtomicU64,

@@ -75,7 +75,7 @@ pub(super) struct VertexPlan {
 
 /// One side of a co-location constraint: an operator, regardless of its vertex, or a still empty vertex.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Neighbour {
+pub(super) enum CoLocatedOperator {
     Operator(OperatorIndex),
     Vertex(VertexIndex),
 }
@@ -103,7 +103,7 @@ pub struct FlowBuilder {
     pub(super) vertices: Vec<VertexPlan>,
     pub(super) links: Vec<Link>,
     pub(super) side_outputs: Vec<SideOutput>,
-    pub(super) co_located: Vec<[Neighbour; 2]>,
+    pub(super) co_located: Vec<[CoLocatedOperator; 2]>,
     pub(super) outputs: Vec<(FileOutput, VertexIndex)>,
     pub(super) inputs: Vec<PathBuf>,
     /// The user's transactional sinks.
@@ -318,7 +318,7 @@ impl FlowBuilder {
     /// Co-locates the last operators of two chains: their i-th subtasks run in the same slot.
     pub fn co_locate(&mut self, vertex: VertexIndex, other: VertexIndex) {
         let last = |vertex| self.plan(vertex).operators.last().copied();
-        let neighbour = |vertex| last(vertex).map_or(Neighbour::Vertex(vertex), Neighbour::Operator);
+        let neighbour = |vertex| last(vertex).map_or(CoLocatedOperator::Vertex(vertex), CoLocatedOperator::Operator);
         let pair = [neighbour(vertex), neighbour(other)];
         self.co_located.push(pair);
     }

@@ -10,7 +10,7 @@ use tidemill_model::job_graph::{
 };
 use tidemill_model::key_group::max_parallelism;
 
-use super::builder::{Link, LinkSource, Neighbour};
+use super::builder::{CoLocatedOperator, Link, LinkSource};
 use super::{Error, Flow, FlowBuilder, VertexIndex};
 use crate::files::sink::staged::resolve_links;
 use crate::id::{OperatorIndex, OutputPort};
@@ -320,8 +320,8 @@ impl FlowBuilder {
     /// Maps each co-located vertex to its group, which is named after the group's first vertex.
     fn co_location_groups(&self) -> BTreeMap<VertexIndex, CoLocationGroup> {
         let place = |neighbour| match neighbour {
-            Neighbour::Operator(operator) => self.vertex_of(operator),
-            Neighbour::Vertex(vertex) => vertex,
+            CoLocatedOperator::Operator(operator) => self.vertex_of(operator),
+            CoLocatedOperator::Vertex(vertex) => vertex,
         };
         let mut firsts: BTreeMap<VertexIndex, VertexIndex> = BTreeMap::new();
         for pair in &self.co_located {

@@ -261,7 +261,7 @@ impl<R: Row> ser::SerializeMap for &mut Fields<R> {
             self.0.part(None);
             return key.serialize(&mut **self);
         }
-        let mut name = Fields(Name(Vec::new()));
+        let mut name = Fields(KeyNameSerializer(Vec::new()));
         key.serialize(&mut name)?;
         self.0.part(Some(&String::from_utf8_lossy(&name.0.0)));
         Ok(())
@@ -281,9 +281,9 @@ impl<R: Row> ser::SerializeMap for &mut Fields<R> {
 }
 
 /// Renders a map key as a column name.
-struct Name(Vec<u8>);
+struct KeyNameSerializer(Vec<u8>);
 
-impl Row for Name {
+impl Row for KeyNameSerializer {
     fn text(&mut self, text: &[u8]) -> Result<(), Error> {
         self.0.extend_from_slice(text);
         Ok(())

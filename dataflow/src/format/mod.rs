@@ -11,7 +11,7 @@ mod quick_json;
 mod shape;
 
 pub use bad_record::{BadLine, BadRecord};
-pub use csv::{CsvDecoder, CsvLines, Extent, Quoting, Values};
+pub use csv::{CsvDecoder, CsvLines, Quoting, RecordExtent, Values};
 pub use json_lines::JsonLines;
 pub use message::{Decode, DecodeError, Encode, Json, Raw, Text};
 pub use output::{Format, TextFormat};
@@ -37,7 +37,7 @@ pub trait LineFormat<T>: Clone + Send + Sync + 'static {
 
 /// Classification of a line at the start of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Learned {
+pub enum LeadingLine {
     /// Skip the line and inspect the next.
     Nothing,
     /// The line is the header, which ends the inspection.
@@ -49,8 +49,8 @@ pub enum Learned {
 /// Decodes the records of one file.
 pub trait LineDecoder<T> {
     /// Inspects a leading line, or the error from reading it, if the format needs this.
-    fn learn(&mut self, _line: Result<&[u8], BadLine>) -> Result<Learned, BadLine> {
-        Ok(Learned::Record)
+    fn learn(&mut self, _line: Result<&[u8], BadLine>) -> Result<LeadingLine, BadLine> {
+        Ok(LeadingLine::Record)
     }
 
     /// Decodes a line. Returns `None` if it holds no record, such as an empty line.

@@ -6,7 +6,7 @@ use tidemill_model::key::Key;
 
 use super::process::warn_of_copies;
 use super::{Collector, Either, KeyedContext, ProcessContext, ProcessFunction, Timer};
-use crate::engine::snapshot::Form;
+use crate::engine::snapshot::ValueEncoding;
 use crate::function::{StateRegistry, SubtaskStates};
 use crate::id::Subtask;
 use crate::key_selector::KeySelector;
@@ -197,12 +197,12 @@ impl<T, R, F: BroadcastProcessFunction<T, R>> ProcessFunction<Either<T, R>> for 
 
     fn snapshot(&self) -> Result<Option<Vec<u8>>, UserError> {
         // Use the self-describing form, because this snapshot may be part of a savepoint.
-        let (_, broadcast_state) = Form::Described.encode(&self.state)?;
+        let (_, broadcast_state) = ValueEncoding::Described.encode(&self.state)?;
         Ok(Some(match self.function.snapshot()? {
             None => broadcast_state.to_vec(),
             Some(own) => {
                 let kept = BothKept { broadcast_state, function_snapshot: own.into() };
-                Form::Described.encode(&kept)?.1.to_vec()
+                ValueEncoding::Described.encode(&kept)?.1.to_vec()
             }
         }))
     }
@@ -210,7 +210,7 @@ impl<T, R, F: BroadcastProcessFunction<T, R>> ProcessFunction<Either<T, R>> for 
     fn restore(&mut self, snapshots: Vec<Vec<u8>>) -> Result<(), UserError> {
         let mut own = Vec::new();
         for snapshot in snapshots {
-            let state = match Form::Described.decode::<BothKept>(&snapshot) {
+            let state = match ValueEncoding::Described.decode::<BothKept>(&snapshot) {
                 Ok(BothKept { broadcast_state, function_snapshot }) => {
                     own.push(function_snapshot.to_vec());
                     broadcast_state
@@ -218,7 +218,7 @@ impl<T, R, F: BroadcastProcessFunction<T, R>> ProcessFunction<Either<T, R>> for 
                 Err(_) => snapshot.into(),
             };
             // All subtasks had the same broadcast state.
-            self.state = Form::Described.decode(&state)?;
+            self.state = ValueEncoding::Described.decode(&state)?;
         }
         warn_of_copies(own.len());
         if own.is_empty() { Ok(()) } else { self.function.restore(own) }

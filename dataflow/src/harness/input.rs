@@ -19,7 +19,7 @@ pub(super) enum FedElement<T> {
 }
 
 /// A type-erased feeder.
-pub(super) trait Feed: Send {
+pub(super) trait AnyFeeder: Send {
     fn control(&self, control: Control) -> Result<(), Error>;
 }
 
@@ -45,7 +45,7 @@ impl<T> Feeder<T> {
     }
 }
 
-impl<T: Send> Feed for Feeder<T> {
+impl<T: Send> AnyFeeder for Feeder<T> {
     fn control(&self, control: Control) -> Result<(), Error> {
         self.feed(FedElement::Control(control))
     }

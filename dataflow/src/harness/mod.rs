@@ -25,8 +25,8 @@ use tidemill_model::protocol::ExecutorEvent;
 use tidemill_model::slot::SlotId;
 use uuid::Uuid;
 
-use self::input::{FedElement, Feed};
-use self::output::{OutputProgress, Place, Report};
+use self::input::{AnyFeeder, FedElement};
+use self::output::{OutputProgress, OutputSubtask, Report};
 use crate::executor::Executor;
 use crate::flow::Flow;
 use crate::network::NoNetwork;
@@ -72,7 +72,7 @@ pub enum Error {
 }
 
 /// The outputs and inputs of a flow that is being built, to be run by [`Harness::start`].
-pub struct Bench {
+pub struct TestEndpoints {
     inputs: Vec<Input>,
     /// Parallelism of each output.
     outputs: Vec<u32>,
@@ -80,19 +80,19 @@ pub struct Bench {
 }
 
 struct Input {
-    feed: Box<dyn Feed>,
+    feed: Box<dyn AnyFeeder>,
     /// Identifies the input that a `Feeder` belongs to.
     feeder: Box<dyn std::any::Any + Send>,
     open: bool,
 }
 
-impl Default for Bench {
+impl Default for TestEndpoints {
     fn default() -> Self {
         Self { inputs: Vec::new(), outputs: Vec::new(), progress: bounded(PROGRESS_REPORTS) }
     }
 }
 
-impl Bench {
+impl TestEndpoints {
     /// Adds an input.
     pub fn input<T: Send + 'static>(&mut self) -> (FromTest<T>, Feeder<T>) {
         let (pipe, feeder) = FromTest::new();
@@ -129,7 +129,7 @@ pub struct Harness {
     events: Receiver<ExecutorEvent>,
     inputs: Vec<Input>,
     progress: Receiver<Report>,
-    reached: BTreeMap<Place, OutputProgress>,
+    reached: BTreeMap<OutputSubtask, OutputProgress>,
     mark: u64,
     clock: Arc<AtomicI64>,
     /// Number of attempts that have not ended.
@@ -150,7 +150,7 @@ impl Harness {
     /// Starts all subtasks of a flow with the inputs and outputs of `bench`, at processing time 0. `settings` selects
     /// the state storage and the savepoint to restore. Checkpoints are taken when a test [saves](Self::save).
     #[must_use]
-    pub fn start(flow: impl Into<Arc<Flow>>, bench: Bench, settings: &JobSettings) -> Self {
+    pub fn start(flow: impl Into<Arc<Flow>>, bench: TestEndpoints, settings: &JobSettings) -> Self {
         let (flow, folder, clock) = (flow.into(), saving::Folder::new(), Arc::new(AtomicI64::new(0)));
         let (mut settings, skips_checkpoints) = (settings.clone(), settings.checkpointing.is_none());
         settings.checkpointing.get_or_insert_with(|| CheckpointSettings {
@@ -160,7 +160,7 @@ impl Harness {
         flow.plan().skips_checkpoints.store(skips_checkpoints, Ordering::SeqCst);
         let (executor, deployment, events, threads) = executor(&flow, &settings, &clock);
         let places = (0u32..).zip(&bench.outputs).flat_map(|(output, &parallelism)| {
-            (0..parallelism).map(move |subtask| (Place { output, subtask }, OutputProgress::Mark(0)))
+            (0..parallelism).map(move |subtask| (OutputSubtask { output, subtask }, OutputProgress::Mark(0)))
         });
         let mut harness = Self {
             flow,

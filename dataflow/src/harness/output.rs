@@ -27,7 +27,7 @@ pub enum TestEvent<T> {
 
 /// One subtask of one output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct OutputSubtask {
     pub(super) output: u32,
     pub(super) subtask: u32,
 }
@@ -39,7 +39,7 @@ pub(super) enum OutputProgress {
     End,
 }
 
-pub(super) type Report = (Place, OutputProgress);
+pub(super) type Report = (OutputSubtask, OutputProgress);
 
 /// A stream's recorded events, shared between clones.
 #[derive(Debug)]
@@ -93,7 +93,7 @@ impl<T> Clone for ToTest<T> {
 
 /// One subtask of a test sink.
 pub struct TestWriter<T> {
-    place: Place,
+    place: OutputSubtask,
     observations: Observations<T>,
     progress: Sender<Report>,
 }
@@ -102,7 +102,7 @@ impl<T: Data> Sink<T> for ToTest<T> {
     type Writer = TestWriter<T>;
 
     fn open(&self, setup: &TaskSetup) -> Result<TestWriter<T>, Failure> {
-        let place = Place { output: self.output, subtask: setup.context().subtask().0 };
+        let place = OutputSubtask { output: self.output, subtask: setup.context().subtask().0 };
         Ok(TestWriter { place, observations: self.observations.clone(), progress: self.progress.clone() })
     }
 }

@@ -39,7 +39,7 @@ pub(super) struct Generation(u64);
 
 /// The link's decision on an incoming connection.
 #[derive(Debug)]
-pub(super) enum Acceptance {
+pub(super) enum AcceptState {
     /// Accepted. A newer connection may replace it until the dialler sends `Open`.
     Answer(Generation),
     /// Refused, with the reason.
@@ -262,12 +262,12 @@ impl Link {
     }
 
     /// Accepts or refuses a connection that the peer dialled.
-    pub(super) fn accept(&self, stream: TcpStream) -> Acceptance {
+    pub(super) fn accept(&self, stream: TcpStream) -> AcceptState {
         let mut state = self.lock();
         match &state.connection {
-            Connection::Dialling => return Acceptance::Refused("this side dials".into()),
-            Connection::Open { .. } => return Acceptance::Refused("these executors are connected already".into()),
-            Connection::Lost(lost) => return Acceptance::Refused(format!("the connection was lost: {}", lost.reason)),
+            Connection::Dialling => return AcceptState::Refused("this side dials".into()),
+            Connection::Open { .. } => return AcceptState::Refused("these executors are connected already".into()),
+            Connection::Lost(lost) => return AcceptState::Refused(format!("the connection was lost: {}", lost.reason)),
             // A new dial means that the peer has abandoned the older connection.
             Connection::Answered { stream: older, .. } => drop(older.shutdown(Shutdown::Both)),
             Connection::Idle => {}
@@ -275,7 +275,7 @@ impl Link {
         state.accepted += 1;
         let generation = Generation(state.accepted);
         state.connection = Connection::Answered { generation, stream };
-        Acceptance::Answer(generation)
+        AcceptState::Answer(generation)
     }
 
     /// Opens the link after the dialler confirmed the accepted connection.

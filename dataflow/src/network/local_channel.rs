@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use crossbeam_channel::{Receiver, Sender, TryRecvError, TrySendError, bounded};
 
 use super::doorbell::ChannelRinger;
-use crate::engine::width::Width;
+use crate::engine::width::ChannelCount;
 use crate::support::any_batch::{AnyBatch, StreamElement};
 
 /// What the local channels of one output share.
@@ -23,7 +23,7 @@ pub(crate) struct Producer {
 }
 
 impl Producer {
-    pub(crate) fn new(width: Width) -> Arc<Self> {
+    pub(crate) fn new(width: ChannelCount) -> Arc<Self> {
         let (room, spare) = (width.room(), Mutex::default());
         Arc::new(Self { room, spare, spare_max: room * width.0 + 2, resume: bounded(1) })
     }
@@ -215,7 +215,7 @@ mod tests {
 
     fn channel() -> (LocalSender, LocalReceiver) {
         let channel = LocalChannel::default();
-        (channel.clone().sender(&Producer::new(Width(1))), channel.receiver(Doorbell::new(1).button(0)))
+        (channel.clone().sender(&Producer::new(ChannelCount(1))), channel.receiver(Doorbell::new(1).button(0)))
     }
 
     /// Sends until the channel is full, and returns the count.

@@ -14,7 +14,7 @@ use tidemill_proto::data_socket::{self, PEER_TIMEOUT_DEFAULT};
 
 use super::connection::{self, read_frames, write_frames};
 use super::handshake::{self, Answer, Handshake};
-use super::link::{self, Acceptance, Generation, Link};
+use super::link::{self, AcceptState, Generation, Link};
 use super::{ChannelId, ConnectionLost, Network, RemoteReceiver, RemoteSender};
 use crate::engine::frame::Frame;
 use crate::engine::topology::Topology;
@@ -95,8 +95,8 @@ impl TcpNetwork {
             return Ok(());
         }
         match link.accept(stream.try_clone()?) {
-            Acceptance::Refused(reason) => Ok(handshake::answer(&stream, Answer::Refused(reason))?),
-            Acceptance::Answer(generation) => {
+            AcceptState::Refused(reason) => Ok(handshake::answer(&stream, Answer::Refused(reason))?),
+            AcceptState::Answer(generation) => {
                 let serving = Arc::clone(link);
                 let name = format!("exchange {}", link.peer().name);
                 let started = spawn(TaskKind::Connection, &name, move || serve_accepted(&serving, generation, &stream));

@@ -20,7 +20,7 @@ use crate::operator_name::OperatorName;
 use crate::pipe::{Input, Pipe, Placement};
 use crate::push::{Push, Stopped, blame_on};
 use crate::record::{Batch, BatchRecords, Control, Data, END_OF_TIME, NO_TIME, Timestamp};
-use crate::state::{JoinSlices, KeyedTable, Neighbourhood, PREFETCH_DISTANCE, SliceLimits, Table};
+use crate::state::{JoinSlices, KeyedTable, PREFETCH_DISTANCE, PartnerSlices, SliceLimits, Table};
 use crate::task::{Task, TaskSetup};
 use crate::user_error::UserError;
 
@@ -227,7 +227,7 @@ where
     ) -> Result<(), Stopped> {
         let IntervalJoin { selector, bounds, function, .. } = &mut self.join;
         let JoinState { table, timers, slices, runtime, operator } = &mut self.state;
-        let Neighbourhood { records: count, needs_table, earlier, mut own, later } =
+        let PartnerSlices { records: count, needs_table, earlier, mut own, later } =
             slices.start_run(&times[start..], runtime.watermark);
         let needs_timers = own.is_none();
         for (index, record) in (start..start + count).zip(records) {

@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn only_batches_of_large_records_shrink() {
-        let limit = crate::engine::width::Width(2).batch_bytes(None);
+        let limit = crate::engine::width::ChannelCount(2).batch_bytes(None);
         assert_eq!(learned_capacity::<String>(limit, 30), 1365);
         assert_eq!(learned_capacity::<String>(limit, 10_000), 104);
         assert_eq!(learned_capacity::<String>(limit, 50_000_000), 1);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{Batch, Data, Error, Timestamp};
-use crate::codec::{self, Carrier, Purpose, carrier};
+use crate::codec::{self, Purpose, TypeEncoding, carrier};
 use crate::engine::frame::MAX_PAYLOAD_BYTES;
 use crate::erased;
 
@@ -26,7 +26,7 @@ pub fn encode_batch<T: Data>(batch: &Batch<T>) -> Result<Vec<Bytes>, Error> {
 /// Encodes a batch with a known carrier and purpose.
 pub(crate) fn encode_batch_for<T: Data>(
     batch: &Batch<T>,
-    carrier: Carrier,
+    carrier: TypeEncoding,
     purpose: Purpose,
 ) -> Result<Vec<Bytes>, Error> {
     let mut parts = Vec::with_capacity(1);
@@ -37,7 +37,7 @@ pub(crate) fn encode_batch_for<T: Data>(
 fn encode_parts<T: Data>(
     records: &[T],
     times: &[Timestamp],
-    (how, bytes_max): ((Carrier, Purpose), usize),
+    (how, bytes_max): ((TypeEncoding, Purpose), usize),
     parts: &mut Vec<Bytes>,
 ) -> Result<(), Error> {
     let bytes = codec::encode_list::<(Vec<T>, Vec<Timestamp>)>(&(records, times), how.0, how.1)
@@ -71,7 +71,7 @@ pub fn decode_batch<T: Data>(bytes: &[u8]) -> Result<Batch<T>, Error> {
 ///
 /// # Errors
 /// The record cannot be serialized or does not round-trip.
-pub(crate) fn encoded_length<T: Data>(record: &T, carrier: Carrier, purpose: Purpose) -> Result<usize, Error> {
+pub(crate) fn encoded_length<T: Data>(record: &T, carrier: TypeEncoding, purpose: Purpose) -> Result<usize, Error> {
     let bytes = codec::encode_list::<Vec<T>>(&std::slice::from_ref(record), carrier, purpose);
     bytes.map(|bytes| bytes.len()).map_err(|error| not_encoded::<T>(&error))
 }
@@ -91,7 +91,7 @@ mod tests {
     use super::super::{END_OF_TIME, NO_TIME};
     use super::*;
 
-    const HOW: (Carrier, Purpose) = (Carrier::Position, Purpose::Sent);
+    const HOW: (TypeEncoding, Purpose) = (TypeEncoding::Position, Purpose::Sent);
 
     #[test]
     fn a_batch_survives_its_wire_form() {

@@ -56,9 +56,9 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::engine::snapshot::{ContentIndex, Form, Location, StateId};
+    use crate::engine::snapshot::{ContentIndex, Location, StateId, ValueEncoding};
 
-    fn state<T>(name: &str, form: Form) -> StateIndex {
+    fn state<T>(name: &str, form: ValueEncoding) -> StateIndex {
         let location = Location { handle: 0, offset: 0, length: 0, checksum: 0 };
         let id = StateId { operator: "sink".to_owned(), name: name.to_owned() };
         let types = vec![stored_name(std::any::type_name::<T>())];
@@ -71,7 +71,7 @@ mod tests {
             waits_for: waits_for.map(CheckpointId),
             what: what.to_owned(),
         };
-        for form in [Form::Wire, Form::Described] {
+        for form in [ValueEncoding::Wire, ValueEncoding::Described] {
             let staged = StagedPosition { part: PathBuf::from("/out/.part"), length: 7 };
             let (form, value) = form.encode(&staged).unwrap();
             let found = pending_transactions(&state::<StagedPosition>(FILES, form), &value).unwrap();

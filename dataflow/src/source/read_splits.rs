@@ -18,7 +18,7 @@ use self::event_time::{LATEST_TIME, MIXED, SPLIT_WATERMARKS};
 use self::open_split::OpenSplit;
 use self::waiting::WaitingSplits;
 use super::enumerate::count_unread;
-use super::split_output::{End, Output, Target};
+use super::split_output::{CloseReason, Output, Target};
 use super::upgrade::Scope;
 use super::{Error, Reading, Source, SplitReader, SplitStatus, StateUpgrade, Times};
 use crate::engine::split_watermarks::SplitWatermarks;
@@ -322,7 +322,7 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
             timed: self.timed,
             assigns: W::ASSIGNS,
             count: 0,
-            end: End::None,
+            end: CloseReason::None,
             context: &self.context,
         };
         let reader = &mut split.reader;
@@ -333,9 +333,9 @@ impl<S: Source, W: Times<S::Out>, N: Push<S::Out>> SplitTask<S, W, N> {
         let Some(mut split) = self.open.pop_front() else { return Ok(()) };
         split.seen |= count > 0;
         match end {
-            End::None => self.target.sides.check()?,
-            End::Stopped(stopped) => return Err(stopped),
-            End::NoTime => return Err(self.refuse_time()),
+            CloseReason::None => self.target.sides.check()?,
+            CloseReason::Stopped(stopped) => return Err(stopped),
+            CloseReason::NoTime => return Err(self.refuse_time()),
         }
         self.align(&mut split, count > 0);
         let reading = reading.map_err(|reason| self.read_error(&split, reason))?;

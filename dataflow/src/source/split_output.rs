@@ -38,7 +38,7 @@ impl<N> Target<N> {
 }
 
 /// The reason an output stopped accepting records.
-pub(super) enum End {
+pub(super) enum CloseReason {
     None,
     Stopped(Stopped),
     NoTime,
@@ -52,32 +52,32 @@ pub(super) struct Output<'a, N, C> {
     pub(super) timed: bool,
     pub(super) assigns: bool,
     pub(super) count: u64,
-    pub(super) end: End,
+    pub(super) end: CloseReason,
     pub(super) context: &'a TaskContext,
 }
 
 impl<N, C> Output<'_, N, C> {
     #[inline(always)]
-    fn push<T>(&mut self, record: T, time: Timestamp) -> Result<(), End>
+    fn push<T>(&mut self, record: T, time: Timestamp) -> Result<(), CloseReason>
     where
         N: Push<T>,
         C: SplitTimes<T>,
     {
         let (time, watermark) = self.times.on_record(&record, time);
         if self.assigns && time == NO_TIME {
-            return Err(End::NoTime);
+            return Err(CloseReason::NoTime);
         }
         if self.timed && self.count == 0 {
             let said = self.target.watermarks.set_idle(self.number, false);
-            self.target.say(said).map_err(End::Stopped)?;
+            self.target.say(said).map_err(CloseReason::Stopped)?;
         }
         self.count += 1;
-        self.target.next.push(record, time).map_err(End::Stopped)?;
+        self.target.next.push(record, time).map_err(CloseReason::Stopped)?;
         let Some(watermark) = watermark else { return Ok(()) };
         self.target.reach(Some(watermark));
         if self.timed {
             let said = self.target.watermarks.advance(self.number, watermark);
-            self.target.say(said).map_err(End::Stopped)?;
+            self.target.say(said).map_err(CloseReason::Stopped)?;
         }
         Ok(())
     }
@@ -91,7 +91,7 @@ impl<T, N: Push<T>, C: SplitTimes<T>> SourceOutput<T> for Output<'_, N, C> {
 
     #[inline(always)]
     fn emit_at(&mut self, record: T, time: Timestamp) {
-        if matches!(self.end, End::None)
+        if matches!(self.end, CloseReason::None)
             && let Err(end) = self.push(record, time)
         {
             self.end = end;

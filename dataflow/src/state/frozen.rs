@@ -14,7 +14,7 @@ use tidemill_model::key_group::KeyGroup;
 use super::kept::Section;
 use super::stored::StoredState;
 use super::table::Table;
-use crate::engine::snapshot::Form;
+use crate::engine::snapshot::ValueEncoding;
 use crate::record::{self, Data};
 
 /// Large enough to make the encoder's setup cost negligible.
@@ -34,7 +34,7 @@ pub trait FrozenState: Send {
 
     /// Appends the entries of the group at `index` in [`groups`](Self::groups), encoded in `form`. Returns the number
     /// of entries.
-    fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error>;
+    fn encode(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error>;
 
     /// Returns the state's location in the subtask's store, whose files a checkpoint can copy instead of encoding
     /// entries. `None`: the state is not in a store.
@@ -94,7 +94,7 @@ impl<K: Key, V: Data> FrozenState for FrozenTable<K, V> {
         self.versions()
     }
 
-    fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error> {
+    fn encode(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error> {
         encode_entries(self.groups[index].1.iter().map(|(_, key, value)| (key, value)), form, section)
     }
 }
@@ -102,7 +102,7 @@ impl<K: Key, V: Data> FrozenState for FrozenTable<K, V> {
 /// Appends entries to a section and returns their number.
 pub(crate) fn encode_entries<'a, K: Key, V: Data>(
     entries: impl Iterator<Item = (&'a K, &'a V)>,
-    form: Form,
+    form: ValueEncoding,
     section: &mut Vec<u8>,
 ) -> Result<u64, record::Error> {
     let mut entries = entries.peekable();
@@ -124,7 +124,7 @@ pub(crate) fn encode_entries<'a, K: Key, V: Data>(
 /// Appends entries that are converted for the snapshot, holding one chunk of them at a time. Returns their number.
 pub(super) fn encode_converted<'a, K: Key, V: Data>(
     mut entries: impl Iterator<Item = (&'a K, V)>,
-    form: Form,
+    form: ValueEncoding,
     section: &mut Vec<u8>,
 ) -> Result<u64, record::Error> {
     let mut count = 0;
@@ -166,7 +166,7 @@ pub(crate) fn decode_entries<K: Key, V: Data>(
 
 /// Passes each chunk of a section's bytes to `each`.
 pub(super) fn decode_chunks<K: Key, V: Data>(
-    form: Form,
+    form: ValueEncoding,
     mut left: &[u8],
     mut each: impl FnMut(Vec<(K, V)>) -> Result<(), record::Error>,
 ) -> Result<(), record::Error> {

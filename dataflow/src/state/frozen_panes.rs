@@ -9,7 +9,7 @@ use super::FrozenState;
 use super::frozen::{FrozenTable, encode_converted};
 use super::table::Table;
 use crate::engine::few::Few;
-use crate::engine::snapshot::Form;
+use crate::engine::snapshot::ValueEncoding;
 use crate::engine::window::{KeyWindows, Panes};
 use crate::record::{self, Data};
 
@@ -66,7 +66,7 @@ impl<K: Key, A: Data> FrozenState for FrozenPanes<K, A> {
         (self.first..).map(KeyGroup).zip(self.versions.iter().copied()).collect()
     }
 
-    fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error> {
+    fn encode(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error> {
         if let [(start, pane)] = &self.panes[..]
             && !self.has_few(pane)
         {

@@ -9,7 +9,7 @@ use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroup;
 
 use super::frozen::{FrozenState, encode_entries};
-use crate::engine::snapshot::Form;
+use crate::engine::snapshot::ValueEncoding;
 use crate::engine::timers::{SetTimer, TimerQueue};
 use crate::record;
 
@@ -53,7 +53,7 @@ impl<K: Key> FrozenState for FrozenTimers<K> {
         self.range.clone().map(|group| (KeyGroup(group), self.version)).collect()
     }
 
-    fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error> {
+    fn encode(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error> {
         let timers = self.by_group()[index].iter().map(|&(run, place)| &self.runs[run][place]);
         encode_entries(timers.map(|timer| (&timer.key, &timer.time)), form, section)
     }

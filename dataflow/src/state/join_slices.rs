@@ -36,7 +36,7 @@ struct Slice<K, L, R> {
 }
 
 /// The slices that can have partners for a run of records.
-pub(crate) struct Neighbourhood<'a, K, L, R> {
+pub(crate) struct PartnerSlices<'a, K, L, R> {
     /// The number of records in the run, at least one.
     pub(crate) records: usize,
     /// Whether the keyed table can have partners, too. They are earlier than those in slices.
@@ -89,14 +89,14 @@ impl<K, L, R> JoinSlices<K, L, R> {
     /// Starts a run: the leading `times` that are after the watermark and share their neighbourhood. The first time
     /// must be after the watermark. The caller adds the run's records to their slice.
     #[inline]
-    pub(crate) fn start_run(&mut self, times: &[Timestamp], watermark: Timestamp) -> Neighbourhood<'_, K, L, R> {
+    pub(crate) fn start_run(&mut self, times: &[Timestamp], watermark: Timestamp) -> PartnerSlices<'_, K, L, R> {
         let length = |first: Timestamp, last: Timestamp| {
             let range = first.max(watermark + 1)..=last;
             times.iter().take_while(|time| range.contains(time)).count()
         };
         if self.boundary == END_OF_TIME {
             let records = length(Timestamp::MIN, END_OF_TIME);
-            return Neighbourhood { records, needs_table: true, earlier: None, own: None, later: None };
+            return PartnerSlices { records, needs_table: true, earlier: None, own: None, later: None };
         }
         let time = times[0];
         let number = time >> self.shift;
@@ -119,7 +119,7 @@ impl<K, L, R> JoinSlices<K, L, R> {
         let (own, after) = rest.split_at_mut(usize::from(has_slice));
         let [earlier, later] = [before.last(), after.first()]
             .map(|slice| slice.filter(|slice| slice.number == neighbour).map(|slice| &slice.table));
-        Neighbourhood { records, needs_table, earlier, own: own.first_mut().map(|slice| &mut slice.table), later }
+        PartnerSlices { records, needs_table, earlier, own: own.first_mut().map(|slice| &mut slice.table), later }
     }
 
     /// Returns the index of a slice, or else the index at which it belongs.
@@ -198,7 +198,7 @@ mod tests {
     fn run_ends_at_a_late_record_or_a_slice_change() {
         let mut slices = filled([0, 64, 128]);
         let mut run = |times: &[Timestamp], watermark| {
-            let Neighbourhood { records, earlier, later, .. } = slices.start_run(times, watermark);
+            let PartnerSlices { records, earlier, later, .. } = slices.start_run(times, watermark);
             (records, earlier.is_some(), later.is_some())
         };
         assert_eq!(run(&[73, 64, 74], 0), (2, true, false));

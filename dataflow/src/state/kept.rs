@@ -22,12 +22,12 @@ use serde_describe::SelfDescribed;
 use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroup;
 
-use crate::codec::{self, Carrier, Purpose, carrier};
-use crate::engine::snapshot::Form;
-use crate::erased::{self, Names, PendingValue, Seed, SeedAdapter};
+use crate::codec::{self, Purpose, TypeEncoding, carrier};
+use crate::engine::snapshot::ValueEncoding;
+use crate::erased::{self, IdentifierRequest, PendingValue, Seed, SeedAdapter};
 use crate::record::{Data, Error, not_decoded, not_encoded};
 
-impl Form {
+impl ValueEncoding {
     /// Encodes a value in this form, or in the described form if its type requires that.
     ///
     /// # Errors
@@ -36,7 +36,7 @@ impl Form {
         let carrier = carrier(std::iter::once(value))?;
         let by_position = match (self, carrier) {
             (Self::Wire, _) => codec::encode_value(value, carrier),
-            (Self::Described, Carrier::TriedPosition | Carrier::Name) => None,
+            (Self::Described, TypeEncoding::TriedPosition | TypeEncoding::Name) => None,
             (Self::Described, _) => Some(describe(value, carrier).map_err(|error| not_encoded::<T>(&error))?),
         };
         if let Some(bytes) = by_position {
@@ -63,7 +63,7 @@ impl Form {
         let carrier = carrier_of(entries)?;
         let bytes = match (self, carrier) {
             (Self::Wire, _) => codec::encode_list::<Vec<(K, V)>>(&entries, carrier, Purpose::Kept),
-            (Self::Described, Carrier::TriedPosition | Carrier::Name) => {
+            (Self::Described, TypeEncoding::TriedPosition | TypeEncoding::Name) => {
                 codec::encode_named::<Vec<(K, V)>>(&entries, Purpose::Kept)
             }
             (Self::Described, _) => describe(&entries, carrier),
@@ -85,13 +85,13 @@ impl Form {
 const BY_POSITION: u8 = 1;
 
 /// Chooses the encoding for a state, given a sample of its entries.
-pub(super) fn carrier_of<K: Key, V: Data>(entries: &[(&K, &V)]) -> Result<Carrier, Error> {
+pub(super) fn carrier_of<K: Key, V: Data>(entries: &[(&K, &V)]) -> Result<TypeEncoding, Error> {
     let keys = carrier(entries.iter().map(|(key, _)| *key))?;
     Ok(keys.max(carrier(entries.iter().map(|(_, value)| *value))?))
 }
 
-fn describe(value: &impl Serialize, carrier: Carrier) -> Result<Vec<u8>, erased::Error> {
-    if carrier == Carrier::PositionOnly {
+fn describe(value: &impl Serialize, carrier: TypeEncoding) -> Result<Vec<u8>, erased::Error> {
+    if carrier == TypeEncoding::PositionOnly {
         return codec::encode_by_position(value, vec![BY_POSITION]);
     }
     rmp_serde::to_vec(&SelfDescribed(value)).map_err(serde::ser::Error::custom)
@@ -110,11 +110,15 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, erased::Error> {
         value.take()
     };
     // Existing savepoints may also use this form for types that call `deserialize_any`.
-    read(Names::Own).or_else(|error| read(Names::Text).map_err(|_| error))
+    read(IdentifierRequest::Own).or_else(|error| read(IdentifierRequest::Text).map_err(|_| error))
 }
 
 /// Type-erased, because the generated code is large and restores are rare.
-fn read_described<'de>(bytes: &'de [u8], value: &mut dyn Seed<'de>, names: Names) -> Result<(), erased::Error> {
+fn read_described<'de>(
+    bytes: &'de [u8],
+    value: &mut dyn Seed<'de>,
+    names: IdentifierRequest,
+) -> Result<(), erased::Error> {
     let read = SelfDescribed(SeedAdapter(value, names)).deserialize(&mut rmp_serde::Deserializer::from_read_ref(bytes));
     read.map(|_| ()).map_err(erased::Error::custom)
 }
@@ -122,7 +126,7 @@ fn read_described<'de>(bytes: &'de [u8], value: &mut dyn Seed<'de>, names: Names
 /// A subtask's encoded, unkeyed value from a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeptValue {
-    pub(crate) form: Form,
+    pub(crate) form: ValueEncoding,
     pub(crate) bytes: Bytes,
 }
 
@@ -136,7 +140,7 @@ impl KeptValue {
 /// A state's encoded entries for one key group, from a snapshot.
 #[derive(Debug, Clone)]
 pub struct Section {
-    pub(crate) form: Form,
+    pub(crate) form: ValueEncoding,
     pub(crate) group: KeyGroup,
     /// Total number of key groups.
     pub(crate) max_parallelism: u32,
@@ -170,14 +174,14 @@ pub(crate) trait FrozenValue: Send {
     ///
     /// # Errors
     /// The value cannot be encoded, or could not be decoded again.
-    fn encode(&self, form: Form) -> Result<(Form, Bytes), Error>;
+    fn encode(&self, form: ValueEncoding) -> Result<(ValueEncoding, Bytes), Error>;
 }
 
 /// A copy of a value.
 pub(crate) struct Frozen<T>(pub(crate) T);
 
 impl<T: Data> FrozenValue for Frozen<T> {
-    fn encode(&self, form: Form) -> Result<(Form, Bytes), Error> {
+    fn encode(&self, form: ValueEncoding) -> Result<(ValueEncoding, Bytes), Error> {
         form.encode(&self.0)
     }
 }
@@ -194,10 +198,10 @@ pub(crate) mod tests {
     use super::*;
     use crate::state::{FrozenState, KeyedTable, decode_entries};
 
-    pub(crate) const FORMS: [Form; 2] = [Form::Wire, Form::Described];
+    pub(crate) const FORMS: [ValueEncoding; 2] = [ValueEncoding::Wire, ValueEncoding::Described];
 
     /// Encodes a frozen state into sections, each with its number of entries.
-    pub(crate) fn sections(frozen: &dyn FrozenState, form: Form, max_parallelism: u32) -> Vec<(Section, u64)> {
+    pub(crate) fn sections(frozen: &dyn FrozenState, form: ValueEncoding, max_parallelism: u32) -> Vec<(Section, u64)> {
         let section = |(index, (group, _))| {
             let mut bytes = Vec::new();
             let entries = frozen.encode(index, form, &mut bytes).unwrap();
@@ -252,15 +256,15 @@ pub(crate) mod tests {
         let orders = &orders()[..2];
         let entries: Vec<(&u64, &Order)> = [3, 7].iter().zip(orders).collect();
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-        let wire = Form::Wire.encode_entries(&entries).unwrap();
+        let wire = ValueEncoding::Wire.encode_entries(&entries).unwrap();
         expect!["02060307040001010104050500010101070704e9e902020000000000000000000000000000000080030000000000000000000000000000000000000000000000000000000000008003000000000000000000000000000000010000"].assert_eq(&hex(&wire));
-        let described = Form::Described.encode_entries(&entries).unwrap();
+        let described = ValueEncoding::Described.encode_entries(&entries).unwrap();
         expect!["9281a256309812dc0012a3553634a3553332aa4f7074696f6e4e6f6e6581aa4f7074696f6e536f6d650381a5556e696f6e0181ad53747275637456617269616e74950100000002a25538a44368617281a55475706c6503a44931323881a853657175656e63650a81a34d617092090ba4556e697481aa4f7074696f6e536f6d650d81a5556e696f6e0481a6537472756374940001000581a55475706c650681a853657175656e6365119692030492020592070892030e9402060c0f9201109092920203940001040596a6616d6f756e74a6737461747573a563656e7473a26279a56c696e6573a46e6f746591a45061696492a54f72646572a65374617475739292039400920581a35f3030c0819207a2c3a992c41080000000000000000000000000000000c4100000000000000000000000000000000381a35f3031c092079401920581a35f3031c0819207a2c3a992c41080000000000000000000000000000000c4100000000000000000000000000000000381a35f3030c0"].assert_eq(&hex(&described));
         let owned: Vec<(u64, Order)> = entries.iter().map(|(key, order)| (**key, (*order).clone())).collect();
         assert_eq!(wire, bitcode::serialize(&owned).unwrap());
         assert_eq!(described, rmp_serde::to_vec(&SelfDescribed(&owned)).unwrap());
-        assert_eq!(Form::Wire.decode_entries::<u64, Order>(&wire).unwrap(), owned);
-        assert_eq!(Form::Described.decode_entries::<u64, Order>(&described).unwrap(), owned);
+        assert_eq!(ValueEncoding::Wire.decode_entries::<u64, Order>(&wire).unwrap(), owned);
+        assert_eq!(ValueEncoding::Described.decode_entries::<u64, Order>(&described).unwrap(), owned);
     }
 
     #[test]
@@ -275,7 +279,7 @@ pub(crate) mod tests {
         let click = Event::Click { user: "a".to_owned(), page: None };
         let entries = vec![(1u64, click), (2, Event::Purchase { user: "b".to_owned(), cents: 7 })];
         let bytes = rmp_serde::to_vec(&SelfDescribed(&entries)).unwrap();
-        assert_eq!(Form::Described.decode_entries::<u64, Event>(&bytes).unwrap(), entries);
+        assert_eq!(ValueEncoding::Described.decode_entries::<u64, Event>(&bytes).unwrap(), entries);
     }
 
     #[test]
@@ -297,7 +301,8 @@ pub(crate) mod tests {
             total: u64,
         }
 
-        let read: Vec<NewOrder> = Form::Described.decode(&Form::Described.encode(&orders()).unwrap().1).unwrap();
+        let read: Vec<NewOrder> =
+            ValueEncoding::Described.decode(&ValueEncoding::Described.encode(&orders()).unwrap().1).unwrap();
         assert_eq!(read.iter().map(|order| order.total).collect::<Vec<_>>(), [0, 1, 2, 3]);
         assert!(read.iter().all(|order| order.customer.is_empty()));
         assert_eq!(read[1].status, NewStatus::Paid { by: Some(None), cents: 5 });
@@ -312,15 +317,15 @@ pub(crate) mod tests {
         }
 
         #[derive(Debug, Serialize, Deserialize)]
-        struct Demanding {
+        struct WithRequiredField {
             amount: u32,
             customer: String,
         }
 
-        let bytes = Form::Described.encode(&orders()[0]).unwrap().1;
-        let error = Form::Described.decode::<Other>(&bytes).unwrap_err().to_string();
+        let bytes = ValueEncoding::Described.encode(&orders()[0]).unwrap().1;
+        let error = ValueEncoding::Described.decode::<Other>(&bytes).unwrap_err().to_string();
         assert!(error.contains("invalid type: integer `0`, expected a string"), "{error}");
-        let error = Form::Described.decode::<Demanding>(&bytes).unwrap_err().to_string();
+        let error = ValueEncoding::Described.decode::<WithRequiredField>(&bytes).unwrap_err().to_string();
         assert!(error.contains("missing field `customer`"), "{error}");
     }
 
@@ -328,7 +333,7 @@ pub(crate) mod tests {
     fn key_of_another_key_group_is_an_error() {
         let mut table = KeyedTable::<u32, u8>::of(&KeyGroupRange::of(SubtaskIndex(0), 1, 16), 16);
         (0..100u32).for_each(|key| table.put(key.key_hash(), &key, 1));
-        for (section, _) in sections(table.freeze().as_ref(), Form::Described, 16) {
+        for (section, _) in sections(table.freeze().as_ref(), ValueEncoding::Described, 16) {
             decode_entries(&section, |_: u32, _: u8| ()).unwrap();
             let elsewhere = Section { group: KeyGroup((section.group.0 + 1) % 16), ..section };
             let error = decode_entries(&elsewhere, |_: u32, _: u8| ()).unwrap_err().to_string();

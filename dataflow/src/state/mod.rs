@@ -35,7 +35,7 @@ mod value;
 pub(crate) use backend::StateBackend;
 #[cfg(feature = "rocksdb")]
 pub(crate) use cache::{Cache, CacheMemory};
-pub(crate) use join_slices::{JoinSlices, Neighbourhood, SliceLimits};
+pub(crate) use join_slices::{JoinSlices, PartnerSlices, SliceLimits};
 pub(crate) use keyed_table::KeyedTable;
 pub(crate) use pane_tables::{PaneHost, PaneTables};
 pub(crate) use prefetch::{PREFETCH_BLOCK, PREFETCH_DISTANCE, prefetch};

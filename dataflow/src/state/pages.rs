@@ -15,7 +15,7 @@ use typed_arena::Arena;
 use self::frozen::FrozenPages;
 use self::page::{DIRECTORY, Directory, Page, PageKey, page_hash};
 use super::{FrozenState, KeyedTable};
-use crate::engine::snapshot::Form;
+use crate::engine::snapshot::ValueEncoding;
 use crate::record::Data;
 use crate::user_error::UserError;
 
@@ -48,7 +48,7 @@ impl<K: Key, U: Ord + Data, V: Data> Pages<K, U, V> {
     pub(super) fn observe(&mut self, entry: &U, value: &impl Data) {
         if self.observed.is_multiple_of(SAMPLED_EVERY) {
             // An entry that cannot be encoded fails the task when it is written.
-            let parts = [Form::Wire.encode(entry), Form::Wire.encode(value)];
+            let parts = [ValueEncoding::Wire.encode(entry), ValueEncoding::Wire.encode(value)];
             let bytes: usize = parts.iter().flatten().map(|(_, bytes)| bytes.len()).sum();
             let before = if self.observed == 0 { bytes } else { self.entry_bytes };
             self.entry_bytes = ((3 * before + bytes) / 4).max(1);

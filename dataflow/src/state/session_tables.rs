@@ -11,7 +11,7 @@ use super::keyed_table::KeyedTable;
 use super::look_ahead::LookAhead;
 use super::prefetch::{PREFETCH_BLOCK, prefetch};
 use super::table::Table;
-use crate::engine::snapshot::Form;
+use crate::engine::snapshot::ValueEncoding;
 use crate::engine::window::{KeyWindows, OpenSessions};
 use crate::record::{self, Data};
 
@@ -82,7 +82,7 @@ impl<K: Key, A: Data> FrozenState for FrozenSessions<K, A> {
         self.tables.versions()
     }
 
-    fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error> {
+    fn encode(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error> {
         let (_, table) = self.tables.group(index);
         let entries = table.iter().map(|(_, key, sessions)| (key, KeyWindows::of_sessions(sessions, self.watermark)));
         encode_converted(entries, form, section)

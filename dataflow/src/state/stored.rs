@@ -64,14 +64,14 @@ pub(crate) type FileRetention = Box<dyn Fn() -> Result<StoreFiles, String> + Sen
 /// request the files, they must also wait until `files` has returned.
 #[derive(Default)]
 pub struct PassedBarrier {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingWrites>,
     /// Unset until the barrier has passed the whole chain.
     set_aside: OnceLock<FileRetention>,
     files: OnceLock<Result<StoreFiles, String>>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct PendingWrites {
     writes: Vec<WriteBack>,
     /// The first write error.
     error: Option<String>,

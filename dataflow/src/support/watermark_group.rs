@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::engine::watermark_groups::{MemberId, Pace, WatermarkGroup};
+use crate::engine::watermark_groups::{MemberId, ReadPermission, WatermarkGroup};
 use crate::record::Timestamp;
 use crate::support::mailbox::TaskWaker;
 
@@ -71,7 +71,7 @@ impl GroupMember {
         let released = state.group.advance(self.id, watermark);
         // A paused member stays paused until the group releases it.
         if !self.is_paused() {
-            let pause = state.group.pace(self.id, self.drift_max) == Pace::Pause;
+            let pause = state.group.pace(self.id, self.drift_max) == ReadPermission::Pause;
             self.paused.store(pause, Ordering::Release);
         }
         state.release(&released);

@@ -18,7 +18,7 @@ pub(crate) use self::store::StatePlace;
 use super::context::{COUNTERS, TaskContext};
 use crate::checkpoint::{EarlierState, Origin, RestoredSnapshots};
 use crate::engine::snapshot::{StateId, StateType};
-use crate::engine::width::{BatchBytes, Width};
+use crate::engine::width::{BatchBytes, ChannelCount};
 use crate::id::{OperatorIndex, OutputPort};
 use crate::network::ChannelId;
 use crate::network::doorbell::ChannelRinger;
@@ -62,7 +62,7 @@ pub(crate) struct RestoreSource {
 /// The sending halves of one output edge.
 pub(crate) struct OutputEdge {
     pub(crate) halves: Vec<(ChannelId, SendingHalf)>,
-    pub(crate) width: Width,
+    pub(crate) width: ChannelCount,
     pub(crate) batch_bytes: BatchBytes,
     /// How many of the first halves take records. The others take only control elements.
     pub(crate) routed: usize,
@@ -177,7 +177,7 @@ impl TaskSetup {
         let edge = self.context.plan().edge(index);
         let consumers = self.context.plan().consumers(index, self.context.subtask());
         // An enumerator limits its queues by itself, and must neither block nor pause.
-        let width = Width(if self.context.plan().carries_splits(index) { 1 } else { consumers.len() });
+        let width = ChannelCount(if self.context.plan().carries_splits(index) { 1 } else { consumers.len() });
         let producer = Producer::new(width);
         let half = |to| {
             let channel = ChannelId { edge: index, from: self.context.subtask(), to };

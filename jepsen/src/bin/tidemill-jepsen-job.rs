@@ -57,7 +57,7 @@ enum Job {
     },
     /// Writes up to 600 numbers per second, and 120 per checkpoint, to a folder.
     Planted {
-        mistake: Mistake,
+        mistake: InjectedMistake,
         output: PathBuf,
         /// Number of records. Unbounded by default.
         #[arg(long)]
@@ -66,7 +66,7 @@ enum Job {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Mistake {
+enum InjectedMistake {
     None,
     /// A count is kept in a closure.
     Closure,
@@ -129,8 +129,8 @@ fn sequence(env: &Environment, source: Sequence, output: &Path) -> anyhow::Resul
     Ok(())
 }
 
-fn planted(env: &Environment, mistake: Mistake, records: Option<u64>, output: PathBuf) -> anyhow::Result<()> {
-    let (folder, forgetful) = (output.join(".source"), mistake == Mistake::Source);
+fn planted(env: &Environment, mistake: InjectedMistake, records: Option<u64>, output: PathBuf) -> anyhow::Result<()> {
+    let (folder, forgetful) = (output.join(".source"), mistake == InjectedMistake::Source);
     let numbers = env
         .from_source(Sequence {
             records,
@@ -145,13 +145,13 @@ fn planted(env: &Environment, mistake: Mistake, records: Option<u64>, output: Pa
     let value = move |number: Numbered| {
         count += 1;
         match mistake {
-            Mistake::Closure => count,
-            Mistake::Clock => clock::wall(),
-            Mistake::None | Mistake::Sink | Mistake::Source => number.id,
+            InjectedMistake::Closure => count,
+            InjectedMistake::Clock => clock::wall(),
+            InjectedMistake::None | InjectedMistake::Sink | InjectedMistake::Source => number.id,
         }
     };
     let values = numbers.rebalance().map(value).set_parallelism(1);
-    if mistake == Mistake::Sink {
+    if mistake == InjectedMistake::Sink {
         values.for_each(move |value| {
             let file = OpenOptions::new().create(true).append(true).open(output.join("lines"));
             file.and_then(|mut file| file.write_all(format!("{value}\n").as_bytes())).expect("the folder is writable");

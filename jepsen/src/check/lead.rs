@@ -9,7 +9,7 @@ use super::linearizable::describe;
 use super::verdict::Verdict;
 use crate::clock::nanos;
 use crate::host::Role;
-use crate::record::{FaultRecord, Proof, Run};
+use crate::record::{FaultEvidence, FaultRecord, Run};
 
 /// Time for which an isolated leader may keep acknowledging. The default lease and election timeout account for 300 ms;
 /// the rest is slack for a busy machine.
@@ -114,8 +114,9 @@ pub fn isolates_coordinator(fault: &FaultRecord) -> bool {
 /// L5: no call succeeds on a leader that has been isolated for longer than its lease.
 #[must_use]
 pub fn isolated_leader_is_silent(run: &Run, phase: &str) -> Verdict {
-    let isolations =
-        run.faults_of(phase).filter(|fault| isolates_coordinator(fault) && matches!(fault.proof, Proof::Fired(_)));
+    let isolations = run
+        .faults_of(phase)
+        .filter(|fault| isolates_coordinator(fault) && matches!(fault.proof, FaultEvidence::Fired(_)));
     let mut asked = 0;
     let mut cut_off = 0;
     for fault in isolations {

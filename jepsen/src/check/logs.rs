@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Context;
 
 use super::verdict::Verdict;
-use crate::record::{FaultRecord, Proof};
+use crate::record::{FaultEvidence, FaultRecord};
 use crate::schedule::Fault;
 
 /// Log substrings that indicate a defect.
@@ -52,10 +52,10 @@ pub fn check(complaints: &[String], faults: &[FaultRecord]) -> Verdict {
 /// Returns the files that a fault damaged: the absolute paths in its proof.
 fn damaged(fault: &FaultRecord) -> Vec<&str> {
     match (&fault.proof, fault.fault) {
-        (Proof::Fired(evidence), Fault::DamageCheckpoint) => {
+        (FaultEvidence::Fired(evidence), Fault::DamageCheckpoint) => {
             evidence.iter().flat_map(|line| line.split_whitespace()).filter(|word| word.starts_with('/')).collect()
         }
-        (Proof::Fired(_) | Proof::NotFired(_) | Proof::Skipped(_), _) => Vec::new(),
+        (FaultEvidence::Fired(_) | FaultEvidence::NotFired(_) | FaultEvidence::Skipped(_), _) => Vec::new(),
     }
 }
 
@@ -90,7 +90,7 @@ mod tests {
             targets: Vec::new(),
             from: 1,
             to: 2,
-            proof: Proof::Fired(vec!["byte 7 of /run/3/a was turned".to_owned()]),
+            proof: FaultEvidence::Fired(vec!["byte 7 of /run/3/a was turned".to_owned()]),
         };
         let complaint = |path: &str| vec![format!("c1-1.err: read file://{path}: it is damaged")];
         assert_eq!(check(&complaint("/run/3/a"), std::slice::from_ref(&fault)).name(), "valid");

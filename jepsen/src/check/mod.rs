@@ -21,7 +21,7 @@ pub mod wgl;
 pub mod workers;
 
 use crate::record::Run;
-use crate::schedule::{Form, Work};
+use crate::schedule::{ExpectedEnd, PhaseJob};
 use verdict::{Finding, Verdict};
 
 /// Phase name for findings about the whole run.
@@ -79,12 +79,12 @@ pub fn all(run: &Run) -> Vec<Finding> {
             say("W1", name, workers::check(run, name));
         }
         match phase.work {
-            Work::Stream => {
+            PhaseJob::Stream => {
                 say("D1", name, plane::undisturbed(run, phase));
                 say("D2", name, plane::output_goes_on(run, phase));
                 say("D3", name, plane::rate_goes_on(run, phase));
             }
-            Work::Sequence(_) => sequence(run, name, &mut say),
+            PhaseJob::Sequence(_) => sequence(run, name, &mut say),
         }
         say("V1", name, vacuity::phase(run, phase));
     }
@@ -108,7 +108,7 @@ fn sequence(run: &Run, phase: &str, say: &mut impl FnMut(&str, &str, Verdict)) {
     say("C1", phase, checkpoints::ids(record, &run.events));
     say("C2", phase, checkpoints::newest(record));
     say("C3", phase, checkpoints::restores(record, &run.events));
-    if record.form == Form::Damaged {
+    if record.form == ExpectedEnd::Damaged {
         // C4 does not apply, because no reader resumes.
         say("C5", phase, retained::loud(record, &run.events));
     } else {

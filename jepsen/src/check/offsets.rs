@@ -9,7 +9,7 @@ use crate::sequence::record::SequenceRecord;
 
 /// Position of a split at a checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum SplitPosition {
     /// Number of records read.
     At(u64),
     /// All records were read.
@@ -31,7 +31,7 @@ pub fn check(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
         for open in job.notes.iter().filter(|note| note.did == ReaderEvent::Open) {
             let Some(attempt) = job.timeline.attempt_at(open.at) else { continue };
             let Some(place) = begin(&jobs, number, attempt, open.split) else { continue };
-            if place != Place::At(open.offset) {
+            if place != SplitPosition::At(open.offset) {
                 let why = format!(
                     "attempt {attempt} of job {} reads split {} from {}, where its checkpoint has it {place:?}",
                     record.jobs[number].job, open.split, open.offset
@@ -65,12 +65,12 @@ fn jobs<'a>(record: &'a SequenceRecord, events: &'a [EventRecord]) -> Vec<Job<'a
 }
 
 /// Returns the expected start position of a split for an attempt number; `None` if the logs are insufficient.
-fn begin(jobs: &[Job<'_>], number: usize, attempt: u32, split: u64) -> Option<Place> {
+fn begin(jobs: &[Job<'_>], number: usize, attempt: u32, split: u64) -> Option<SplitPosition> {
     let timeline = &jobs.get(number)?.timeline;
     match timeline.base(attempt)? {
         Some(base) => place(jobs, number, base, split),
         // The first job starts at zero; a later job starts from its predecessor's savepoint.
-        None if number == 0 => Some(Place::At(0)),
+        None if number == 0 => Some(SplitPosition::At(0)),
         None => {
             let before = jobs[number - 1].timeline.completed.values().next_back().copied()?;
             place(jobs, number - 1, before, split)
@@ -79,7 +79,7 @@ fn begin(jobs: &[Job<'_>], number: usize, attempt: u32, split: u64) -> Option<Pl
 }
 
 /// Returns a split's position in a checkpoint.
-fn place(jobs: &[Job<'_>], number: usize, checkpoint: Completion<'_>, split: u64) -> Option<Place> {
+fn place(jobs: &[Job<'_>], number: usize, checkpoint: Completion<'_>, split: u64) -> Option<SplitPosition> {
     let Job { timeline, notes } = jobs.get(number)?;
     let attempt = timeline.attempt_at(checkpoint.at)?;
     let deployed = *timeline.deployed.get(&attempt)?;
@@ -87,8 +87,8 @@ fn place(jobs: &[Job<'_>], number: usize, checkpoint: Completion<'_>, split: u64
     let mut of_split = notes.iter().filter(|note| note.split == split && (deployed..=checkpoint.at).contains(&note.at));
     let snapshot = of_split.clone().rfind(|note| note.did == ReaderEvent::Snapshot && note.at >= triggered);
     match snapshot {
-        Some(snapshot) => Some(Place::At(snapshot.offset)),
-        None if of_split.any(|note| note.did == ReaderEvent::End) => Some(Place::Ended),
+        Some(snapshot) => Some(SplitPosition::At(snapshot.offset)),
+        None if of_split.any(|note| note.did == ReaderEvent::End) => Some(SplitPosition::Ended),
         // No reader had opened the split before the barrier, so it kept the attempt's start position.
         None => begin(jobs, number, attempt, split),
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::verdict::Verdict;
-use crate::schedule::Form;
+use crate::schedule::ExpectedEnd;
 use crate::sequence::record::SequenceRecord;
 use crate::sequence::{Counted, Numbered, id_of, place_of};
 
@@ -34,7 +34,7 @@ fn ends(record: &SequenceRecord) -> Option<Findings> {
         let finished = job.wanted != "FINISHED" || job.words.contains("program: exit code 0");
         job.ended.as_deref() == Some(job.wanted.as_str()) && finished
     };
-    let wanted = if record.form == Form::Suspended { 2 } else { 1 };
+    let wanted = if record.form == ExpectedEnd::Suspended { 2 } else { 1 };
     if record.jobs.len() < wanted {
         let words: Vec<String> = record.jobs.iter().map(|job| job.words.clone()).collect();
         return Some((format!("{} of {wanted} jobs were run", record.jobs.len()), words));
@@ -93,7 +93,7 @@ fn content(record: &SequenceRecord) -> Option<Findings> {
 /// Returns the numbers that only one sink may have. No sink can finish an interrupted commit from a damaged checkpoint,
 /// so they are those in each subtask's newest file.
 fn half_committed(record: &SequenceRecord) -> BTreeSet<u64> {
-    if record.form != Form::Damaged {
+    if record.form != ExpectedEnd::Damaged {
         return BTreeSet::new();
     }
     let numbers = newest_lines(&record.numbers).filter_map(Numbered::parse).map(|number| number.id);
@@ -126,8 +126,8 @@ fn exact_numbers(record: &SequenceRecord, numbers: &BTreeMap<u64, u32>) -> Optio
         *end = (*end).max(offset + 1);
     }
     let expected: Box<dyn Iterator<Item = u64>> = match record.form {
-        Form::Finished | Form::Suspended => Box::new(0..record.records),
-        Form::Canceled | Form::Damaged => {
+        ExpectedEnd::Finished | ExpectedEnd::Suspended => Box::new(0..record.records),
+        ExpectedEnd::Canceled | ExpectedEnd::Damaged => {
             let splits = record.splits;
             Box::new(
                 ends.into_iter().flat_map(move |(split, end)| (0..end).map(move |offset| id_of(split, offset, splits))),

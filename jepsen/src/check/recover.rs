@@ -6,7 +6,7 @@ use super::verdict::Verdict;
 use crate::clock::seconds;
 use crate::history::Op;
 use crate::host::Role;
-use crate::record::{FaultRecord, PhaseTimes, Proof, Run};
+use crate::record::{FaultEvidence, FaultRecord, PhaseTimes, Run};
 use crate::schedule::Fault;
 
 /// Limit on the 95th percentile of the time from a fault to the first write.
@@ -74,7 +74,7 @@ pub fn check(run: &Run, phase: &PhaseTimes) -> Verdict {
 pub fn leaves_cut(run: &Run, phase: &str) -> Option<Verdict> {
     let long = |fault: &&FaultRecord| fault.fault.is_between_workers() && seconds(fault.from, fault.to) >= MOVE_S;
     let judge = |fault: &FaultRecord| {
-        let Proof::Fired(evidence) = &fault.proof else { return None };
+        let FaultEvidence::Fired(evidence) = &fault.proof else { return None };
         let invalid = |why: &str| Verdict::invalid(why, evidence.clone(), (fault.from, fault.to));
         let names = |line: &String| {
             line.contains("cannot reach") && fault.targets.iter().all(|host| line.contains(&format!("manager {host}")))

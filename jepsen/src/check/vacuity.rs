@@ -6,8 +6,8 @@ use super::lead;
 use super::timeline::Timeline;
 use super::verdict::Verdict;
 use crate::clock::nanos;
-use crate::record::{PhaseTimes, Proof, Run};
-use crate::schedule::{Minimum, Work};
+use crate::record::{FaultEvidence, PhaseTimes, Run};
+use crate::schedule::{MinimumCounts, PhaseJob};
 
 /// Required answers per kind of operation in a run of at least 100 seconds.
 const OK_PER_OP: u64 = 20;
@@ -24,9 +24,11 @@ pub fn phase(run: &Run, phase: &PhaseTimes) -> Verdict {
     let mut fired = 0;
     for fault in run.faults_of(&phase.name) {
         match &fault.proof {
-            Proof::Fired(_) => fired += 1,
-            Proof::NotFired(why) => return Verdict::unknown(format!("{} did not fire: {why}", fault.fault.name())),
-            Proof::Skipped(why) => return Verdict::skipped(format!("{}: {why}", fault.fault.name())),
+            FaultEvidence::Fired(_) => fired += 1,
+            FaultEvidence::NotFired(why) => {
+                return Verdict::unknown(format!("{} did not fire: {why}", fault.fault.name()));
+            }
+            FaultEvidence::Skipped(why) => return Verdict::skipped(format!("{}: {why}", fault.fault.name())),
         }
     }
     let changes = lead::changes(run, phase.from, phase.to);
@@ -37,7 +39,7 @@ pub fn phase(run: &Run, phase: &PhaseTimes) -> Verdict {
         checkpoints += timeline.completed.len();
         restores += timeline.restores();
     }
-    let Minimum { leader_changes, checkpoints: checkpoints_min, restores: restores_min } = phase.minimum;
+    let MinimumCounts { leader_changes, checkpoints: checkpoints_min, restores: restores_min } = phase.minimum;
     let counted = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     for (count, least, what) in [
         (changes, leader_changes, "leader changes"),
@@ -55,8 +57,8 @@ pub fn phase(run: &Run, phase: &PhaseTimes) -> Verdict {
         ));
     }
     let of_jobs = match phase.work {
-        Work::Stream => String::new(),
-        Work::Sequence(_) => format!("{checkpoints} checkpoints, {restores} restores, "),
+        PhaseJob::Stream => String::new(),
+        PhaseJob::Sequence(_) => format!("{checkpoints} checkpoints, {restores} restores, "),
     };
     Verdict::valid(format!("{fired} faults fired, {changes} leader changes, {of_jobs}{answered} answers"))
 }

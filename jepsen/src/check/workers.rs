@@ -5,7 +5,7 @@ use tidemill_model::event::{Event, EventRecord};
 use super::timeline::Timeline;
 use super::verdict::Verdict;
 use crate::host::Host;
-use crate::record::{FaultRecord, Proof, Run};
+use crate::record::{FaultEvidence, FaultRecord, Run};
 use crate::schedule::Fault;
 
 /// Checks that a task manager with the wrong checkpoint folder is named and blocks all checkpoints. Also checks that
@@ -14,7 +14,7 @@ use crate::schedule::Fault;
 pub fn check(run: &Run, phase: &str) -> Verdict {
     let mut found = Vec::new();
     for fault in run.faults_of(phase).filter(|fault| fault.fault.package() == "worker") {
-        let Proof::Fired(evidence) = &fault.proof else { continue };
+        let FaultEvidence::Fired(evidence) = &fault.proof else { continue };
         for host in &fault.targets {
             let judged = if fault.fault == Fault::WithoutMount {
                 another_folder(run, fault, evidence, *host)

@@ -25,7 +25,7 @@ use self::injector::Nemesis;
 use crate::clock;
 use crate::cluster::Cluster;
 use crate::host::{Host, Role};
-use crate::record::{FaultRecord, Proof};
+use crate::record::{FaultEvidence, FaultRecord};
 use crate::schedule::{Entry, Fault, Target};
 use crate::seed::Stream;
 use crate::topo::shape::Shape;
@@ -73,7 +73,7 @@ pub fn fire(
 ) -> anyhow::Result<Vec<FaultRecord>> {
     let targets = match resolve(cluster, entry.target, chance) {
         Ok(targets) => targets,
-        Err(error) => return Ok(vec![not_fired(phase, entry, Proof::NotFired(format!("{error:#}")))]),
+        Err(error) => return Ok(vec![not_fired(phase, entry, FaultEvidence::NotFired(format!("{error:#}")))]),
     };
     let names: Vec<String> = targets.iter().map(Host::to_string).collect();
     let amount = if entry.amount == 0 { String::new() } else { format!(" by {}", entry.amount) };
@@ -108,7 +108,7 @@ fn around(
 ) -> anyhow::Result<FaultRecord> {
     let mut nemesis = nemesis(entry.fault, entry.amount);
     if let Some(missing) = nemesis.missing(cluster) {
-        return Ok(not_fired(phase, entry, Proof::Skipped(missing)));
+        return Ok(not_fired(phase, entry, FaultEvidence::Skipped(missing)));
     }
     let started = nemesis.start(cluster, &targets);
     // The fault's interval starts after injection, because acknowledgements during injection prove nothing.
@@ -119,17 +119,21 @@ fn around(
     let stopped =
         nemesis.stop(cluster, &targets).with_context(|| format!("end {} of {names:?}", entry.fault.name()))?;
     let proof = match started {
-        Err(error) => Proof::NotFired(format!("{error:#}")),
+        Err(error) => FaultEvidence::NotFired(format!("{error:#}")),
         Ok(evidence) => {
             let evidence: Vec<String> = evidence.into_iter().chain(stopped).collect();
-            if evidence.is_empty() { Proof::NotFired("nothing shows it".to_owned()) } else { Proof::Fired(evidence) }
+            if evidence.is_empty() {
+                FaultEvidence::NotFired("nothing shows it".to_owned())
+            } else {
+                FaultEvidence::Fired(evidence)
+            }
         }
     };
     Ok(FaultRecord { phase: phase.to_owned(), fault: entry.fault, targets, from, to, proof })
 }
 
 /// Records a fault that has no target or is unsupported. The phase continues but is inconclusive.
-fn not_fired(phase: &str, entry: &Entry, proof: Proof) -> FaultRecord {
+fn not_fired(phase: &str, entry: &Entry, proof: FaultEvidence) -> FaultRecord {
     let phase = phase.to_owned();
     let targets = Vec::new();
     let at = clock::now();

@@ -23,7 +23,7 @@ pub use arguments::Arguments;
 use compare::Differences;
 use disturbance::Disturbance;
 use lines::Lines;
-use outcome::{End, Outcome};
+use outcome::{Outcome, RunEnd};
 use runner::Runner;
 
 use crate::binaries::Binaries;
@@ -60,7 +60,7 @@ const USAGE: u8 = 2;
 
 /// The answer to whether a job survives.
 #[derive(Debug)]
-enum Judgement {
+enum SurvivalVerdict {
     Survived(String),
     /// The last run did not end as it should.
     Broke(String),
@@ -73,7 +73,7 @@ enum Judgement {
     Inconclusive(String),
 }
 
-impl Judgement {
+impl SurvivalVerdict {
     fn exit_code(&self) -> u8 {
         match self {
             Self::Survived(_) => 0,
@@ -157,10 +157,15 @@ fn stop_at_signal(cluster: &Cluster, run: &str) -> anyhow::Result<()> {
 }
 
 /// Runs the program as often as a judgement takes. The first of `runs` is undisturbed.
-fn judge(runner: &mut Runner, arguments: &Arguments, seed: u64, runs: &mut Vec<Outcome>) -> anyhow::Result<Judgement> {
+fn judge(
+    runner: &mut Runner,
+    arguments: &Arguments,
+    seed: u64,
+    runs: &mut Vec<Outcome>,
+) -> anyhow::Result<SurvivalVerdict> {
     runs.push(runner.undisturbed(arguments.time)?);
     if let Some(why) = unusable(&runs[0], arguments) {
-        return Ok(Judgement::Inconclusive(why));
+        return Ok(SurvivalVerdict::Inconclusive(why));
     }
     let mut faults: VecDeque<Disturbance> = Stream::new(seed, "faults").shuffled(&arguments.faults).into();
     if runs[0].checkpoints.is_none() && faults.contains(&Disturbance::Rescale) {
@@ -175,17 +180,17 @@ fn judge(runner: &mut Runner, arguments: &Arguments, seed: u64, runs: &mut Vec<O
             (reference, time) = (runs.len(), time * 2);
             runs.push(runner.undisturbed(time)?);
             if let Some(why) = unusable(&runs[reference], arguments) {
-                return Ok(Judgement::Inconclusive(why));
+                return Ok(SurvivalVerdict::Inconclusive(why));
             }
         }
         pairs.push((runs.len(), reference));
         runs.push(runner.disturbed(&runs[reference], &mut faults, misses > 0)?);
         let (first, run) = (&runs[reference], &runs[runs.len() - 1]);
         if run.inherited > usize::from(first.lines.total() > 1) {
-            return Ok(Judgement::Inconclusive(SHARED.to_owned()));
+            return Ok(SurvivalVerdict::Inconclusive(SHARED.to_owned()));
         }
-        if let End::Broke(why) = &run.end {
-            return Ok(Judgement::Broke(why.clone()));
+        if let RunEnd::Broke(why) = &run.end {
+            return Ok(SurvivalVerdict::Broke(why.clone()));
         }
         if !first.differences(run).is_empty() {
             break;
@@ -199,20 +204,22 @@ fn judge(runner: &mut Runner, arguments: &Arguments, seed: u64, runs: &mut Vec<O
     let more = if runs[0].is_finite() { "more input" } else { "a longer --time" };
     let remedy = format!("give it {more}, or a shorter execution.checkpointing.interval");
     Ok(match (fired, faults.len()) {
-        (0, 0) => Judgement::Inconclusive("no fault applies to this job".to_owned()),
-        (0, _) => Judgement::Inconclusive(format!("the job ended before any fault fired; {remedy}")),
-        (_, 0) => Judgement::Survived(format!(
+        (0, 0) => SurvivalVerdict::Inconclusive("no fault applies to this job".to_owned()),
+        (0, _) => SurvivalVerdict::Inconclusive(format!("the job ended before any fault fired; {remedy}")),
+        (_, 0) => SurvivalVerdict::Survived(format!(
             "after {fired} faults, the output equals the undisturbed run's {} lines{}",
             runs[reference].lines.total(),
             if runs[0].is_finite() { "" } else { "; the job's end was not reached within --time" }
         )),
-        (_, left) => Judgement::Inconclusive(format!("the job ended before {left} of its faults fired; {remedy}")),
+        (_, left) => {
+            SurvivalVerdict::Inconclusive(format!("the job ended before {left} of its faults fired; {remedy}"))
+        }
     })
 }
 
 /// Explains why nothing can be compared with an undisturbed run; `None` if it is usable.
 fn unusable(run: &Outcome, arguments: &Arguments) -> Option<String> {
-    if let End::Broke(why) = &run.end {
+    if let RunEnd::Broke(why) = &run.end {
         return Some(format!("without any fault, {why}"));
     }
     let (recurring, total) = (run.lines.recurring(), run.lines.total());
@@ -239,18 +246,18 @@ fn compare(
     runner: &mut Runner,
     runs: &mut Vec<Outcome>,
     pairs: &[(usize, usize)],
-) -> anyhow::Result<Option<Judgement>> {
+) -> anyhow::Result<Option<SurvivalVerdict>> {
     let is_equal = |&(run, reference): &(usize, usize)| runs[run].lines.counts().eq(runs[reference].lines.counts());
     let Some(&(_, reference)) = pairs.last().filter(|_| !pairs.iter().all(is_equal)) else { return Ok(None) };
     let all = Lines::union(runs.iter().map(|run| &run.lines));
     runs.push(runner.undisturbed_again(&runs[reference], &all, None)?);
     let (first, second) = (&runs[reference], &runs[runs.len() - 1]);
-    if let End::Broke(why) = &second.end {
-        return Ok(Some(Judgement::Inconclusive(format!("in a second run without any fault, {why}"))));
+    if let RunEnd::Broke(why) = &second.end {
+        return Ok(Some(SurvivalVerdict::Inconclusive(format!("in a second run without any fault, {why}"))));
     }
     let mut unstable = pairs.iter().map(|(_, reference)| runs[*reference].differences(second));
     if let Some(unstable) = unstable.find(|differences| !differences.is_empty()) {
-        return Ok(Some(Judgement::Unstable(unstable)));
+        return Ok(Some(SurvivalVerdict::Unstable(unstable)));
     }
     let differences = |&(run, reference): &(usize, usize)| {
         (run, Differences::of(&runs[reference].lines, &runs[run].lines, Some(&second.lines)))
@@ -264,8 +271,8 @@ fn compare(
         let unstable = first.differences(&other);
         runs.push(other);
         if !unstable.is_empty() {
-            return Ok(Some(Judgement::ByParallelism(unstable)));
+            return Ok(Some(SurvivalVerdict::ByParallelism(unstable)));
         }
     }
-    Ok(Some(Judgement::Differs(index, differences)))
+    Ok(Some(SurvivalVerdict::Differs(index, differences)))
 }

@@ -8,7 +8,7 @@ use super::lines::Lines;
 
 /// How a run ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum RunEnd {
     Finished,
     /// The job was cancelled when it had written enough.
     Stopped,
@@ -32,7 +32,7 @@ pub(super) struct FiredFault {
 #[derive(Debug, Clone)]
 pub(super) struct Outcome {
     pub(super) name: String,
-    pub(super) end: End,
+    pub(super) end: RunEnd,
     /// The stage of a line is the number of faults before it; in a run that others must match, the number of readings.
     pub(super) lines: Lines,
     /// Seconds since the run began and number of lines, at each reading.
@@ -46,7 +46,7 @@ pub(super) struct Outcome {
 
 impl Outcome {
     pub(super) fn is_finite(&self) -> bool {
-        self.end == End::Finished
+        self.end == RunEnd::Finished
     }
 
     /// Returns what a later run lacks of this run's lines and, if this job has ended, what it has beyond them.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use super::Judgement;
+use super::SurvivalVerdict;
 use super::compare::{Cause, Difference, Differences};
 use super::outcome::{FiredFault, Outcome};
 use crate::report::STYLE;
@@ -16,15 +16,15 @@ const SHOWN: (usize, usize) = (5, 160);
 const CHART: (f64, f64) = (900.0, 130.0);
 
 /// Returns the judgement with its reasons. The first line is the verdict.
-pub(super) fn text(judgement: &Judgement, runs: &[Outcome]) -> String {
+pub(super) fn text(judgement: &SurvivalVerdict, runs: &[Outcome]) -> String {
     match judgement {
-        Judgement::Survived(how) => format!("PASSED: {how}"),
-        Judgement::Inconclusive(why) => format!("INCONCLUSIVE: {why}"),
-        Judgement::Broke(why) => {
+        SurvivalVerdict::Survived(how) => format!("PASSED: {how}"),
+        SurvivalVerdict::Inconclusive(why) => format!("INCONCLUSIVE: {why}"),
+        SurvivalVerdict::Broke(why) => {
             let when = runs.last().map(|run| after(run, run.fired.len())).unwrap_or_default();
             format!("FAILED: {when}, {why}")
         }
-        Judgement::Differs(index, differences) => {
+        SurvivalVerdict::Differs(index, differences) => {
             let run = &runs[*index];
             let lists = lists(differences, |stage| format!(", first {}", suspect(run, stage)));
             let cause = advice(differences.cause(runs[0].is_finite()));
@@ -33,13 +33,13 @@ pub(super) fn text(judgement: &Judgement, runs: &[Outcome]) -> String {
                 run.name
             )
         }
-        Judgement::ByParallelism(differences) => format!(
+        SurvivalVerdict::ByParallelism(differences) => format!(
             "INCONCLUSIVE: undisturbed runs differ by their parallelism, so a rescale cannot be judged\n{}likely cause: \
              the output depends on the order in which subtasks' records meet, or on state outside of checkpoints. Leave \
              rescale out of --faults.",
             lists(differences, |_| String::new())
         ),
-        Judgement::Unstable(differences) => format!(
+        SurvivalVerdict::Unstable(differences) => format!(
             "INCONCLUSIVE: two undisturbed runs differ, so faults cannot be judged\n{}likely cause: the output depends \
              on the clock, on chance, or on the order in which subtasks' records meet; or runs share a destination \
              (use {{run}} or --before); or an endless job overwrites its rows. Let --check print only what must be equal.",
@@ -101,7 +101,12 @@ fn advice(cause: Cause) -> &'static str {
 }
 
 /// Writes `report.html`, and `differences.txt` if there are any. Returns the report's path.
-pub(super) fn write(folder: &Path, judgement: &Judgement, runs: &[Outcome], again: &str) -> anyhow::Result<PathBuf> {
+pub(super) fn write(
+    folder: &Path,
+    judgement: &SurvivalVerdict,
+    runs: &[Outcome],
+    again: &str,
+) -> anyhow::Result<PathBuf> {
     let write = |name: &str, text: String| {
         let path = folder.join(name);
         std::fs::write(&path, text).with_context(|| format!("write {}", path.display())).map(|()| path)
@@ -117,9 +122,9 @@ pub(super) fn write(folder: &Path, judgement: &Judgement, runs: &[Outcome], agai
     if let Some(reasons) = lines.reduce(|all, line| all + "\n" + &line) {
         writeln!(html, "<pre>{reasons}</pre>")?;
     }
-    if let Judgement::Differs(_, differences)
-    | Judgement::Unstable(differences)
-    | Judgement::ByParallelism(differences) = judgement
+    if let SurvivalVerdict::Differs(_, differences)
+    | SurvivalVerdict::Unstable(differences)
+    | SurvivalVerdict::ByParallelism(differences) = judgement
     {
         let rows = differences.kinds().into_iter().flat_map(|(kind, list)| list.iter().map(move |it| (kind, it)));
         let row =

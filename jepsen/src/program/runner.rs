@@ -12,7 +12,7 @@ use tidemill_model::job::JobStatus;
 
 use super::arguments::{Arguments, filled};
 use super::lines::Lines;
-use super::outcome::{End, Outcome};
+use super::outcome::{Outcome, RunEnd};
 use super::output::{self, Tail};
 use crate::clock::{self, nanos};
 use crate::cluster::Cluster;
@@ -61,7 +61,7 @@ struct Run {
 }
 
 /// `Err` if the run has ended.
-type RunContinuation = Result<(), End>;
+type RunContinuation = Result<(), RunEnd>;
 
 impl<'a> Runner<'a> {
     pub(super) fn new(
@@ -134,8 +134,15 @@ impl<'a> Runner<'a> {
         let is_under_way = |details: &JobDetails| has_started(details) || details.status.is_terminal();
         self.cluster.until("the job starts", |cluster| Ok(cluster.job_details()?.filter(is_under_way)))?;
         let (lines, checkpoints) = (Lines::default(), details.checkpoints.map(|_| 0));
-        let outcome =
-            Outcome { name, end: End::Stopped, lines, growth: Vec::new(), fired: Vec::new(), checkpoints, inherited };
+        let outcome = Outcome {
+            name,
+            end: RunEnd::Stopped,
+            lines,
+            growth: Vec::new(),
+            fired: Vec::new(),
+            checkpoints,
+            inherited,
+        };
         let began = clock::now();
         Ok(Run {
             outcome,
@@ -213,9 +220,12 @@ impl<'a> Runner<'a> {
             }
             let limit = STUCK + details.checkpoints.as_ref().map_or(Duration::ZERO, |it| it.interval);
             if details.restarts > *restarts.get_or_insert(details.restarts) + RESTARTS_MAX {
-                return Ok(Err(End::Broke(format!("the job restarts again and again: {}", hindrance(&details)))));
+                return Ok(Err(RunEnd::Broke(format!("the job restarts again and again: {}", hindrance(&details)))));
             } else if clock::now() > since + nanos(limit) {
-                return Ok(Err(End::Broke(format!("the job made no progress for {STUCK:?}: {}", hindrance(&details)))));
+                return Ok(Err(RunEnd::Broke(format!(
+                    "the job made no progress for {STUCK:?}: {}",
+                    hindrance(&details)
+                ))));
             }
         }
     }
@@ -261,13 +271,14 @@ impl<'a> Runner<'a> {
             client.watch_job(job, |_| ()).await
         })?;
         let status = status.context("wait for the job's end")?.status;
-        let end =
-            going.err().unwrap_or_else(|| if status == JobStatus::Canceled { End::Stopped } else { end_of(&status) });
+        let end = going
+            .err()
+            .unwrap_or_else(|| if status == JobStatus::Canceled { RunEnd::Stopped } else { end_of(&status) });
         let program = self.cluster.until("the program ends after its job", |cluster| cluster.exited(Host::client()));
         program.context("cannot test the program; if it runs several jobs, let an argument select one")?;
-        let failure = self.look(&mut run, if end == End::Finished { Tail::Whole } else { Tail::Torn })?;
-        let is_broken = matches!(end, End::Broke(_));
-        run.outcome.end = failure.filter(|_| !is_broken).map_or(end, End::Broke);
+        let failure = self.look(&mut run, if end == RunEnd::Finished { Tail::Whole } else { Tail::Torn })?;
+        let is_broken = matches!(end, RunEnd::Broke(_));
+        run.outcome.end = failure.filter(|_| !is_broken).map_or(end, RunEnd::Broke);
         println!("  {:5.1} s  {} lines in all", run.outcome.seconds(), run.outcome.lines.total());
         Ok(run.outcome)
     }
@@ -277,13 +288,13 @@ fn has_started(details: &JobDetails) -> bool {
     details.attempts.iter().any(|attempt| attempt.report.state.name() == "RUNNING")
 }
 
-fn end_of(status: &JobStatus) -> End {
+fn end_of(status: &JobStatus) -> RunEnd {
     if let JobStatus::Failed(failure) = status {
-        End::Broke(format!("the job failed: {failure}"))
+        RunEnd::Broke(format!("the job failed: {failure}"))
     } else if *status == JobStatus::Canceled {
-        End::Broke("the job was cancelled".to_owned())
+        RunEnd::Broke("the job was cancelled".to_owned())
     } else {
-        End::Finished
+        RunEnd::Finished
     }
 }
 

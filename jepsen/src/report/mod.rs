@@ -11,7 +11,7 @@ use anyhow::Context;
 use crate::check::verdict::{Finding, Verdict};
 use crate::check::{CHECKERS, WHOLE};
 use crate::clock::seconds;
-use crate::record::{Proof, Run};
+use crate::record::{FaultEvidence, Run};
 use crate::rundir::{Environment, RunDir, Verdicts};
 use svg::escaped;
 
@@ -124,9 +124,9 @@ fn faults(run: &Run) -> String {
     for fault in &run.faults {
         let hosts: Vec<String> = fault.targets.iter().map(ToString::to_string).collect();
         let (class, proof) = match &fault.proof {
-            Proof::Fired(evidence) => ("valid", evidence.join("; ")),
-            Proof::NotFired(why) => ("unknown", format!("it did not fire: {why}")),
-            Proof::Skipped(why) => ("skipped", format!("SKIPPED({why})")),
+            FaultEvidence::Fired(evidence) => ("valid", evidence.join("; ")),
+            FaultEvidence::NotFired(why) => ("unknown", format!("it did not fire: {why}")),
+            FaultEvidence::Skipped(why) => ("skipped", format!("SKIPPED({why})")),
         };
         let at = seconds(zero, fault.from);
         let lasted = seconds(fault.from, fault.to);

@@ -12,14 +12,14 @@ use tidemill_model::id::{CheckpointId, JobId};
 
 use super::note::{self, Note};
 use super::{COUNTS, NOTES, NUMBERS};
-use crate::schedule::Form;
+use crate::schedule::ExpectedEnd;
 
 /// One phase's jobs. Each later job resumes from its predecessor's savepoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SequenceRecord {
     pub phase: String,
     /// Expected end of the first job.
-    pub form: Form,
+    pub form: ExpectedEnd,
     /// Whether the shared store loses power during the phase.
     #[serde(default)]
     pub store_loses_power: bool,

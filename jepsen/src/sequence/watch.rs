@@ -43,13 +43,13 @@ enum SamplingMode {
 }
 
 /// Background tasks that take samples until `end` is called.
-pub(super) struct Watch {
+pub(super) struct Samplers {
     looks: Arc<Mutex<SequenceSamples>>,
     folder: PathBuf,
     tasks: Vec<JoinHandle<()>>,
 }
 
-impl Watch {
+impl Samplers {
     /// Watches the output below a folder.
     pub(super) fn start(cluster: &Cluster, folder: &Path) -> Self {
         let looks: Arc<Mutex<SequenceSamples>> = Arc::default();

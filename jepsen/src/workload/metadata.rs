@@ -22,25 +22,25 @@ const PARALLELISM: u32 = 64;
 /// The current job, shared so that the workers' operations conflict.
 #[derive(Debug, Clone, Default)]
 pub struct Jobs {
-    current: Arc<Mutex<Option<Current>>>,
+    current: Arc<Mutex<Option<CurrentJob>>>,
 }
 
 #[derive(Debug, Clone)]
-struct Current {
+struct CurrentJob {
     phase: String,
     job: JobId,
     used: u32,
 }
 
 impl Jobs {
-    fn take(&self, phase: &str) -> Current {
+    fn take(&self, phase: &str) -> CurrentJob {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        let fits = |current: &&mut Current| current.phase == phase && current.used < OPS_PER_JOB;
+        let fits = |current: &&mut CurrentJob| current.phase == phase && current.used < OPS_PER_JOB;
         if let Some(current) = current.as_mut().filter(fits) {
             current.used += 1;
             return current.clone();
         }
-        let fresh = Current { phase: phase.to_owned(), job: JobId(Uuid::now_v7()), used: 1 };
+        let fresh = CurrentJob { phase: phase.to_owned(), job: JobId(Uuid::now_v7()), used: 1 };
         current.insert(fresh).clone()
     }
 }
@@ -49,7 +49,7 @@ impl Jobs {
 pub async fn run(mut client: Client, stage: Stage, jobs: Jobs, mut chance: Stream, pace: Duration) {
     while !stage.is_over() {
         let phase = stage.phase();
-        let Current { job, used, .. } = jobs.take(&phase);
+        let CurrentJob { job, used, .. } = jobs.take(&phase);
         let request = match chance.below(10) {
             _ if used == OPS_PER_JOB => Request::Cancel(job),
             0..3 => Request::Submit(Box::new(unplaceable(job))),

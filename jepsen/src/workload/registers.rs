@@ -14,11 +14,11 @@ const OPS_PER_KEY: u32 = 100;
 /// The current key, shared so that the workers' operations conflict.
 #[derive(Debug, Clone, Default)]
 pub struct Keys {
-    current: Arc<Mutex<Current>>,
+    current: Arc<Mutex<CurrentKey>>,
 }
 
 #[derive(Debug, Default)]
-struct Current {
+struct CurrentKey {
     phase: String,
     key: u32,
     used: u32,
@@ -27,7 +27,7 @@ struct Current {
     last: Option<i64>,
 }
 
-struct Ticket {
+struct RegisterWrite {
     key: String,
     value: i64,
     last: Option<i64>,
@@ -35,7 +35,7 @@ struct Ticket {
 
 impl Keys {
     /// Returns the key for the next operation and a unique value.
-    fn take(&self, phase: &str) -> Ticket {
+    fn take(&self, phase: &str) -> RegisterWrite {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if current.phase != phase || current.used >= OPS_PER_KEY {
             phase.clone_into(&mut current.phase);
@@ -45,7 +45,7 @@ impl Keys {
         }
         current.used += 1;
         current.next_value += 1;
-        Ticket { key: format!("k{}", current.key), value: current.next_value, last: current.last }
+        RegisterWrite { key: format!("k{}", current.key), value: current.next_value, last: current.last }
     }
 
     fn written(&self, key: &str, value: i64) {
@@ -60,7 +60,7 @@ impl Keys {
 pub async fn run(mut client: Client, stage: Stage, keys: Keys, mut chance: Stream, pace: Duration) {
     while !stage.is_over() {
         let phase = stage.phase();
-        let Ticket { key, value, last } = keys.take(&phase);
+        let RegisterWrite { key, value, last } = keys.take(&phase);
         let kind = match chance.below(20) {
             0..6 => CallKind::Read,
             6..11 => CallKind::Write { value },

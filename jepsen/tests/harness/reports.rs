@@ -4,17 +4,17 @@ use tidemill_jepsen::check;
 use tidemill_jepsen::check::verdict::{Finding, Totals, Verdict};
 use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
 use tidemill_jepsen::host::Host;
-use tidemill_jepsen::record::{BUCKET, FaultRecord, Output, PhaseTimes, Proof, Run};
+use tidemill_jepsen::record::{BUCKET, FaultEvidence, FaultRecord, Output, PhaseTimes, Run};
 use tidemill_jepsen::report::{figures, html, lanes};
 use tidemill_jepsen::rundir::{Environment, RunDir, Verdicts};
-use tidemill_jepsen::schedule::{self, Fault, Minimum, Work};
+use tidemill_jepsen::schedule::{self, Fault, MinimumCounts, PhaseJob};
 use tidemill_model::event::EventRecord;
 
 const SECOND: u64 = 1_000_000_000;
 const HOSTILE: &str = "a <b> & \"c\" 'd' \u{1} ]]> </svg>";
 
-fn changes(leader_changes: u32) -> Minimum {
-    Minimum { leader_changes, ..Minimum::default() }
+fn changes(leader_changes: u32) -> MinimumCounts {
+    MinimumCounts { leader_changes, ..MinimumCounts::default() }
 }
 
 fn event(at: u64, role: &str, name: &str, rest: &str) -> EventRecord {
@@ -52,14 +52,14 @@ fn run() -> Run {
                 from: SECOND,
                 to: 3 * SECOND,
                 minimum: changes(0),
-                work: Work::Stream,
+                work: PhaseJob::Stream,
             },
             PhaseTimes {
                 name: phase.clone(),
                 from: 3 * SECOND,
                 to: 9 * SECOND,
                 minimum: changes(1),
-                work: Work::Stream,
+                work: PhaseJob::Stream,
             },
         ],
         faults: vec![FaultRecord {
@@ -68,7 +68,7 @@ fn run() -> Run {
             targets: vec![Host::coordinator(1)],
             from: 4 * SECOND,
             to: 6 * SECOND,
-            proof: Proof::Fired(vec![HOSTILE.to_owned()]),
+            proof: FaultEvidence::Fired(vec![HOSTILE.to_owned()]),
         }],
         history: vec![
             op(1, 2 * SECOND, Outcome::Ok { output: Answer::Done }),

@@ -6,17 +6,17 @@ use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
 use tidemill_jepsen::host::Host;
 use tidemill_jepsen::process::procfs::ProcessKey;
 use tidemill_jepsen::record::{
-    BUCKET, ExecutorsSample, FaultRecord, JobSample, LoadSample, Output, PhaseTimes, Proof, Run, StatusSample,
+    BUCKET, ExecutorsSample, FaultEvidence, FaultRecord, JobSample, LoadSample, Output, PhaseTimes, Run, StatusSample,
 };
-use tidemill_jepsen::schedule::{Fault, Minimum, Work};
+use tidemill_jepsen::schedule::{Fault, MinimumCounts, PhaseJob};
 use tidemill_model::event::EventRecord;
 
 const SECOND: u64 = 1_000_000_000;
 const JOB: &str = r#""job":"01890a5d-ac96-774b-bcce-b302099a8057""#;
 const INCARNATION: &str = r#""task_manager":"01890a5d-ac96-774b-bcce-b302099a8058""#;
 
-fn changes(leader_changes: u32) -> Minimum {
-    Minimum { leader_changes, ..Minimum::default() }
+fn changes(leader_changes: u32) -> MinimumCounts {
+    MinimumCounts { leader_changes, ..MinimumCounts::default() }
 }
 
 fn event(at: u64, role: &str, name: &str, rest: &str) -> EventRecord {
@@ -73,14 +73,14 @@ fn good() -> Run {
                 from: SECOND,
                 to: 9 * SECOND,
                 minimum: changes(0),
-                work: Work::Stream,
+                work: PhaseJob::Stream,
             },
             PhaseTimes {
                 name: "isolate".to_owned(),
                 from: 9 * SECOND,
                 to: 17 * SECOND,
                 minimum: changes(1),
-                work: Work::Stream,
+                work: PhaseJob::Stream,
             },
         ],
         faults: vec![FaultRecord {
@@ -89,7 +89,7 @@ fn good() -> Run {
             targets: vec![Host::coordinator(1)],
             from: 10 * SECOND,
             to: 15 * SECOND,
-            proof: Proof::Fired(vec!["9 lost".to_owned()]),
+            proof: FaultEvidence::Fired(vec!["9 lost".to_owned()]),
         }],
         history: history(),
         statuses: vec![status(2 * SECOND, 1, 10), status(3 * SECOND, 2, 10), status(11 * SECOND, 2, 12)],
@@ -217,7 +217,7 @@ const CASES: [Case; 20] = [
     ("a panic in a log", "P1", "run", "invalid", |run| run.complaints.push("c1-1.err: panicked at".to_owned())),
     ("a process that is left", "Z1", "run", "invalid", |run| run.leftovers.push("process 9".to_owned())),
     ("a fault that did not fire", "V1", "isolate", "unknown", |run| {
-        run.faults[0].proof = Proof::NotFired("nothing was lost".to_owned());
+        run.faults[0].proof = FaultEvidence::NotFired("nothing was lost".to_owned());
     }),
 ];
 

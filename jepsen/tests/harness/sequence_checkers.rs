@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use crate::sequence_run::{JOB, PHASE, RECORDS, SECOND, applied, event, good, look, note, of_attempt};
 use tidemill_jepsen::check;
-use tidemill_jepsen::record::{Proof, Run};
-use tidemill_jepsen::schedule::{Fault, Form};
+use tidemill_jepsen::record::{FaultEvidence, Run};
+use tidemill_jepsen::schedule::{ExpectedEnd, Fault};
 use tidemill_jepsen::sequence::note::ReaderEvent;
 use tidemill_jepsen::sequence::record::{FileSample, OutputSample};
 use tidemill_jepsen::sequence::{Counted, Numbered, key_of};
@@ -100,7 +100,7 @@ const EXACTLY_ONCE: [Case; 16] = [
         run.sequences[0].jobs[0].words = "program: exit code 1; ".to_owned();
     }),
     ("a cancelled job's output has a hole", "X1", "invalid", |run| {
-        run.sequences[0].form = Form::Canceled;
+        run.sequences[0].form = ExpectedEnd::Canceled;
         change_line(&mut run.sequences[0].numbers, |_| String::new());
     }),
 ];
@@ -203,7 +203,7 @@ fn a_good_run_passes() {
 fn a_cancelled_jobs_output_ends_somewhere_in_each_split() {
     let mut run = good();
     let record = &mut run.sequences[0];
-    record.form = Form::Canceled;
+    record.form = ExpectedEnd::Canceled;
     for (sink, id_at) in [(&mut record.numbers, 0), (&mut record.counts, 2)] {
         for text in sink.values_mut() {
             let early =
@@ -226,9 +226,9 @@ fn only_a_damaged_checkpoint_may_be_half_committed() {
         record.counts = [file("part-0-0", Counted { key: key_of(0), count: 1, id: 0 }.line())].into();
         verdict(&run, "X1")
     };
-    assert_eq!(with(Form::Damaged, "part-0-9", "part-0-10"), "valid");
-    assert_eq!(with(Form::Damaged, "part-0-10", "part-0-9"), "invalid");
-    assert_eq!(with(Form::Canceled, "part-0-9", "part-0-10"), "invalid");
+    assert_eq!(with(ExpectedEnd::Damaged, "part-0-9", "part-0-10"), "valid");
+    assert_eq!(with(ExpectedEnd::Damaged, "part-0-10", "part-0-9"), "invalid");
+    assert_eq!(with(ExpectedEnd::Canceled, "part-0-9", "part-0-10"), "invalid");
 }
 
 #[test]
@@ -245,7 +245,7 @@ fn data_lost_in_a_power_cut_may_reappear_unchanged() {
 fn damaged_checkpoint_is_the_only_allowed_failure() {
     let mut run = good();
     let record = &mut run.sequences[0];
-    record.form = Form::Damaged;
+    record.form = ExpectedEnd::Damaged;
     record.jobs[0].wanted = "FAILED".to_owned();
     record.jobs[0].ended = Some("FAILED".to_owned());
     record.jobs[0].words = "restore failed: read file:///run/checkpoints/66/a: it is damaged".to_owned();
@@ -261,8 +261,9 @@ fn damaged_checkpoint_is_the_only_allowed_failure() {
 #[test]
 fn a_worker_without_its_mount_is_named_and_completes_no_checkpoint() {
     let mut run = good();
-    let told =
-        |words: &str| Proof::Fired(vec![format!("read file:///run/a: {words}; mount the shared file system there")]);
+    let told = |words: &str| {
+        FaultEvidence::Fired(vec![format!("read file:///run/a: {words}; mount the shared file system there")])
+    };
     run.faults[0].fault = Fault::WithoutMount;
     run.faults[0].proof = told("t1 sees a different folder at file:///run/checkpoints");
     assert_eq!(verdict(&run, "W1"), "valid");

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use tidemill_jepsen::history::{Answer, CallKind, Op, Outcome};
 use tidemill_jepsen::host::Host;
-use tidemill_jepsen::record::{FaultRecord, PhaseTimes, Proof, Run};
-use tidemill_jepsen::schedule::{Fault, Form, Minimum, Work};
+use tidemill_jepsen::record::{FaultEvidence, FaultRecord, PhaseTimes, Run};
+use tidemill_jepsen::schedule::{ExpectedEnd, Fault, MinimumCounts, PhaseJob};
 use tidemill_jepsen::sequence::note::{Note, ReaderEvent};
 use tidemill_jepsen::sequence::record::{CheckpointSample, FileSample, JobRecord, OutputSample, SequenceRecord};
 use tidemill_jepsen::sequence::{Counted, Numbered, key_of};
@@ -106,8 +106,8 @@ pub(crate) fn good() -> Run {
             name: PHASE.to_owned(),
             from: SECOND,
             to: 40 * SECOND,
-            minimum: Minimum { leader_changes: 0, checkpoints: 4, restores: 1 },
-            work: Work::Sequence(Form::Finished),
+            minimum: MinimumCounts { leader_changes: 0, checkpoints: 4, restores: 1 },
+            work: PhaseJob::Sequence(ExpectedEnd::Finished),
         }],
         faults: vec![FaultRecord {
             phase: PHASE.to_owned(),
@@ -115,7 +115,7 @@ pub(crate) fn good() -> Run {
             targets: vec![Host::task_manager(1)],
             from: 5 * SECOND,
             to: 6 * SECOND,
-            proof: Proof::Fired(vec!["executor 9 is gone".to_owned()]),
+            proof: FaultEvidence::Fired(vec!["executor 9 is gone".to_owned()]),
         }],
         sequences: vec![record()],
         ..Run::default()
@@ -172,7 +172,7 @@ fn record() -> SequenceRecord {
     let output = |at: u64, name: &str, file| OutputSample { at, changed: [(name.to_owned(), file)].into() };
     SequenceRecord {
         phase: PHASE.to_owned(),
-        form: Form::Finished,
+        form: ExpectedEnd::Finished,
         store_loses_power: false,
         records: RECORDS,
         splits: SPLITS,

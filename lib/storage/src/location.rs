@@ -35,8 +35,8 @@ impl CheckpointStorage {
 
     /// Opens the folder with the given retry budget.
     pub fn open_with(url: &str, retries: RetryBudget) -> Result<Self, Error> {
-        match Place::parse(url)? {
-            Place::Folder(path) => {
+        match StorageUrl::parse(url)? {
+            StorageUrl::Folder(path) => {
                 // Creates the root up front. Unlike its subfolders, the root is not removed with its last file.
                 tidemill_durable::create_folder(Path::new(path)).map_err(|source| Error::FileSystem {
                     action: "make the folder",
@@ -45,7 +45,7 @@ impl CheckpointStorage {
                 })?;
                 Ok(Self::open_folder(url, path))
             }
-            Place::Bucket { bucket, folder } => {
+            StorageUrl::Bucket { bucket, folder } => {
                 Self::open_bucket(url, bucket, folder, retries).map_err(|reason| refuse(url, reason))
             }
         }
@@ -53,16 +53,16 @@ impl CheckpointStorage {
 
     /// Opens a savepoint folder for reading, without creating it.
     pub fn open_savepoint(url: &str) -> Result<Self, Error> {
-        match Place::parse(url)? {
-            Place::Folder(path) if !Path::new(path).is_dir() => Err(Error::NoSavepoint { folder: url.to_owned() }),
-            Place::Folder(path) => Ok(Self::open_folder(url, path)),
-            Place::Bucket { .. } => Self::open(url),
+        match StorageUrl::parse(url)? {
+            StorageUrl::Folder(path) if !Path::new(path).is_dir() => Err(Error::NoSavepoint { folder: url.to_owned() }),
+            StorageUrl::Folder(path) => Ok(Self::open_folder(url, path)),
+            StorageUrl::Bucket { .. } => Self::open(url),
         }
     }
 
     /// Checks that this build supports the URL, without accessing the store.
     pub fn check_url(url: &str) -> Result<(), Error> {
-        Place::parse(url).map(drop)
+        StorageUrl::parse(url).map(drop)
     }
 
     /// Tells whether `url` is the folder `outer` or lies in it, however both are spelled.
@@ -83,12 +83,12 @@ impl CheckpointStorage {
     /// Describes ignored environment variables that may explain a failure to access `url`; `None` if there are none.
     #[must_use]
     pub fn unused_settings(url: &str) -> Option<String> {
-        match Place::parse(url) {
+        match StorageUrl::parse(url) {
             #[cfg(feature = "s3")]
-            Ok(Place::Bucket { .. }) => super::s3::unused_settings(|name| std::env::var_os(name).is_some()),
+            Ok(StorageUrl::Bucket { .. }) => super::s3::unused_settings(|name| std::env::var_os(name).is_some()),
             #[cfg(not(feature = "s3"))]
-            Ok(Place::Bucket { .. }) => None,
-            Ok(Place::Folder(_)) | Err(_) => None,
+            Ok(StorageUrl::Bucket { .. }) => None,
+            Ok(StorageUrl::Folder(_)) | Err(_) => None,
         }
     }
 
@@ -146,12 +146,12 @@ impl CheckpointStorage {
 const WITHOUT_S3: &str = "this program was built without S3; build it with the feature `s3` of the crate tidemill";
 
 /// A parsed storage URL.
-enum Place<'a> {
+enum StorageUrl<'a> {
     Folder(&'a str),
     Bucket { bucket: &'a str, folder: &'a str },
 }
 
-impl<'a> Place<'a> {
+impl<'a> StorageUrl<'a> {
     fn parse(url: &'a str) -> Result<Self, Error> {
         match url.split_once("://") {
             Some(("file", path)) => Self::folder(url, path.strip_prefix("localhost").unwrap_or(path)),
@@ -195,9 +195,9 @@ fn path_below(url: &str, outer: &str) -> Option<PathBuf> {
 
 /// Returns a folder's path without links, as far as it exists. A bucket's folder gets a relative path.
 fn resolve(url: &str) -> Option<PathBuf> {
-    let path = match Place::parse(url).ok()? {
-        Place::Bucket { bucket, folder } => return Some(Path::new(bucket).join(folder.trim_matches('/'))),
-        Place::Folder(path) => Path::new(path),
+    let path = match StorageUrl::parse(url).ok()? {
+        StorageUrl::Bucket { bucket, folder } => return Some(Path::new(bucket).join(folder.trim_matches('/'))),
+        StorageUrl::Folder(path) => Path::new(path),
     };
     Some(path.components().fold(PathBuf::new(), |mut path, component| {
         if component == Component::ParentDir {

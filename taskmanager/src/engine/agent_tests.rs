@@ -94,12 +94,12 @@ fn deployment(attempt: u32, subtasks: &[u32]) -> JobDeployment {
 }
 
 /// An agent with a manual clock.
-struct Bench {
+struct AgentFixture {
     agent: Agent,
     now: Instant,
 }
 
-impl Bench {
+impl AgentFixture {
     fn new() -> Self {
         let settings = Settings {
             task_manager: HERE,

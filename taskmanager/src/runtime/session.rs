@@ -186,8 +186,8 @@ impl Sessions {
                 let _agent_ended = self.inbox.send(Input::Event(Event::SessionLost)).await;
                 let address = address.to_owned();
                 match end {
-                    End::Lost(reason) => Error::Lost { address, reason },
-                    End::Left => Error::Left { address },
+                    SessionEnd::Lost(reason) => Error::Lost { address, reason },
+                    SessionEnd::Left => Error::Left { address },
                 }
             }
         }
@@ -258,7 +258,7 @@ fn loopback_warning(advertised: &str, coordinator: &str) -> Option<String> {
     })
 }
 
-enum End {
+enum SessionEnd {
     /// The leader or the connection failed.
     Lost(String),
     /// The agent closed the session.
@@ -277,7 +277,7 @@ struct Session {
 
 impl Session {
     /// Receives commands and sends heartbeats until the session ends.
-    async fn serve(mut self, sessions: &Sessions) -> End {
+    async fn serve(mut self, sessions: &Sessions) -> SessionEnd {
         // Enforce a minimum, so that a bad interval from the leader cannot cause a busy loop.
         let every = Duration::from_millis(self.welcome.heartbeat_interval_ms.max(10));
         // If only the follower in between is silent, another way to the leader must be found before it gives up.
@@ -295,19 +295,19 @@ impl Session {
                 message = self.inbound.message() => {
                     heard.as_mut().reset(clock::deadline(silence));
                     match message {
-                        Err(status) => return End::Lost(status.to_string()),
-                        Ok(None) => return End::Lost("the leader closed the stream".into()),
+                        Err(status) => return SessionEnd::Lost(status.to_string()),
+                        Ok(None) => return SessionEnd::Lost("the leader closed the stream".into()),
                         Ok(Some(message)) => receive(message, sessions).await,
                     }
                 }
-                _ = &mut self.drop_signal => return End::Left,
+                _ = &mut self.drop_signal => return SessionEnd::Left,
                 _ = beats.tick() => {
                     if self.outbound.try_send(heartbeats.next(&sessions.status.borrow())).is_err() {
-                        return End::Lost(format!("the leader has not read {} messages", self.outbound.max_capacity()));
+                        return SessionEnd::Lost(format!("the leader has not read {} messages", self.outbound.max_capacity()));
                     }
                     sessions.metrics.heartbeats.increase();
                 }
-                () = &mut heard => return End::Lost(format!("silent for {silence:?}")),
+                () = &mut heard => return SessionEnd::Lost(format!("silent for {silence:?}")),
             }
         }
     }

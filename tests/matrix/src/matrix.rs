@@ -13,11 +13,11 @@ use tidemill_tests::cluster::TestCluster;
 
 use crate::halt::{MidpointAction, RESTORED, WAITS};
 use crate::job::{LAST, OUTPUT, WAITING};
-use crate::program::{Program, Start};
+use crate::program::{LaunchOptions, Program};
 use crate::report::{Report, compare};
 use crate::row::Row;
 use crate::rows;
-use crate::setting::{ExecutionScenario, Place, Setting};
+use crate::setting::{Deployment, ExecutionScenario, Setting};
 
 /// Number of concurrent jobs. Jobs spend most of their time waiting.
 const AT_A_TIME: usize = 4;
@@ -60,7 +60,7 @@ pub(crate) async fn run(words: Vec<&str>, sample: bool) -> Result<ExitCode> {
 fn few(number: usize, possible: &[Setting]) -> Vec<Setting> {
     let failures = possible
         .iter()
-        .filter(|setting| setting.course == ExecutionScenario::Failure && setting.place == Place::Embedded);
+        .filter(|setting| setting.course == ExecutionScenario::Failure && setting.place == Deployment::Embedded);
     let failures = failures.copied().collect::<Vec<_>>();
     let mut few: Vec<Setting> = failures.get(number % failures.len().max(1)).copied().into_iter().collect();
     // Seven is coprime to the number of settings, so consecutive rows cover all settings.
@@ -85,7 +85,7 @@ impl Combination<'_> {
             ExecutionScenario::Savepoint => Some(self.first_half(&folder).await.context("first half")?),
             ExecutionScenario::Batch | ExecutionScenario::Streaming | ExecutionScenario::Failure => None,
         };
-        let program = Program::start(&Start {
+        let program = Program::start(&LaunchOptions {
             row: self.row,
             setting: self.setting,
             parallelism: self.setting.parallelism,
@@ -97,7 +97,7 @@ impl Combination<'_> {
                 MidpointAction::Nothing
             },
             savepoint: savepoint.as_deref(),
-            coordinators: (self.setting.place == Place::Cluster).then_some(self.coordinators),
+            coordinators: (self.setting.place == Deployment::Cluster).then_some(self.coordinators),
         })?;
         self.to_its_end(program, folder.path()).await?;
         if matches!(self.setting.course, ExecutionScenario::Failure | ExecutionScenario::Savepoint) {
@@ -135,7 +135,7 @@ impl Combination<'_> {
     /// Runs the job to the midpoint, suspends it and returns the savepoint's path.
     async fn first_half(&self, folder: &TempDir) -> Result<String> {
         let folder = folder.path();
-        let program = Program::start(&Start {
+        let program = Program::start(&LaunchOptions {
             row: self.row,
             setting: self.setting,
             parallelism: self.setting.parallelism_before(),

@@ -27,7 +27,7 @@ const CHECKPOINTS: [&str; 5] = [
 const TEMPORARY: &str = "temporary";
 
 /// Launch parameters of a job.
-pub(crate) struct Start<'a> {
+pub(crate) struct LaunchOptions<'a> {
     pub(crate) row: &'a Row,
     pub(crate) setting: Setting,
     pub(crate) parallelism: u32,
@@ -42,7 +42,7 @@ pub(crate) struct Start<'a> {
     pub(crate) coordinators: Option<&'a str>,
 }
 
-impl Start<'_> {
+impl LaunchOptions<'_> {
     fn arguments(&self) -> Vec<String> {
         let folder = self.folder.display().to_string();
         let mut arguments = [JOB, self.row.name, &folder, self.stage, self.middle.name()].map(str::to_owned).to_vec();
@@ -76,7 +76,7 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    pub(crate) fn start(start: &Start<'_>) -> Result<Self> {
+    pub(crate) fn start(start: &LaunchOptions<'_>) -> Result<Self> {
         let errors = start.folder.join(format!("errors-{}", start.stage));
         let temporary = start.folder.join(TEMPORARY);
         fs::create_dir_all(&temporary)?;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Deployment {
     Embedded,
     Cluster,
 }
@@ -30,7 +30,7 @@ pub(crate) enum Backend {
 /// One combination of the columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Setting {
-    pub(crate) place: Place,
+    pub(crate) place: Deployment,
     pub(crate) course: ExecutionScenario,
     pub(crate) backend: Backend,
     pub(crate) parallelism: u32,
@@ -45,7 +45,7 @@ impl Setting {
             ExecutionScenario::Failure,
             ExecutionScenario::Savepoint,
         ] {
-            for place in [Place::Embedded, Place::Cluster] {
+            for place in [Deployment::Embedded, Deployment::Cluster] {
                 for backend in [Backend::Heap, Backend::RocksDb] {
                     all.extend([1, 3].map(|parallelism| Self { place, course, backend, parallelism }));
                 }
@@ -81,8 +81,8 @@ impl fmt::Display for ExecutionScenario {
 impl fmt::Display for Setting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let place = match self.place {
-            Place::Embedded => "embedded",
-            Place::Cluster => "cluster",
+            Deployment::Embedded => "embedded",
+            Deployment::Cluster => "cluster",
         };
         let backend = match self.backend {
             Backend::Heap => "heap",

@@ -36,7 +36,7 @@ pub(crate) enum Proposer {
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct PendingProposal {
     /// The term at proposal time.
     term: u64,
     proposer: Proposer,
@@ -44,7 +44,7 @@ struct Waiting {
 
 /// State of the leadership loop.
 #[derive(Debug)]
-pub(crate) enum Shell {
+pub(crate) enum LeadershipLoop {
     Idle { retry_at: Time },
     Beginning { term: u64 },
     Leading(Box<Leadership>),
@@ -71,8 +71,8 @@ pub(crate) struct Coordinator {
     pub(crate) replica: Replica,
     pub(crate) state: ClusterState,
     pub(crate) applied: u64,
-    pub(crate) shell: Shell,
-    waiting: BTreeMap<ProposalId, Waiting>,
+    pub(crate) shell: LeadershipLoop,
+    waiting: BTreeMap<ProposalId, PendingProposal>,
     reads: Vec<PendingRead>,
     /// Time at which the FIFO proposal queue becomes idle.
     queue_free_at: Time,
@@ -88,7 +88,7 @@ impl Coordinator {
             replica: Replica::new(node, count, random.fork()),
             state: ClusterState::default(),
             applied: 0,
-            shell: Shell::Idle { retry_at: 0 },
+            shell: LeadershipLoop::Idle { retry_at: 0 },
             waiting: BTreeMap::new(),
             reads: Vec::new(),
             queue_free_at: 0,
@@ -109,7 +109,7 @@ impl Coordinator {
         self.replica.restart(now);
         self.state = ClusterState::default();
         self.applied = 0;
-        self.shell = Shell::Idle { retry_at: 0 };
+        self.shell = LeadershipLoop::Idle { retry_at: 0 };
         self.waiting.clear();
         self.reads.clear();
         self.queue_free_at = now;
@@ -118,8 +118,8 @@ impl Coordinator {
     /// Returns the current leadership if it has this epoch.
     pub(crate) fn leadership(&mut self, epoch: LeaderEpoch) -> Option<&mut Leadership> {
         match &mut self.shell {
-            Shell::Leading(leadership) if leadership.epoch == epoch => Some(leadership),
-            Shell::Leading(_) | Shell::Idle { .. } | Shell::Beginning { .. } => None,
+            LeadershipLoop::Leading(leadership) if leadership.epoch == epoch => Some(leadership),
+            LeadershipLoop::Leading(_) | LeadershipLoop::Idle { .. } | LeadershipLoop::Beginning { .. } => None,
         }
     }
 
@@ -128,16 +128,16 @@ impl Coordinator {
         let instant = self.life.clock.instant(now);
         let wall = self.life.clock.wall(now);
         match &mut self.shell {
-            Shell::Leading(leadership) => leadership.clock.stamp(instant, wall),
-            Shell::Idle { .. } | Shell::Beginning { .. } => wall,
+            LeadershipLoop::Leading(leadership) => leadership.clock.stamp(instant, wall),
+            LeadershipLoop::Idle { .. } | LeadershipLoop::Beginning { .. } => wall,
         }
     }
 
     /// Returns the epoch that the services see, or `None` if this process does not lead.
     pub(crate) fn leads(&self) -> Option<LeaderEpoch> {
         match &self.shell {
-            Shell::Leading(leadership) => Some(leadership.epoch),
-            Shell::Idle { .. } | Shell::Beginning { .. } => None,
+            LeadershipLoop::Leading(leadership) => Some(leadership.epoch),
+            LeadershipLoop::Idle { .. } | LeadershipLoop::Beginning { .. } => None,
         }
     }
 }
@@ -203,18 +203,18 @@ impl World {
             self.resolve(node, proposal, Err(ProposalLoss::Unknown));
         }
         match &self.coordinators[node].shell {
-            Shell::Leading(leadership) if leads != Some(leadership.term) => self.end_leadership(node),
-            Shell::Beginning { term } if leads != Some(*term) => {
-                self.coordinators[node].shell = Shell::Idle { retry_at: now + RETRY };
+            LeadershipLoop::Leading(leadership) if leads != Some(leadership.term) => self.end_leadership(node),
+            LeadershipLoop::Beginning { term } if leads != Some(*term) => {
+                self.coordinators[node].shell = LeadershipLoop::Idle { retry_at: now + RETRY };
             }
-            Shell::Idle { retry_at } if now >= *retry_at => {
+            LeadershipLoop::Idle { retry_at } if now >= *retry_at => {
                 if let Some(term) = leads {
-                    self.coordinators[node].shell = Shell::Beginning { term };
+                    self.coordinators[node].shell = LeadershipLoop::Beginning { term };
                     let body = CommandBody::LeaderStarted { node: node_id(node), term };
                     self.propose(node, LeaderEpoch::default(), body, Proposer::Leadership);
                 }
             }
-            Shell::Idle { .. } | Shell::Beginning { .. } | Shell::Leading(_) => {}
+            LeadershipLoop::Idle { .. } | LeadershipLoop::Beginning { .. } | LeadershipLoop::Leading(_) => {}
         }
     }
 
@@ -226,10 +226,10 @@ impl World {
         let coordinator = &mut self.coordinators[node];
         let command = Rc::new(Command { epoch, stamp: coordinator.stamp(now), body });
         let Some(term) = coordinator.replica.leads(now) else {
-            let waiting = Waiting { term: 0, proposer };
+            let waiting = PendingProposal { term: 0, proposer };
             return self.answer(node, waiting, Err(ProposalLoss::NotLeader));
         };
-        coordinator.waiting.insert(proposal, Waiting { term, proposer });
+        coordinator.waiting.insert(proposal, PendingProposal { term, proposer });
         self.echo.remember(&command);
         let coordinator = &mut self.coordinators[node];
         let work = match coordinator.slow && coordinator.random.chance(400) {
@@ -320,14 +320,14 @@ impl World {
         }
     }
 
-    fn answer(&mut self, node: Node, waiting: Waiting, outcome: Result<Response, ProposalLoss>) {
+    fn answer(&mut self, node: Node, waiting: PendingProposal, outcome: Result<Response, ProposalLoss>) {
         let decided = outcome.ok().filter(|response| !matches!(response, Response::Stale { .. }));
-        let Waiting { term, proposer } = waiting;
+        let PendingProposal { term, proposer } = waiting;
         match (proposer, decided) {
             (Proposer::Leadership, Some(Response::Started(epoch))) => self.lead(node, term, epoch),
             (Proposer::Leadership, _) => {
-                if matches!(self.coordinators[node].shell, Shell::Beginning { .. }) {
-                    self.coordinators[node].shell = Shell::Idle { retry_at: self.now + RETRY };
+                if matches!(self.coordinators[node].shell, LeadershipLoop::Beginning { .. }) {
+                    self.coordinators[node].shell = LeadershipLoop::Idle { retry_at: self.now + RETRY };
                 }
             }
             // The actors receive the result from the log.
@@ -358,7 +358,7 @@ impl World {
     /// Ends the leadership and closes its sessions. Task managers look for the new leader; tasks keep running.
     fn end_leadership(&mut self, node: Node) {
         self.drain_resource_manager(node);
-        self.coordinators[node].shell = Shell::Idle { retry_at: self.now + RETRY };
+        self.coordinators[node].shell = LeadershipLoop::Idle { retry_at: self.now + RETRY };
         for read in std::mem::take(&mut self.coordinators[node].reads) {
             self.reply_to(&read.request, Reply::Again(None));
         }
@@ -393,7 +393,7 @@ impl World {
 
     pub(crate) fn coordinator_crashed(&mut self, node: Node) {
         let coordinator = &mut self.coordinators[node];
-        coordinator.shell = Shell::Idle { retry_at: 0 };
+        coordinator.shell = LeadershipLoop::Idle { retry_at: 0 };
         coordinator.waiting.clear();
         coordinator.reads.clear();
     }

@@ -14,7 +14,7 @@ use tidemill_coordinator::engine::replicated::{CommandBody, JobState};
 use tidemill_model::id::{JobId, LeaderEpoch};
 
 use super::clock::{MILLISECOND, Time};
-use super::coordinator::{Proposer, Shell};
+use super::coordinator::{LeadershipLoop, Proposer};
 use super::event::{Actor, ConnectionId, Event, Mail, StorageRequest, ToTaskManager};
 use super::fact::Fact;
 use super::raft::Node;
@@ -37,7 +37,7 @@ const HISTORY: u32 = 100;
 const LATE_WRITES: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub(super) struct Master {
+pub(super) struct SimulatedJobMaster {
     engine: JobMaster,
     /// Applied index of the engine's initial state.
     started_at: u64,
@@ -60,7 +60,7 @@ pub(crate) struct Leadership {
     pub(super) sessions: BTreeMap<SessionId, ConnectionId>,
     /// Includes closed sessions, whose last messages may still arrive.
     session_of: BTreeMap<ConnectionId, SessionId>,
-    pub(super) masters: BTreeMap<JobId, Master>,
+    pub(super) masters: BTreeMap<JobId, SimulatedJobMaster>,
     /// Jobs without a master after too many panics.
     pub(super) given_up: BTreeSet<JobId>,
     /// Jobs registered with the resource manager.
@@ -103,7 +103,7 @@ impl World {
             given_up: BTreeSet::new(),
             known: Vec::new(),
         };
-        self.coordinators[node].shell = Shell::Leading(Box::new(leadership));
+        self.coordinators[node].shell = LeadershipLoop::Leading(Box::new(leadership));
         self.note(&Fact::LeadershipBegan { node: node_id(node), epoch });
         self.echo(node, epoch);
         // Job masters must register before task managers report, or running attempts would look unwanted.
@@ -311,8 +311,13 @@ impl World {
             late_writes: LATE_WRITES,
         };
         let Some(leadership) = coordinator.leadership(epoch) else { return };
-        let master =
-            Master { engine: JobMaster::new(settings, job, now), started_at, mailbox, panicked: false, panics };
+        let master = SimulatedJobMaster {
+            engine: JobMaster::new(settings, job, now),
+            started_at,
+            mailbox,
+            panicked: false,
+            panics,
+        };
         leadership.masters.insert(id, master);
         // A master registers with the resource manager during startup.
         self.post(node, epoch, Actor::ResourceManager, Mail::Resources(ResourceManagerEvent::JobStarted { job: id }));

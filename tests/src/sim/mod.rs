@@ -50,7 +50,7 @@ pub use totals::Totals;
 
 use self::plan::Plan;
 use self::trace::Trace;
-use self::watch::Watch;
+use self::watch::Observers;
 use self::world::World;
 
 /// Whether a simulation prints its trace.
@@ -149,7 +149,7 @@ pub fn play(scenario: Scenario, telling: TraceMode) -> Outcome {
 fn run(plan: Plan, telling: TraceMode) -> Outcome {
     let seed = plan.seed;
     let scenario = plan.scenario;
-    let watch = Watch::new(Invariants::default(), Trace::new(telling == TraceMode::Aloud));
+    let watch = Observers::new(Invariants::default(), Trace::new(telling == TraceMode::Aloud));
     let mut world = World::new(plan, watch);
     let panicked = catch_unwind(AssertUnwindSafe(|| world.run())).err();
     if let Some(payload) = panicked {

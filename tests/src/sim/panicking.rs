@@ -9,7 +9,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::id::{JobId, LeaderEpoch};
 
 use super::clock::{MILLISECOND, SECOND, Time};
-use super::coordinator::{Proposer, Shell};
+use super::coordinator::{LeadershipLoop, Proposer};
 use super::event::{Actor, Event};
 use super::fact::Fact;
 use super::raft::Node;
@@ -29,7 +29,7 @@ impl World {
     /// Makes the master selected by `chance` panic, then repeats this `again` times.
     pub(super) fn panic_some_master(&mut self, node: Node, chance: u64, again: u64) {
         let boot = self.coordinators[node].life.boot;
-        let Shell::Leading(leadership) = &self.coordinators[node].shell else { return };
+        let LeadershipLoop::Leading(leadership) = &self.coordinators[node].shell else { return };
         let epoch = leadership.epoch;
         let count = leadership.masters.len().max(1) as u64;
         let chosen = usize::try_from(chance % count).expect("below a number of jobs");

@@ -9,7 +9,7 @@ use tidemill_model::job::JobStatus;
 use tidemill_model::job_graph::Partitioning;
 
 use super::clock::{MILLISECOND, SECOND, Time};
-use super::coordinator::Shell;
+use super::coordinator::LeadershipLoop;
 use super::event::{Event, Mail};
 use super::fact::Fact;
 use super::network::Process;
@@ -162,7 +162,7 @@ impl World {
         let node = 0;
         let id = self.plan.jobs[0].spec.id;
         let coordinator = &self.coordinators[node];
-        let Shell::Leading(leadership) = &coordinator.shell else { return };
+        let LeadershipLoop::Leading(leadership) = &coordinator.shell else { return };
         let (Some(job), Some(master)) = (coordinator.state.jobs.get(&id), leadership.masters.get(&id)) else { return };
         let now = coordinator.life.clock.instant(self.now);
         let takes_checkpoint =

@@ -95,7 +95,9 @@ impl World {
                 return Err(converged::Violation::NotRunning { attempt });
             }
         }
-        let super::coordinator::Shell::Leading(leadership) = &self.coordinators[leader].shell else { return Ok(()) };
+        let super::coordinator::LeadershipLoop::Leading(leadership) = &self.coordinators[leader].shell else {
+            return Ok(());
+        };
         for (&job, master) in leadership.jobs() {
             if self.watch.truth().jobs.get(&job) != Some(master.job()) {
                 return Err(converged::Violation::CopyDiffers { job });
@@ -133,7 +135,9 @@ impl World {
 
     /// Checks that jobs hold only the slots in their schedules.
     fn slots_are_free(&self, leader: Node) -> Result<(), Violation> {
-        let super::coordinator::Shell::Leading(leadership) = &self.coordinators[leader].shell else { return Ok(()) };
+        let super::coordinator::LeadershipLoop::Leading(leadership) = &self.coordinators[leader].shell else {
+            return Ok(());
+        };
         let unfinished = self.watch.truth().jobs.values().filter(|job| !job.status.is_terminal());
         let attempts =
             unfinished.filter_map(|job| job.schedule.as_ref()).flat_map(|schedule| schedule.attempts.values());

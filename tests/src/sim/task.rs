@@ -30,13 +30,13 @@ enum Element {
 
 /// All channels between attempts.
 #[derive(Debug, Default)]
-pub(crate) struct Plane {
+pub(crate) struct DataPlane {
     channels: BTreeMap<(ExecutionAttemptId, ExecutionAttemptId), VecDeque<Element>>,
     /// Attempts that failed or lost their executor. Their peers eventually notice.
     lost: BTreeSet<ExecutionAttemptId>,
 }
 
-impl Plane {
+impl DataPlane {
     /// Marks attempts as lost and discards their channels.
     pub(crate) fn lose(&mut self, attempts: &BTreeSet<ExecutionAttemptId>) {
         self.channels.retain(|(producer, consumer), _| !attempts.contains(producer) && !attempts.contains(consumer));
@@ -63,7 +63,7 @@ pub(super) struct SinkState {
 }
 
 #[derive(Debug)]
-pub(super) enum Work {
+pub(super) enum TaskWork {
     Source { next: u64, records: Option<u64>, poison: Option<u64> },
     Sink(SinkState),
 }
@@ -80,7 +80,7 @@ pub(crate) struct Task {
     pub(super) base: Vec<StateHandle>,
     /// Snapshots that may become the base.
     pub(super) written: Vec<(CheckpointId, StateHandle)>,
-    pub(super) work: Work,
+    pub(super) work: TaskWork,
 }
 
 impl Task {
@@ -99,8 +99,8 @@ impl Task {
         };
         let poison = job.poison.filter(|_| subtask.0 == 0);
         let work = match is_source {
-            true => Work::Source { next: 0, records: job.records, poison },
-            false => Work::Sink(SinkState::default()),
+            true => TaskWork::Source { next: 0, records: job.records, poison },
+            false => TaskWork::Sink(SinkState::default()),
         };
         let peers = peers.map(peer).collect();
         Self { attempt, peers, running: false, ended: false, base: Vec::new(), written: Vec::new(), work }
@@ -151,8 +151,8 @@ impl World {
         }
         let budget = 1 + self.random.below(RECORDS_PER_STEP);
         match &task.work {
-            Work::Source { .. } => self.step_source(task, budget),
-            Work::Sink(_) => self.step_sink(at, task, budget),
+            TaskWork::Source { .. } => self.step_source(task, budget),
+            TaskWork::Sink(_) => self.step_sink(at, task, budget),
         }
     }
 
@@ -161,7 +161,7 @@ impl World {
         if task.peers.iter().any(|peer| self.plane.lost.contains(peer)) && self.random.chance(300) {
             return Some(failed(attempt, FailureKind::ConnectionLost, "a consumer is gone"));
         }
-        let Work::Source { next, records, poison } = &mut task.work else { return None };
+        let TaskWork::Source { next, records, poison } = &mut task.work else { return None };
         for _ in 0..budget {
             if *poison == Some(*next) {
                 self.watch.observe(&Fact::WorkersDisturbed { job: Some(attempt.job) });
@@ -189,12 +189,12 @@ impl World {
     fn step_sink(&mut self, at: TaskLocation, task: &mut Task, budget: u64) -> Change {
         let attempt = task.attempt;
         for peer in task.peers.clone() {
-            let Work::Sink(sink) = &task.work else { return None };
+            let TaskWork::Sink(sink) = &task.work else { return None };
             if !sink.ended.contains(&peer) && self.plane.lost.contains(&peer) && self.random.chance(300) {
                 return Some(failed(attempt, FailureKind::ConnectionLost, "a producer is gone"));
             }
             for _ in 0..budget {
-                let Work::Sink(sink) = &mut task.work else { return None };
+                let TaskWork::Sink(sink) = &mut task.work else { return None };
                 let held = sink.aligning.as_ref().is_some_and(|(_, arrived)| arrived.contains(&peer));
                 if held || sink.ended.contains(&peer) {
                     break;
@@ -216,7 +216,7 @@ impl World {
                 self.snapshot_if_aligned(at, task);
             }
         }
-        let Work::Sink(sink) = &task.work else { return None };
+        let TaskWork::Sink(sink) = &task.work else { return None };
         if sink.ended.len() < task.peers.len() {
             return None;
         }

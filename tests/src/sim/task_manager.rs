@@ -28,7 +28,7 @@ const CLUSTER: ClusterId = ClusterId(Uuid::from_u128(0xC1));
 
 /// A task manager's machine and its current incarnation.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct TaskManagerMachine {
     pub(crate) life: ProcessState,
     place: usize,
     /// The data port's address, stable across incarnations.
@@ -45,7 +45,7 @@ pub(crate) struct Place {
     pub(crate) random: SplitMix64,
 }
 
-impl Place {
+impl TaskManagerMachine {
     pub(crate) fn new(place: usize, plan: &Plan, life: ProcessState, mut random: SplitMix64) -> Self {
         let offer = SlotOffer { count: plan.slots, memory_bytes: 1 << 20 };
         let id = incarnation(place, life.boot);

@@ -10,7 +10,7 @@ use super::trace::Trace;
 use crate::invariants::{Invariants, Violation};
 
 /// Passes every fact to all observers.
-pub(crate) struct Watch {
+pub(crate) struct Observers {
     pub(crate) now: Time,
     invariants: Invariants,
     pub(crate) totals: Totals,
@@ -19,7 +19,7 @@ pub(crate) struct Watch {
     pub(crate) violation: Option<(Time, Violation)>,
 }
 
-impl Watch {
+impl Observers {
     pub(crate) fn new(invariants: Invariants, trace: Trace) -> Self {
         Self { now: 0, invariants, totals: Totals::default(), trace, violation: None }
     }

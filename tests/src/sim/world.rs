@@ -8,7 +8,7 @@ use super::client::Client;
 use super::clock::{MILLISECOND, ProcessClock, SECOND, Time};
 use super::connection::Connection;
 use super::coordinator::Coordinator;
-use super::echo::Echo;
+use super::echo::PastProposals;
 use super::event::{ConnectionId, Event, ScheduledEvent};
 use super::fact::Fact;
 use super::fault::Nemesis;
@@ -19,9 +19,9 @@ use super::raft::Node;
 use super::random::SplitMix64;
 use super::scenario::Scenario;
 use super::storage::Storage;
-use super::task::Plane;
-use super::task_manager::Place;
-use super::watch::Watch;
+use super::task::DataPlane;
+use super::task_manager::TaskManagerMachine;
+use super::watch::Observers;
 
 /// Maximum events queued for a paused process. Further events are dropped, as by a full kernel buffer.
 const BACKLOG: usize = 4096;
@@ -60,15 +60,15 @@ pub(crate) struct World {
     pub(crate) random: SplitMix64,
     pub(crate) network: Network,
     pub(crate) coordinators: Vec<Coordinator>,
-    pub(crate) places: Vec<Place>,
+    pub(crate) places: Vec<TaskManagerMachine>,
     pub(crate) clients: Vec<Client>,
     pub(crate) connections: BTreeMap<ConnectionId, Connection>,
     pub(crate) storage: Storage,
-    pub(crate) plane: Plane,
+    pub(crate) plane: DataPlane,
     pub(crate) nemesis: Nemesis,
     pub(crate) operator: Operator,
-    pub(crate) echo: Echo,
-    pub(crate) watch: Watch,
+    pub(crate) echo: PastProposals,
+    pub(crate) watch: Observers,
     pub(crate) last_proposal: u64,
     pub(crate) last_connection: u64,
     pub(crate) last_process: u32,
@@ -79,7 +79,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(plan: Plan, watch: Watch) -> Self {
+    pub(crate) fn new(plan: Plan, watch: Observers) -> Self {
         let mut random = SplitMix64::new(plan.seed);
         let network = Network::new(random.fork());
         let count = plan.coordinators;
@@ -87,7 +87,7 @@ impl World {
             .map(|node| Coordinator::new(node, count, ProcessState::new(&mut random), random.fork()))
             .collect();
         let places = (0..plan.task_managers)
-            .map(|place| Place::new(place, &plan, ProcessState::new(&mut random), random.fork()));
+            .map(|place| TaskManagerMachine::new(place, &plan, ProcessState::new(&mut random), random.fork()));
         let places = places.collect();
         let clients = plan.jobs.iter().map(|job| Client::new(job.clone(), random.fork())).collect();
         let nemesis = Nemesis::new(&plan, random.fork());
@@ -102,9 +102,9 @@ impl World {
             clients,
             connections: BTreeMap::new(),
             storage: Storage::default(),
-            plane: Plane::default(),
+            plane: DataPlane::default(),
             nemesis,
-            echo: Echo::new(SplitMix64::new(plan.seed ^ 0x00EC_4012)),
+            echo: PastProposals::new(SplitMix64::new(plan.seed ^ 0x00EC_4012)),
             operator: Operator::new(SplitMix64::new(plan.seed ^ 0x0D8A_1215)),
             watch,
             last_proposal: 0,

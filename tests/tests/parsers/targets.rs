@@ -4,7 +4,7 @@ use prost::Message;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tidemill_dataflow::engine::frame::{ChannelId, Frame, FrameDecoder, WireElement};
-use tidemill_dataflow::format::{CsvLines, Extent, Learned, LineDecoder, LineFormat, Quoting, Values};
+use tidemill_dataflow::format::{CsvLines, LeadingLine, LineDecoder, LineFormat, Quoting, RecordExtent, Values};
 use tidemill_dataflow::network::Handshake;
 use tidemill_model::config::{ALL, Configuration, Scope};
 use tidemill_model::id::SubtaskIndex;
@@ -114,9 +114,9 @@ fn read_csv<T: DeserializeOwned + 'static>(format: &CsvLines, lines: &[&[u8]]) -
     let mut learning = true;
     let mut records: Vec<T> = Vec::new();
     for line in lines {
-        let learned = if learning { decoder.learn(Ok(line)).ok()? } else { Learned::Record };
-        learning = learned == Learned::Nothing;
-        if learned == Learned::Record {
+        let learned = if learning { decoder.learn(Ok(line)).ok()? } else { LeadingLine::Record };
+        learning = learned == LeadingLine::Nothing;
+        if learned == LeadingLine::Record {
             records.extend(decoder.decode(line).ok()?);
         }
     }
@@ -128,8 +128,8 @@ fn csv(input: &[u8]) -> bool {
     let Some((options, text)) = input.split_first() else { return false };
     let delimiter = [',', ';', '\t', '§'][usize::from(options & 3)];
     let quoting = Quoting { delimiter };
-    if let Extent::Record(end) = quoting.extent(&text[..text.len() / 2], false) {
-        assert_eq!(quoting.extent(text, true), Extent::Record(end));
+    if let RecordExtent::Record(end) = quoting.extent(&text[..text.len() / 2], false) {
+        assert_eq!(quoting.extent(text, true), RecordExtent::Record(end));
     }
 
     let plain = CsvLines { delimiter, ..CsvLines::default() };

@@ -15,13 +15,13 @@ use tidemill::{Data, DataStream, Error, Pipe};
 const BACKENDS: &[&str] = if cfg!(feature = "rocksdb") { &["heap", "rocksdb"] } else { &["heap"] };
 
 /// Returns the changes of backend and parallelism to test.
-fn places() -> impl Iterator<Item = Places> {
+fn places() -> impl Iterator<Item = RestoreSetup> {
     let pairs = BACKENDS.iter().flat_map(|before| BACKENDS.iter().map(move |after| (*before, *after)));
-    pairs.flat_map(|backends| [(1, 1), (1, 3), (3, 2)].map(|parallelism| Places::new(backends, parallelism)))
+    pairs.flat_map(|backends| [(1, 1), (1, 3), (3, 2)].map(|parallelism| RestoreSetup::new(backends, parallelism)))
 }
 
 /// A savepoint folder, with the backend and parallelism before and after the restore.
-struct Places {
+struct RestoreSetup {
     folder: TempDir,
     backends: (&'static str, &'static str),
     parallelism: (u32, u32),
@@ -34,7 +34,7 @@ struct Job<T, U> {
     output: TestOutput<U>,
 }
 
-impl Places {
+impl RestoreSetup {
     fn new(backends: (&'static str, &'static str), parallelism: (u32, u32)) -> Self {
         Self { folder: TempDir::new().unwrap(), backends, parallelism }
     }
@@ -109,7 +109,7 @@ fn test_helper_waits_for_the_job_to_end() {
     for backend in BACKENDS {
         let held = Arc::new(());
         let inside = Arc::clone(&held);
-        let mut job = Places::job((2, backend), &[], |numbers: TestStream<u64>| {
+        let mut job = RestoreSetup::job((2, backend), &[], |numbers: TestStream<u64>| {
             let numbers = numbers.map(move |number| if Arc::strong_count(&inside) > 0 { number } else { 0 });
             numbers.key_by(|number| *number).sum(|number| number)
         });

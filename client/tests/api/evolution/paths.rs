@@ -11,7 +11,7 @@ use tidemill::{
     Windows,
 };
 
-use super::{Job, Places, places};
+use super::{Job, RestoreSetup, places};
 
 /// Key, session gap and sequence number.
 type Click = (u8, u64, u32);
@@ -54,7 +54,7 @@ fn feed(job: &mut Job<Click, Visit>, numbers: std::ops::Range<u32>) {
 
 #[test]
 fn fast_and_general_session_paths_agree() {
-    let mut jobs = [Places::job((1, "heap"), &[], fast), Places::job((1, "heap"), &[], general)];
+    let mut jobs = [RestoreSetup::job((1, "heap"), &[], fast), RestoreSetup::job((1, "heap"), &[], general)];
     jobs.iter_mut().for_each(|job| feed(job, 0..6_000));
     assert!(jobs[0].records().iter().filter(|(_, text)| text.contains('|')).count() > 100);
     assert!(jobs[0].output.events() == jobs[1].output.events());
@@ -62,7 +62,7 @@ fn fast_and_general_session_paths_agree() {
 
 #[test]
 fn savepoint_does_not_change_session_results() {
-    let mut whole = Places::job((1, "heap"), &[], general);
+    let mut whole = RestoreSetup::job((1, "heap"), &[], general);
     feed(&mut whole, 0..300);
     for places in places() {
         let mut job = places.before(fast);
@@ -157,7 +157,7 @@ fn a_join_releases_records_when_they_expire() {
 /// Returns a join's pairs in their order, for unordered records. Times and bounds are multiplied by `scale`. The job
 /// takes three savepoints, and restarts from the second.
 fn pairs_in_order((lower, upper): (i64, i64), scale: i64, has_watermarks: bool) -> Vec<(u32, u32)> {
-    let places = Places::new(("heap", "heap"), (1, 1));
+    let places = RestoreSetup::new(("heap", "heap"), (1, 1));
     let start = |restored: Option<String>| {
         let folder = format!("-Dexecution.checkpointing.dir={}", places.path("checkpoints"));
         let settings = ["-p".to_owned(), "1".to_owned(), folder, "-Dexecution.checkpointing.interval=1 h".to_owned()];

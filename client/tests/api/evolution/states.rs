@@ -10,7 +10,7 @@ use tidemill::{
     ReducingState, StateDescriptor, StateRegistry, TimeToLive, UserError, ValueState,
 };
 
-use super::{Places, places};
+use super::{RestoreSetup, places};
 
 /// Per-key state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -211,7 +211,7 @@ impl KeyedProcessFunction<(), i64> for StateQuery {
 fn changed_state_kind_is_refused() {
     let one_value = [Kind::Value, Kind::Reducing, Kind::Aggregating];
     for before in [Kind::Value, Kind::List, Kind::Map, Kind::Reducing, Kind::Aggregating] {
-        let places = Places::new((super::BACKENDS[0], super::BACKENDS[0]), (1, 1));
+        let places = RestoreSetup::new((super::BACKENDS[0], super::BACKENDS[0]), (1, 1));
         let mut job = places.before(|amounts| amounts.key_by(|_| ()).process(StateQuery(before)).uid("asking"));
         job.push([(0, 1)]);
         places.save(job);

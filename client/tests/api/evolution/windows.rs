@@ -6,7 +6,7 @@ use tidemill::stream::RegularWindows;
 use tidemill::testing::TestStream;
 use tidemill::{Aggregate, DataStream, Evictor, Pipe, Trigger, Windows};
 
-use super::{Places, places};
+use super::{RestoreSetup, places};
 
 type Sale = (char, i64);
 
@@ -114,8 +114,8 @@ fn unchanged_windows_resume() {
 
 #[test]
 fn windows_that_change_twice_and_back_lose_nothing() {
-    let places = Places::new((super::BACKENDS[0], super::BACKENDS[0]), (1, 1));
-    let again = Places::new(places.backends, (1, 1));
+    let places = RestoreSetup::new((super::BACKENDS[0], super::BACKENDS[0]), (1, 1));
+    let again = RestoreSetup::new(places.backends, (1, 1));
     let mut job = places.before(|stream| totals(stream, Windows::tumbling(seconds(60))));
     job.push([(10_000, ('a', 1))]);
     places.save(job);
@@ -169,7 +169,7 @@ fn open_windows_use_the_new_trigger() {
 
 #[test]
 fn incompatible_window_change_names_both_definitions() {
-    let places = Places::new((super::BACKENDS[0], super::BACKENDS[0]), (1, 1));
+    let places = RestoreSetup::new((super::BACKENDS[0], super::BACKENDS[0]), (1, 1));
     let mut job = places.before(|stream| totals(stream, Windows::tumbling(seconds(60))));
     job.push([(10_000, ('a', 1))]);
     places.save(job);

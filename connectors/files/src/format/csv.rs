@@ -9,7 +9,7 @@ use tidemill_types::Shape;
 use super::lines::text_kind;
 use super::{FileKind, ReadFormat, Records, WriteFormat};
 use crate::location::InputFile;
-use crate::partition::{Filled, FolderField, filling};
+use crate::partition::{FolderField, WithPartitionFields, filling};
 
 type EncodeRow<T> = Box<dyn FnMut(&T, &mut Vec<u8>) -> Result<(), String> + Send + Sync>;
 
@@ -66,7 +66,7 @@ impl<T> Clone for CsvFiles<T> {
 fn read<T: Data>(
     file: &InputFile,
     plain: impl FnOnce(TextInput) -> Result<RecordStream<T>, UserError>,
-    filled: impl FnOnce(TextInput) -> Result<RecordStream<Filled<T>>, UserError>,
+    filled: impl FnOnce(TextInput) -> Result<RecordStream<WithPartitionFields<T>>, UserError>,
 ) -> Result<Records<T>, UserError> {
     let (mut folders, text) = (FolderField::of(&file.found.path, &Shape::of::<T>()), file.text()?);
     if folders.is_empty() {
@@ -74,7 +74,9 @@ fn read<T: Data>(
     }
     let mut lines = filling(&mut folders, || filled(text))?;
     let next = move || filling(&mut folders, || lines.next());
-    Ok(super::of_text(std::iter::from_fn(next).map(|line| line.map(|line| line.map(|Filled(record)| record)))))
+    Ok(super::of_text(
+        std::iter::from_fn(next).map(|line| line.map(|line| line.map(|WithPartitionFields(record)| record))),
+    ))
 }
 
 impl<T: Data> ReadFormat<T> for CsvFiles<T> {

@@ -18,7 +18,7 @@ use parquet::file::properties::WriterProperties;
 use tidemill::{Data, UserError, permanent};
 use tidemill_types::{Conversion, Schema, TimeUnit};
 
-use self::columns::Choice;
+use self::columns::FieldSelection;
 use super::{FileKind, ReadFormat, Records, WriteFormat};
 use crate::location::InputFile;
 
@@ -31,7 +31,7 @@ const BATCH_RECORDS: usize = 4096;
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Parquet<T> {
-    choices: Vec<(String, Choice)>,
+    choices: Vec<(String, FieldSelection)>,
     integer_times: Option<TimeUnit>,
     /// `None` before the first written record.
     writing: Option<(Schema, Conversion)>,
@@ -46,19 +46,19 @@ impl<T> Parquet<T> {
 
     /// Writes an `i64` field of milliseconds since the epoch as a timestamp in UTC.
     pub fn timestamp(mut self, field: impl Into<String>) -> Self {
-        self.choices.push((field.into(), Choice::Timestamp));
+        self.choices.push((field.into(), FieldSelection::Timestamp));
         self
     }
 
     /// Writes a time of `chrono` in nanoseconds, which reach from 1677 to 2262. The default is microseconds.
     pub fn nanoseconds(mut self, field: impl Into<String>) -> Self {
-        self.choices.push((field.into(), Choice::Nanoseconds));
+        self.choices.push((field.into(), FieldSelection::Nanoseconds));
         self
     }
 
     /// Writes a number as a decimal of up to 38 digits. A `Decimal` has the precision 38 and the scale 9 by default.
     pub fn decimal(mut self, field: impl Into<String>, precision: u8, scale: u8) -> Self {
-        self.choices.push((field.into(), Choice::Decimal { precision, scale }));
+        self.choices.push((field.into(), FieldSelection::Decimal { precision, scale }));
         self
     }
 

@@ -9,7 +9,7 @@ use tidemill::{Counter, UserError, permanent};
 use super::marks;
 use super::producer::Sender;
 use super::staged::StagedMessage;
-use super::topics::{Rules, Settings, Topics};
+use super::topics::{Settings, TopicLimits, Topics};
 use crate::Brokers;
 use crate::client::{ObservedClient, Observer, REQUEST_TIME};
 
@@ -42,13 +42,13 @@ impl Output {
         let (replicas, admin): (_, AdminClient<Observer>) =
             (probe.topic(&self.topic)?.replicas, self.brokers.connect(&[], &[])?);
         let settings = Settings::read(&admin, &self.topic)?;
-        self.topics.learn(&self.topic, Rules::new(&self.brokers, &settings)?);
+        self.topics.learn(&self.topic, TopicLimits::new(&self.brokers, &settings)?);
         let mut limit = settings.number("max.message.bytes").filter(|_| !self.has_further_topics);
         if let RefusalPolicy::Divert(topic) = &self.refused {
             probe.topic(topic)?;
             let aside = Settings::read(&admin, topic)?;
             limit = limit.min(aside.number("max.message.bytes"));
-            let rules = Rules::new(&self.brokers, &aside)?;
+            let rules = TopicLimits::new(&self.brokers, &aside)?;
             if rules.needs_key() {
                 let reason = "the topic is compacted, and would delete some records; use cleanup.policy=delete";
                 return Err(permanent(format!("cannot divert records to topic {topic:?}: {reason}")));

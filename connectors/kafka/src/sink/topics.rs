@@ -52,7 +52,7 @@ impl Settings {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Rules {
+pub(super) struct TopicLimits {
     exists: bool,
     bytes_max: usize,
     needs_key: bool,
@@ -65,7 +65,7 @@ pub(super) struct Rules {
     read_at: Instant,
 }
 
-impl Rules {
+impl TopicLimits {
     pub(super) fn new(brokers: &Brokers, settings: &Settings) -> Result<Self, UserError> {
         let (own, topic) = (brokers.number("message.max.bytes")?, settings.number("max.message.bytes"));
         // The topic's limit applies after compression.
@@ -144,16 +144,16 @@ fn now_ms() -> i64 {
 /// The rules of a sink's topics. Clones share what any of them has read.
 #[derive(Clone, Default)]
 pub(super) struct Topics {
-    shared: Arc<Mutex<BTreeMap<String, Rules>>>,
+    shared: Arc<Mutex<BTreeMap<String, TopicLimits>>>,
     /// The last message's topic, which saves the lock.
-    last: Option<(String, Rules)>,
+    last: Option<(String, TopicLimits)>,
     /// `None` before the first look-up.
     admin: Option<Arc<AdminClient<Observer>>>,
     has_warned: bool,
 }
 
 impl Topics {
-    pub(super) fn learn(&mut self, topic: &str, rules: Rules) {
+    pub(super) fn learn(&mut self, topic: &str, rules: TopicLimits) {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner).insert(topic.to_owned(), rules);
         self.last = Some((topic.to_owned(), rules));
     }
@@ -190,7 +190,7 @@ impl Topics {
         Ok(rules.refusal(message))
     }
 
-    fn look_up(&mut self, brokers: &Brokers, message: &StagedMessage<'_>) -> Result<Option<Rules>, UserError> {
+    fn look_up(&mut self, brokers: &Brokers, message: &StagedMessage<'_>) -> Result<Option<TopicLimits>, UserError> {
         let shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
         let (known, is_unconnected) = (shared.get(message.topic).copied(), shared.is_empty());
         drop(shared);
@@ -211,7 +211,7 @@ impl Topics {
                     && !message.topic.contains('\0')
                     && find(admin.as_ref(), message.topic)?.is_some();
                 let settings = if exists { Settings::read(admin, message.topic)? } else { Settings(BTreeMap::new()) };
-                Rules { exists, ..Rules::new(brokers, &settings)? }
+                TopicLimits { exists, ..TopicLimits::new(brokers, &settings)? }
             }
         };
         self.learn(message.topic, rules);

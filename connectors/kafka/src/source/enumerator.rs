@@ -7,7 +7,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use serde::{Deserialize, Serialize};
 use tidemill::{Discovery, SplitEnumerator, UserError, permanent};
 
-use super::offsets::{Extent, check_given};
+use super::offsets::{PartitionEnds, check_given};
 use super::{KafkaSource, PartitionPosition, StartingOffsets, consumer};
 use crate::client::{ObservedClient, Observer, REQUEST_TIME};
 use crate::native;
@@ -88,7 +88,7 @@ impl Partitions {
             identities.map_err(|error| self.client.explain(&format!("look up topic {topic:?}"), &error))?;
         let id = identities.pop().and_then(|(_, identity)| identity.ok()?.id);
         let is_later = self.has_started && !self.options.topics.contains(topic);
-        let extent = Extent::find(&self.options, topic, 0..count)?;
+        let extent = PartitionEnds::find(&self.options, topic, 0..count)?;
         let starts =
             extent.starts(&self.options, if is_later { &StartingOffsets::Earliest } else { &self.options.start })?;
         let ends = self.options.stop.as_ref().map(|stop| extent.ends(stop)).transpose()?;

@@ -13,14 +13,14 @@ use super::{KafkaSource, StartingOffsets, StoppingOffsets};
 use crate::client::{ObservedClient, Observer, REQUEST_TIME, code_of, is_forbidden};
 
 /// Some partitions of a topic, with their ends behind any open transaction.
-pub(super) struct Extent<'a> {
+pub(super) struct PartitionEnds<'a> {
     client: BaseConsumer<Observer>,
     topic: &'a str,
     partitions: Range<i32>,
     latest: Vec<i64>,
 }
 
-impl<'a> Extent<'a> {
+impl<'a> PartitionEnds<'a> {
     /// Asks for the ends first, so a record that arrives during a search by time is not skipped.
     pub(super) fn find(options: &KafkaSource, topic: &'a str, partitions: Range<i32>) -> Result<Self, UserError> {
         Self::with(consumer::connect_uncommitted(options)?, topic, partitions)

@@ -9,7 +9,7 @@ use tidemill::{Counter, DecodeError, Reading, SmolStr, SourceOutput, SplitReader
 
 use super::buffer::{Buffer, Event, RawMessage};
 use super::fetcher::Fetcher;
-use super::offsets::Extent;
+use super::offsets::PartitionEnds;
 use super::unpack::{Place, Unpack};
 use super::{BadRecords, KafkaSource, PartitionPosition};
 use crate::BadMessage;
@@ -28,7 +28,7 @@ const END_AGE_MAX: Duration = Duration::from_secs(3);
 const OUTAGE_AFTER: Duration = Duration::from_secs(10);
 
 /// Why a reader stopped taking events out of its buffer.
-enum Pause {
+enum PauseReason {
     Reading(Reading),
     /// The leader must confirm the position before anything is emitted.
     Unvalidated((i64, i32)),
@@ -70,7 +70,7 @@ fn reset(fetcher: &Fetcher, options: &KafkaSource, split: &mut PartitionPosition
         if fetcher.client.topic(&topic)?.partitions <= partition {
             return Ok(false);
         }
-        let extent = Extent::find(options, &topic, partition..partition + 1)?;
+        let extent = PartitionEnds::find(options, &topic, partition..partition + 1)?;
         split.next = extent.starts(options, &reset.to)?[0];
         split.end = options.stop.as_ref().map(|stop| extent.ends(stop)).transpose()?.map(|ends| ends[0]);
         (split.topic_id, split.last) = (None, None);
@@ -165,30 +165,30 @@ impl<U: Unpack> PartitionReader<U> {
     }
 
     /// Emits the buffered messages.
-    fn emit(&mut self, buffer: &mut Buffer, out: &mut impl SourceOutput<U::Out>) -> Result<Pause, UserError> {
+    fn emit(&mut self, buffer: &mut Buffer, out: &mut impl SourceOutput<U::Out>) -> Result<PauseReason, UserError> {
         for _ in 0..MESSAGES_PER_READ {
-            let Some(event) = buffer.pop() else { return Ok(Pause::Reading(Reading::Wait(PAUSE))) };
+            let Some(event) = buffer.pop() else { return Ok(PauseReason::Reading(Reading::Wait(PAUSE))) };
             // A message of the same epoch proves that the log up to it is the same.
             let epoch = if let Event::Message(message) = &event { message.epoch() } else { None };
             if !matches!(event, Event::Error(..))
                 && !std::mem::replace(&mut self.is_validated, true)
                 && let Some(last) = self.split.last.filter(|last| Some(last.1) != epoch)
             {
-                return Ok(Pause::Unvalidated(last));
+                return Ok(PauseReason::Unvalidated(last));
             }
             let message = match event {
                 Event::Message(message) if self.split.end.is_some_and(|end| message.offset() >= end) => {
-                    return Ok(Pause::AtEnd);
+                    return Ok(PauseReason::AtEnd);
                 }
                 Event::Message(message) => message,
-                Event::End(offset) if self.split.end.is_some_and(|end| offset >= end) => return Ok(Pause::AtEnd),
-                Event::End(_) if self.split.end.is_some() => return Ok(Pause::EarlyEnd),
+                Event::End(offset) if self.split.end.is_some_and(|end| offset >= end) => return Ok(PauseReason::AtEnd),
+                Event::End(_) if self.split.end.is_some() => return Ok(PauseReason::EarlyEnd),
                 Event::End(offset) => {
                     // Pass the markers behind the last record. They would count as lag, and as a loss once they are deleted.
                     self.split.next = self.split.next.max(offset);
                     continue;
                 }
-                Event::Error(code, text) => return Ok(Pause::Error(code, text)),
+                Event::Error(code, text) => return Ok(PauseReason::Error(code, text)),
             };
             if message.offset() < self.split.next
                 || epoch.zip(self.split.last).is_some_and(|(epoch, last)| epoch < last.1)
@@ -211,7 +211,7 @@ impl<U: Unpack> PartitionReader<U> {
                 break;
             }
         }
-        Ok(Pause::Reading(Reading::More))
+        Ok(PauseReason::Reading(Reading::More))
     }
 
     fn offsets(&self, fetcher: &Fetcher) -> Result<(i64, i64), UserError> {
@@ -249,23 +249,24 @@ impl<U: Unpack> PartitionReader<U> {
     }
 
     #[cold]
-    fn resume(&mut self, pause: Pause, fetcher: &mut Fetcher, place: usize) -> Result<Reading, UserError> {
+    fn resume(&mut self, pause: PauseReason, fetcher: &mut Fetcher, place: usize) -> Result<Reading, UserError> {
         match pause {
-            Pause::Reading(reading) => return Ok(reading),
-            Pause::Unvalidated(last) => {
+            PauseReason::Reading(reading) => return Ok(reading),
+            PauseReason::Unvalidated(last) => {
                 let sought = fetcher.queue.validate(&self.topic, self.split.partition, last);
                 sought.map_err(|error| fetcher.client.explain("validate the position", &error))?;
                 fetcher.discard(place);
             }
-            Pause::AtEnd => {
+            PauseReason::AtEnd => {
                 self.split.next = self.split.end.unwrap_or(self.split.next).max(self.split.next);
                 self.finished_at = Some(Instant::now());
                 fetcher.release(place)?;
                 fetcher.watcher.hurry();
             }
             // An open transaction holds the reader back.
-            Pause::EarlyEnd if fetcher.queue.high_watermark(&self.topic, self.split.partition) >= self.split.end => {}
-            Pause::EarlyEnd => match (self.offsets(fetcher)?.1, self.split.end) {
+            PauseReason::EarlyEnd
+                if fetcher.queue.high_watermark(&self.topic, self.split.partition) >= self.split.end => {}
+            PauseReason::EarlyEnd => match (self.offsets(fetcher)?.1, self.split.end) {
                 (found, Some(end)) if found < end => {
                     return Err(
                         self.other_log(&format!("the partition ends at offset {found}, but reached {end} before"))
@@ -274,12 +275,12 @@ impl<U: Unpack> PartitionReader<U> {
                 // A replica that lags reports its end too early.
                 _ => {}
             },
-            Pause::Error(Code::AutoOffsetReset, text) => self.on_missing_offset(fetcher, place, &text)?,
+            PauseReason::Error(Code::AutoOffsetReset, text) => self.on_missing_offset(fetcher, place, &text)?,
             // The client's metadata may be older than the partition. This look-up renews it.
-            Pause::Error(Code::UnknownPartition | Code::UnknownTopicOrPartition | Code::UnknownTopicId, _) => {
+            PauseReason::Error(Code::UnknownPartition | Code::UnknownTopicOrPartition | Code::UnknownTopicId, _) => {
                 fetcher.client.topic(&self.topic)?;
             }
-            Pause::Error(code, text) => {
+            PauseReason::Error(code, text) => {
                 fetcher.client.context().warn(&text);
                 return Err(fetcher.client.explain("fetch", &KafkaError::MessageConsumption(code)));
             }
@@ -312,10 +313,11 @@ impl<U: Unpack> SplitReader for PartitionReader<U> {
         }
         fetcher.fill(place, MESSAGES_PER_READ)?;
         match fetcher.with_buffer(place, |buffer| self.emit(buffer, out))? {
-            Pause::Reading(reading) => Ok(reading),
-            pause @ (Pause::Unvalidated(_) | Pause::AtEnd | Pause::EarlyEnd | Pause::Error(..)) => {
-                self.resume(pause, fetcher, place)
-            }
+            PauseReason::Reading(reading) => Ok(reading),
+            pause @ (PauseReason::Unvalidated(_)
+            | PauseReason::AtEnd
+            | PauseReason::EarlyEnd
+            | PauseReason::Error(..)) => self.resume(pause, fetcher, place),
         }
     }
 

@@ -24,7 +24,7 @@ pub(super) struct TopicView {
 }
 
 #[derive(Default)]
-pub(super) struct Views {
+pub(super) struct WatchedTopics {
     watched: BTreeMap<String, BTreeSet<i32>>,
     pub(super) topics: BTreeMap<String, TopicView>,
     /// Each partition's end before any open transaction, and when it was asked for.
@@ -35,17 +35,17 @@ pub(super) struct Views {
 
 /// Dropping it ends the thread.
 pub(super) struct Watcher {
-    views: Arc<Mutex<Views>>,
+    views: Arc<Mutex<WatchedTopics>>,
     wake: SyncSender<()>,
 }
 
-fn lock(views: &Mutex<Views>) -> MutexGuard<'_, Views> {
+fn lock(views: &Mutex<WatchedTopics>) -> MutexGuard<'_, WatchedTopics> {
     views.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Watcher {
     pub(super) fn start(client: Arc<BaseConsumer<Observer>>) -> std::io::Result<Self> {
-        let (views, (wake, woken)) = (Arc::<Mutex<Views>>::default(), sync_channel(1));
+        let (views, (wake, woken)) = (Arc::<Mutex<WatchedTopics>>::default(), sync_channel(1));
         let shared = Arc::clone(&views);
         std::thread::Builder::new().name("kafka watcher".to_owned()).spawn(move || {
             while woken.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected) {
@@ -56,7 +56,7 @@ impl Watcher {
         Ok(Self { views, wake })
     }
 
-    pub(super) fn views(&self) -> MutexGuard<'_, Views> {
+    pub(super) fn views(&self) -> MutexGuard<'_, WatchedTopics> {
         lock(&self.views)
     }
 
@@ -79,7 +79,7 @@ impl Watcher {
     }
 }
 
-fn look(client: &BaseConsumer<Observer>, views: &Mutex<Views>) -> KafkaResult<()> {
+fn look(client: &BaseConsumer<Observer>, views: &Mutex<WatchedTopics>) -> KafkaResult<()> {
     let (watched, asked_at, mut list) = (lock(views).watched.clone(), Instant::now(), TopicPartitionList::new());
     if watched.is_empty() {
         return Ok(());

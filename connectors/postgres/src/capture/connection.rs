@@ -17,7 +17,7 @@ use tidemill::{UserError, permanent};
 
 use super::worker::{TEXT_SETTINGS, TICK, Worker};
 use crate::database::{CONNECT_TIME, Server};
-use crate::error::Class;
+use crate::error::ErrorClass;
 
 /// The interval of status messages. They keep the server from ending the connection during back pressure.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
@@ -178,7 +178,7 @@ impl Connection {
                     let found = body.fields().find(|field| Ok(field.type_() == letter))?;
                     Ok(String::from_utf8_lossy(found.as_ref().map_or(&[], |text| text.value_bytes())).into_owned())
                 };
-                let is_lasting = Class::of_state(&field(b'C')?) != Class::Passing;
+                let is_lasting = ErrorClass::of_state(&field(b'C')?) != ErrorClass::Passing;
                 Err(io::Error::new(if is_lasting { LASTING } else { ErrorKind::Other }, field(b'M')?))
             }
             Some(message) => Ok(Some(message)),

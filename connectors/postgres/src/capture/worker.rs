@@ -76,7 +76,7 @@ pub(super) struct Event<E> {
 
 /// What the task and the thread tell each other beside the events.
 #[derive(Default)]
-pub(super) struct Link {
+pub(super) struct WorkerSignals {
     /// The log position of the newest completed checkpoint, or 0.
     pub(super) completed: AtomicU64,
     pub(super) queued_bytes: AtomicUsize,
@@ -86,7 +86,7 @@ pub(super) struct Link {
     wait: Mutex<Option<String>>,
 }
 
-impl Link {
+impl WorkerSignals {
     pub(super) fn status(&self) -> SplitStatus {
         let caught_up_at = *self.caught_up_at.lock().unwrap_or_else(PoisonError::into_inner);
         match self.wait.lock().unwrap_or_else(PoisonError::into_inner).clone() {
@@ -124,7 +124,7 @@ pub(super) struct Worker<E> {
     log_end: Option<(u64, Instant)>,
     /// `None`: records are neither decoded nor sent.
     events: Option<Sender<Result<Event<E>, UserError>>>,
-    link: Weak<Link>,
+    link: Weak<WorkerSignals>,
 }
 
 impl<E> Worker<E> {
@@ -132,7 +132,7 @@ impl<E> Worker<E> {
         options: Options<E>,
         position: CapturePosition,
         events: Option<Sender<Result<Event<E>, UserError>>>,
-        link: Weak<Link>,
+        link: Weak<WorkerSignals>,
     ) -> Result<Self, UserError> {
         let (mut client, server) = options.database.find_server()?;
         let owner = options.job.clone().unwrap_or_else(|| format!("{:016x}", position.token));
@@ -163,7 +163,7 @@ impl<E> Worker<E> {
     }
 
     /// Fails once the task has ended.
-    pub(super) fn link(&self) -> Result<Arc<Link>, UserError> {
+    pub(super) fn link(&self) -> Result<Arc<WorkerSignals>, UserError> {
         Ok(self.link.upgrade().ok_or(ENDED)?)
     }
 

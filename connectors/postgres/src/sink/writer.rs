@@ -11,7 +11,7 @@ use super::exact::cut_interval;
 use super::rows::{Mapping, Row};
 use super::staged::Action;
 use super::statements::statements;
-use crate::error::{Class, causes};
+use crate::error::{ErrorClass, causes};
 use crate::table::Table;
 
 /// The lock orders subtasks that create the table at the same time.
@@ -106,7 +106,7 @@ impl Writer {
             }
         }
         let rejects = options.rejects.as_ref().map(|name| Table::find(&mut transaction, name)).transpose()?;
-        Application { transaction: &mut transaction, table: &table, mapping: &options.mapping, rejects }
+        BatchApplier { transaction: &mut transaction, table: &table, mapping: &options.mapping, rejects }
             .apply(&rows)?;
         transaction.commit()?;
         self.mark = Some(mark);
@@ -114,7 +114,7 @@ impl Writer {
     }
 }
 
-struct Application<'a, 'b> {
+struct BatchApplier<'a, 'b> {
     transaction: &'a mut Transaction<'b>,
     table: &'a Table,
     mapping: &'a Mapping,
@@ -122,7 +122,7 @@ struct Application<'a, 'b> {
     rejects: Option<Table>,
 }
 
-impl Application<'_, '_> {
+impl BatchApplier<'_, '_> {
     /// Applies rows and releases the savepoint, or returns why a value would not be exact.
     fn attempt(&mut self, rows: &[Row<'_>]) -> Result<Option<String>, postgres::Error> {
         let mut refusal = rows.iter().find_map(|row| row.refusal.clone());
@@ -142,7 +142,7 @@ impl Application<'_, '_> {
         let (reason, advice) = match self.attempt(rows) {
             Ok(None) => return Ok(()),
             Ok(Some(refusal)) => (refusal, "change the value or the column, or use PostgresSink::allow_inexact_values"),
-            Err(error) if Class::of(&error) == Class::Row && !rows.is_empty() => {
+            Err(error) if ErrorClass::of(&error) == ErrorClass::Row && !rows.is_empty() => {
                 (causes(&error), "change the table, or use PostgresSink::as_replica")
             }
             Err(error) => return Err(error.into()),

@@ -39,7 +39,7 @@ use self::attempts::Attempts;
 use self::committing::CommitProgress;
 use self::ending::Teardown;
 use self::folders::Folders;
-pub use self::folders::Marks;
+pub use self::folders::MarkerFiles;
 use self::hosts::Hosts;
 use self::reconciliation::Reconciliation;
 use self::scheduling::Slots;

@@ -12,7 +12,7 @@ mod slot_pool;
 
 pub use checkpoint_coordinator::{CheckpointActivity, SavepointLease};
 pub use job_master::{
-    AttemptObservation, CheckpointNote, JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings, Marks,
+    AttemptObservation, CheckpointNote, JobMaster, JobMasterAction, JobMasterEvent, JobMasterSettings, MarkerFiles,
     StorageAnswer,
 };
 pub use leader_clock::LeaderClock;

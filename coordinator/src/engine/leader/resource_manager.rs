@@ -15,7 +15,7 @@ use tidemill_model::protocol::{TaskManagerCommand, TaskManagerHello};
 use tidemill_model::slot::SlotId;
 use tidemill_model::time::Instant;
 
-use self::names::Names;
+use self::names::NameHolders;
 pub use event::{DetectorSettings, ResourceManagerAction, ResourceManagerEvent, TaskManagerObservation};
 
 use super::job_master::JobMasterEvent;
@@ -23,7 +23,7 @@ use super::message::SessionId;
 use super::slot_pool::{Grant, SlotPlacement, SlotPool};
 
 #[derive(Debug, Clone)]
-enum Link {
+enum SessionState {
     /// `Welcome` was sent, and the report is pending.
     Greeting { session: SessionId },
     /// The task manager has reported, so its slots are available.
@@ -35,7 +35,7 @@ enum Link {
 #[derive(Debug, Clone)]
 struct TaskManager {
     hello: TaskManagerHello,
-    link: Link,
+    link: SessionState,
     heard: Instant,
     /// Number of unanswered `ReportJob` requests per job.
     asked: BTreeMap<JobId, u32>,
@@ -53,7 +53,7 @@ pub struct ResourceManager {
     /// Draining task managers, connected or not.
     draining: BTreeSet<TaskManagerId>,
     pool: SlotPool,
-    names: Names,
+    names: NameHolders,
     last_tick: Option<Instant>,
 }
 
@@ -66,7 +66,7 @@ impl ResourceManager {
         let task_managers = BTreeMap::new();
         let jobs = BTreeMap::new();
         let draining = BTreeSet::new();
-        Self { settings, task_managers, jobs, draining, pool, names: Names::default(), last_tick: None }
+        Self { settings, task_managers, jobs, draining, pool, names: NameHolders::default(), last_tick: None }
     }
 
     #[must_use]
@@ -106,8 +106,8 @@ impl ResourceManager {
     #[must_use]
     pub fn session(&self, task_manager: TaskManagerId) -> Option<SessionId> {
         match self.task_managers.get(&task_manager)?.link {
-            Link::Registered { session } => Some(session),
-            Link::Greeting { .. } | Link::Broken { .. } => None,
+            SessionState::Registered { session } => Some(session),
+            SessionState::Greeting { .. } | SessionState::Broken { .. } => None,
         }
     }
 
@@ -159,7 +159,7 @@ impl ResourceManager {
         self.pool.suspend(id);
         let known = TaskManager {
             hello,
-            link: Link::Greeting { session },
+            link: SessionState::Greeting { session },
             heard: now,
             asked: BTreeMap::new(),
             live: BTreeSet::new(),
@@ -177,7 +177,8 @@ impl ResourceManager {
     }
 
     fn port_probed(&mut self, id: TaskManagerId, refused: bool, actions: &mut Vec<ResourceManagerAction>) {
-        let Some(TaskManager { link: Link::Broken { probing, .. }, .. }) = self.task_managers.get_mut(&id) else {
+        let Some(TaskManager { link: SessionState::Broken { probing, .. }, .. }) = self.task_managers.get_mut(&id)
+        else {
             return;
         };
         *probing = false;
@@ -194,7 +195,7 @@ impl ResourceManager {
         if gap && !mutant::active(Mutant::ExpiryAfterPause) {
             for known in self.task_managers.values_mut() {
                 known.heard = now;
-                if let Link::Broken { since, .. } = &mut known.link {
+                if let SessionState::Broken { since, .. } = &mut known.link {
                     *since = now;
                 }
             }
@@ -208,7 +209,7 @@ impl ResourceManager {
             self.lose(id, format!("no heartbeat for {} ms", settings.timeout.as_millis()), actions);
         }
         for (&id, known) in &mut self.task_managers {
-            let Link::Broken { since, probing } = &mut known.link else { continue };
+            let SessionState::Broken { since, probing } = &mut known.link else { continue };
             if !*probing && now.since(*since) >= settings.grace {
                 *probing = true;
                 let data_address = known.hello.location.data_address.clone();
@@ -238,12 +239,12 @@ impl ResourceManager {
 impl TaskManager {
     /// Marks the session as broken and discards its unanswered report requests.
     fn break_off(&mut self, now: Instant) {
-        self.link = Link::Broken { since: now, probing: false };
+        self.link = SessionState::Broken { since: now, probing: false };
         self.asked.clear();
     }
 }
 
-impl Link {
+impl SessionState {
     fn session(&self) -> Option<SessionId> {
         match self {
             Self::Greeting { session } | Self::Registered { session } => Some(*session),

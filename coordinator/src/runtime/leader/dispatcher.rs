@@ -33,12 +33,12 @@ const GIVEN_UP: Duration = Duration::from_secs(10);
 pub(super) struct Dispatcher {
     context: Arc<LeaderContext>,
     resource_manager: ActorRef<ResourceManagerActor>,
-    masters: BTreeMap<JobId, Master>,
+    masters: BTreeMap<JobId, JobMasterHandle>,
     /// Reasons why jobs currently have no master, for display.
     given_up: BTreeMap<JobId, String>,
 }
 
-struct Master {
+struct JobMasterHandle {
     actor: ActorRef<JobMasterActor>,
     undecided: PendingProposals,
     retired: RetiredFlag,
@@ -140,13 +140,13 @@ impl Dispatcher {
             .await;
         tracing::debug!(job_id = %job, leader_epoch = %self.context.epoch, "job master started");
         self.given_up.remove(&job);
-        self.masters.insert(job, Master { actor, undecided, retired });
+        self.masters.insert(job, JobMasterHandle { actor, undecided, retired });
     }
 
     /// `job-isolation`: an overloaded master affects only its own job. Its successor recovers missed events from the
     /// replicated state and task manager reports.
     fn replace(&mut self, job: JobId, me: WeakActorRef<Self>) {
-        let Some(Master { actor, undecided, retired }) = self.masters.remove(&job) else { return };
+        let Some(JobMasterHandle { actor, undecided, retired }) = self.masters.remove(&job) else { return };
         tracing::error!(job_id = %job, leader_epoch = %self.context.epoch, "job master's mailbox overflowed");
         retired.set();
         let seconds = GIVEN_UP.as_secs();
@@ -269,7 +269,8 @@ impl Message<AppliedCommand> for Dispatcher {
             return;
         }
         if let CommandBody::SetDraining { task_manager, draining } = body {
-            let changed = resource_manager::Step(ResourceManagerEvent::DrainingSet { task_manager, draining });
+            let changed =
+                resource_manager::ForwardedEvent(ResourceManagerEvent::DrainingSet { task_manager, draining });
             return deliver(self.resource_manager.tell(changed).try_send());
         }
         // A master that starts later reads this command's effect from the state.

@@ -348,7 +348,8 @@ pub struct SessionInbox {
 impl SessionInbox {
     /// Hands a message to the leader, waiting while its mailbox is full.
     pub async fn deliver(&self, message: TaskManagerMessage) -> Result<(), Error> {
-        let inbound = resource_manager::Step(ResourceManagerEvent::Message { session: self.session, message });
+        let inbound =
+            resource_manager::ForwardedEvent(ResourceManagerEvent::Message { session: self.session, message });
         self.resource_manager.tell(inbound).await.map_err(|_| Error::NotLeader)
     }
 }

@@ -226,7 +226,9 @@ impl JobMasterActor {
                 let proposed = self.arguments.undecided.begin();
                 spawn("propose", propose(self.arguments.context.clone(), body, proposed));
             }
-            JobMasterAction::Ask(event) => deliver(resource_manager.tell(resource_manager::Step(event)).try_send()),
+            JobMasterAction::Ask(event) => {
+                deliver(resource_manager.tell(resource_manager::ForwardedEvent(event)).try_send())
+            }
             JobMasterAction::DeleteFiles(garbage) => self.ask_storage(Request::Delete(garbage), me),
             JobMasterAction::Describe { checkpoint, states, marks } => {
                 let context = &self.arguments.context;

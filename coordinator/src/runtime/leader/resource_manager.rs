@@ -46,7 +46,7 @@ pub(super) struct OpenSession {
 }
 
 /// An event that the actor passes to its engine unchanged.
-pub(super) struct Step(pub(super) ResourceManagerEvent);
+pub(super) struct ForwardedEvent(pub(super) ResourceManagerEvent);
 
 /// A session's stream has ended.
 pub(super) struct SessionClosed(pub(super) SessionId);
@@ -97,7 +97,7 @@ async fn tick(resource_manager: WeakActorRef<ResourceManagerActor>, context: Arc
         tokio::time::sleep(until_next(context.settings.tick * ticks)).await;
         let Some(resource_manager) = resource_manager.upgrade() else { return };
         if let Err(SendError::ActorNotRunning(_) | SendError::ActorStopped) =
-            resource_manager.tell(Step(ResourceManagerEvent::Tick)).try_send()
+            resource_manager.tell(ForwardedEvent(ResourceManagerEvent::Tick)).try_send()
         {
             return;
         }
@@ -172,7 +172,7 @@ async fn probe(me: ActorRef<ResourceManagerActor>, task_manager: TaskManagerId, 
     let connect = tokio::time::timeout(PROBE_TIMEOUT, TcpStream::connect(&data_address)).await;
     let refused = matches!(connect, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused);
     // An error means that the leadership is over.
-    let _ = me.tell(Step(ResourceManagerEvent::PortProbed { task_manager, refused })).await;
+    let _ = me.tell(ForwardedEvent(ResourceManagerEvent::PortProbed { task_manager, refused })).await;
 }
 
 impl Message<OpenSession> for ResourceManagerActor {
@@ -255,10 +255,10 @@ impl Message<Observe> for ResourceManagerActor {
     }
 }
 
-impl Message<Step> for ResourceManagerActor {
+impl Message<ForwardedEvent> for ResourceManagerActor {
     type Reply = ();
 
-    async fn handle(&mut self, Step(event): Step, context: &mut Context<Self, ()>) {
+    async fn handle(&mut self, ForwardedEvent(event): ForwardedEvent, context: &mut Context<Self, ()>) {
         self.step(event, context.actor_ref());
     }
 }

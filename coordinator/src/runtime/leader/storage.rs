@@ -8,7 +8,7 @@ use tidemill_model::id::{JobId, TaskManagerName};
 use tidemill_model::savepoint::Savepoint;
 use tidemill_storage::{CheckpointStorage, Error, JobStorage, RetryBudget};
 
-use crate::engine::leader::{Marks, StorageAnswer};
+use crate::engine::leader::{MarkerFiles, StorageAnswer};
 use crate::engine::replicated::Garbage;
 
 /// A request about one job's folder.
@@ -17,7 +17,7 @@ pub(super) enum Request {
     List,
     Describe {
         checkpoint: Box<Savepoint>,
-        marks: Marks,
+        marks: MarkerFiles,
         /// This coordinator's name, for error messages.
         coordinator: String,
     },
@@ -68,7 +68,7 @@ async fn describe(
     directory: String,
     job: JobId,
     checkpoint: &Savepoint,
-    marks: &Marks,
+    marks: &MarkerFiles,
     coordinator: &str,
 ) -> StorageAnswer {
     let describe = async {

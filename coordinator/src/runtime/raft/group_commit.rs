@@ -25,9 +25,9 @@ const IDLE: Duration = Duration::from_millis(20);
 /// Values of the column family `meta` that need no fsync, because an older value is still correct. They are written
 /// with the next entries, or when the replica is idle.
 #[derive(Default)]
-pub(super) struct Notes(Mutex<BTreeMap<&'static str, Vec<u8>>>);
+pub(super) struct UnsyncedMetadata(Mutex<BTreeMap<&'static str, Vec<u8>>>);
 
-impl Notes {
+impl UnsyncedMetadata {
     pub(super) fn put(&self, key: &'static str, sealed: Vec<u8>) {
         self.unwritten().insert(key, sealed);
     }
@@ -87,7 +87,7 @@ pub(super) fn identity(folder: &Path) -> Option<(u64, u64)> {
 
 pub(super) struct SyncThreadState {
     pub(super) database: Arc<Database>,
-    pub(super) notes: Arc<Notes>,
+    pub(super) notes: Arc<UnsyncedMetadata>,
     /// RocksDB sequence number of the last synced write.
     pub(super) durable: Arc<AtomicU64>,
     pub(super) times: Histogram,
@@ -147,12 +147,12 @@ impl SyncThreadState {
         let took = self.open.age();
         self.times.observe(took.as_secs_f64());
         match pace.note(took) {
-            Some(Pace::Slow) => tracing::warn!(
+            Some(SyncSpeed::Slow) => tracing::warn!(
                 average = ?pace.average,
                 "syncs of the Raft log are slow, which delays every decision; see \"The disk of a coordinator\" in \
                  docs/operating.md"
             ),
-            Some(Pace::Usual) => tracing::info!(average = ?pace.average, "syncs of the Raft log are fast again"),
+            Some(SyncSpeed::Usual) => tracing::info!(average = ?pace.average, "syncs of the Raft log are fast again"),
             None => {}
         }
         Ok(())
@@ -171,24 +171,24 @@ struct DiskPace {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Pace {
+enum SyncSpeed {
     Slow,
     Usual,
 }
 
 impl DiskPace {
     /// Records a sync time. Returns the new pace, or `None` if it is unchanged.
-    fn note(&mut self, took: Duration) -> Option<Pace> {
+    fn note(&mut self, took: Duration) -> Option<SyncSpeed> {
         self.average = (self.average * 7 + took) / 8;
         let slow = self.average > if self.slow { USUAL } else { SLOW };
         let changed = slow != self.slow;
         self.slow = slow;
-        changed.then_some(if slow { Pace::Slow } else { Pace::Usual })
+        changed.then_some(if slow { SyncSpeed::Slow } else { SyncSpeed::Usual })
     }
 }
 
 /// Waits for the next write to sync, and writes notes when idle. Returns `None` once all senders are dropped.
-fn next_or_idle(database: &Database, notes: &Notes, waiting: &Receiver<PendingSync>) -> Option<PendingSync> {
+fn next_or_idle(database: &Database, notes: &UnsyncedMetadata, waiting: &Receiver<PendingSync>) -> Option<PendingSync> {
     match waiting.recv_timeout(IDLE) {
         Ok(first) => Some(first),
         Err(RecvTimeoutError::Timeout) => {
@@ -218,6 +218,6 @@ mod tests {
         for (sync, took) in millis.into_iter().enumerate() {
             changes.extend(pace.note(Duration::from_millis(took)).map(|change| (sync, change)));
         }
-        assert_eq!(changes, [(7, Pace::Slow), (21, Pace::Usual)]);
+        assert_eq!(changes, [(7, SyncSpeed::Slow), (21, SyncSpeed::Usual)]);
     }
 }

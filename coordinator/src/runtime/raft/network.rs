@@ -22,12 +22,12 @@ use tonic::{Code, Request, Status};
 use super::commit_news::with_later_entries;
 use super::member::Member;
 use super::refusals::Refusals;
-use super::standing::{Loss, WriteCounts};
+use super::standing::{RolledBackReplica, WriteCounts};
 use super::types::{
     AppendEntriesRequest, AppendEntriesResponse, RpcError, Snapshot, SnapshotResponse, StreamAppendResult,
     StreamingError, TransferLeaderRequest, TransferLeaderResponse, TypeConfig, Vote, VoteRequest, VoteResponse,
 };
-use super::votes::Reservations;
+use super::votes::TermReservations;
 use crate::runtime::codec;
 
 /// Maximum size of a message between replicas. Individual entries are far smaller.
@@ -50,12 +50,12 @@ pub(crate) struct Network {
     frames: Frames,
     refusals: Refusals,
     channels: Channels,
-    reservations: Reservations,
+    reservations: TermReservations,
 }
 
 impl Network {
     #[must_use]
-    pub(crate) fn new(frames: Frames, refusals: Refusals, channels: Channels, reservations: Reservations) -> Self {
+    pub(crate) fn new(frames: Frames, refusals: Refusals, channels: Channels, reservations: TermReservations) -> Self {
         Self { frames, refusals, channels, reservations }
     }
 }
@@ -102,7 +102,7 @@ pub(crate) struct Peer {
     client: Option<RaftClient<Channel>>,
     frames: Frames,
     refusals: Refusals,
-    reservations: Reservations,
+    reservations: TermReservations,
 }
 
 impl Peer {
@@ -129,7 +129,7 @@ impl Peer {
 
     fn answer<T: DeserializeOwned>(&self, what: &'static str, frame: &pb::RaftFrame) -> Result<T, RpcError> {
         let peer = self.frames.to;
-        if let Err(Loss::Peer(shortfall)) = self.frames.standings.hear(peer, None, &frame.standings) {
+        if let Err(RolledBackReplica::Peer(shortfall)) = self.frames.standings.hear(peer, None, &frame.standings) {
             let error = super::rpc_error::RpcError::Outdated { peer, reason: shortfall.to_string() };
             self.refusals.refused(peer, &error.to_string());
             return Err(RpcError::Unreachable(Unreachable::new(&error)));

@@ -31,7 +31,7 @@ use super::standing::WriteCounts;
 use super::state_machine::{CommandRecorder, StateMachine};
 use super::storage::{Storage, WeakStorage};
 use super::types::{Metrics, TypeConfig};
-use super::votes::Reservations;
+use super::votes::TermReservations;
 use crate::engine::replicated::{Command, Response};
 use crate::runtime::audit::AuditTrail;
 use crate::runtime::replicated_log::{self, Applied, Leadership, ReplicatedLog, SharedState};
@@ -65,7 +65,7 @@ pub struct RaftLog {
     standings: WriteCounts,
     channels: Channels,
     applied: Arc<AppliedTerms>,
-    reservations: Reservations,
+    reservations: TermReservations,
     /// Used only for inspection.
     storage: WeakStorage,
     heard: LastLeaderContact,
@@ -109,7 +109,7 @@ impl RaftLog {
         let machine = machine.map_err(super::storage::Error::from)?;
         let standings = WriteCounts::begin(&storage, node).await.map_err(super::storage::Error::from)?;
         let frames = Frames { cluster, from: node, to: node, standings: standings.clone() };
-        let reservations = Reservations { node, storage: weak_storage.clone() };
+        let reservations = TermReservations { node, storage: weak_storage.clone() };
         let network = Network::new(frames, refusals.clone(), channels.clone(), reservations.clone());
         let log = LogStore::new(storage);
         log.verify(machine.snapshot_index()).map_err(super::storage::Error::from)?;
@@ -189,7 +189,7 @@ impl RaftLog {
         self.sync_times.clone()
     }
 
-    pub(super) fn reservations(&self) -> &Reservations {
+    pub(super) fn reservations(&self) -> &TermReservations {
         &self.reservations
     }
 

@@ -14,7 +14,7 @@ use tonic::{Status, Streaming};
 use super::network::Frames;
 use super::raft_log::RaftLog;
 use super::rpc_error::RpcError;
-use super::standing::Loss;
+use super::standing::RolledBackReplica;
 use super::storage::diverged;
 use super::types::{
     AppendEntriesRequest, AppendEntriesResponse, LogId, Snapshot, SnapshotMeta, StreamAppendError, Vote, VoteRequest,
@@ -61,13 +61,13 @@ impl RaftLog {
             Leadership::Leader { .. } => None,
         };
         match self.standings().hear(from, leader, &frame.standings) {
-            Err(Loss::Peer(shortfall)) => {
+            Err(RolledBackReplica::Peer(shortfall)) => {
                 let error = RpcError::Outdated { peer: from, reason: shortfall.to_string() };
                 self.noted_refusals().refused(from, &error.to_string());
                 Err(error)
             }
-            Err(Loss::Own(_)) if goes_on() => Ok(()),
-            Err(Loss::Own(shortfall) | Loss::Rewound(shortfall)) => {
+            Err(RolledBackReplica::Own(_)) if goes_on() => Ok(()),
+            Err(RolledBackReplica::Own(shortfall) | RolledBackReplica::Rewound(shortfall)) => {
                 self.give_up(shortfall.to_string());
                 Err(RpcError::Raft(shortfall.to_string()))
             }

@@ -20,23 +20,23 @@ const STANDINGS: &str = "standings";
 
 /// The replica that has lost writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Loss {
+pub(super) enum RolledBackReplica {
     /// This replica: a peer knows of an earlier run's writes that it lacks.
-    Own(Shortfall),
+    Own(WriteShortfall),
     /// This process: its machine was rolled back to an earlier image.
-    Rewound(Shortfall),
+    Rewound(WriteShortfall),
     /// The peer that sent the message.
-    Peer(Shortfall),
+    Peer(WriteShortfall),
 }
 
 /// A replica's current and earlier counts of durable writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Shortfall {
+pub(super) struct WriteShortfall {
     has: u64,
     had: u64,
 }
 
-impl std::fmt::Display for Shortfall {
+impl std::fmt::Display for WriteShortfall {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { has, had } = self;
         write!(
@@ -96,7 +96,7 @@ impl WriteCounts {
         from: NodeId,
         leader: Option<NodeId>,
         told: &BTreeMap<u64, pb::Standing>,
-    ) -> Result<(), Loss> {
+    ) -> Result<(), RolledBackReplica> {
         let mut changed = false;
         let mut known = self.known();
         for (&node, &pb::Standing { run, writes }) in told {
@@ -104,8 +104,8 @@ impl WriteCounts {
             let told = DurableStanding { run, writes };
             if node == self.node {
                 match self.own().and_then(|own| own.falls_short_of(told)) {
-                    Some(shortfall) if run == self.run => return Err(Loss::Rewound(shortfall)),
-                    Some(shortfall) => return Err(Loss::Own(shortfall)),
+                    Some(shortfall) if run == self.run => return Err(RolledBackReplica::Rewound(shortfall)),
+                    Some(shortfall) => return Err(RolledBackReplica::Own(shortfall)),
                     None => continue,
                 }
             }
@@ -116,7 +116,7 @@ impl WriteCounts {
             // Messages of the same run may be reordered.
             let other_run = before.filter(|before| node == from && before.run != run);
             if let Some(shortfall) = other_run.and_then(|before| told.falls_short_of(before)) {
-                return Err(Loss::Peer(shortfall));
+                return Err(RolledBackReplica::Peer(shortfall));
             }
             if before.is_none_or(|before| before.writes < writes) {
                 known.insert(node, told);
@@ -142,9 +142,9 @@ impl WriteCounts {
 impl DurableStanding {
     /// Returns the shortfall against `had`, or `None` if no write was lost. An equal count from another run implies
     /// different writes.
-    fn falls_short_of(self, had: Self) -> Option<Shortfall> {
+    fn falls_short_of(self, had: Self) -> Option<WriteShortfall> {
         let short = self.writes < had.writes || (self.writes == had.writes && self.run != had.run);
-        short.then_some(Shortfall { has: self.writes, had: had.writes })
+        short.then_some(WriteShortfall { has: self.writes, had: had.writes })
     }
 }
 
@@ -190,12 +190,12 @@ mod tests {
         let own = standings.tell()[&OWN.0];
         assert_eq!(standings.hear(PEER, None, &told(OWN, own.run, own.writes)), Ok(()));
         assert_eq!(standings.hear(PEER, None, &told(OWN, 7, own.writes - 1)), Ok(()));
-        let short = |had| Shortfall { has: own.writes, had };
+        let short = |had| WriteShortfall { has: own.writes, had };
         for writes in [own.writes, own.writes + 1] {
-            assert_eq!(standings.hear(PEER, None, &told(OWN, 7, writes)), Err(Loss::Own(short(writes))));
+            assert_eq!(standings.hear(PEER, None, &told(OWN, 7, writes)), Err(RolledBackReplica::Own(short(writes))));
         }
         let rewound = standings.hear(PEER, None, &told(OWN, own.run, own.writes + 1));
-        assert_eq!(rewound, Err(Loss::Rewound(short(own.writes + 1))));
+        assert_eq!(rewound, Err(RolledBackReplica::Rewound(short(own.writes + 1))));
     }
 
     #[tokio::test]
@@ -212,7 +212,7 @@ mod tests {
 
         let (_storage, standings) = begin(&dir).await;
         let older = standings.hear(PEER, None, &told(PEER, 6, 119));
-        assert_eq!(older, Err(Loss::Peer(Shortfall { has: 119, had: 120 })));
+        assert_eq!(older, Err(RolledBackReplica::Peer(WriteShortfall { has: 119, had: 120 })));
         assert_eq!(standings.hear(PEER, None, &told(PEER, 6, 121)), Ok(()), "it was only started again");
         assert_eq!(standings.hear(PEER, None, &BTreeMap::new()), Ok(()), "an earlier release");
     }

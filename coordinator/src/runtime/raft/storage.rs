@@ -16,7 +16,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::applied::AppliedTerms;
 use super::format::{self, DurableLogId, DurableOwner};
-use super::group_commit::{Notes, OpenSync, PendingSync, SyncThreadState, identity};
+use super::group_commit::{OpenSync, PendingSync, SyncThreadState, UnsyncedMetadata, identity};
 use super::torn_log;
 
 pub(crate) type Database = DBWithThreadMode<MultiThreaded>;
@@ -96,7 +96,7 @@ struct Inner {
     sync_thread: Option<thread::JoinHandle<()>>,
     // Drop order matters: the database must close before `_closed` signals it.
     database: Arc<Database>,
-    notes: Arc<Notes>,
+    notes: Arc<UnsyncedMetadata>,
     /// RocksDB sequence number of the last durable write.
     durable: Arc<AtomicU64>,
     sync_times: Histogram,
@@ -193,7 +193,7 @@ impl Storage {
         let database = Arc::new(database);
         let (sender, closed) = watch::channel(());
         let (pending, waiting) = sync_channel(SYNC_QUEUE);
-        let notes = Arc::new(Notes::default());
+        let notes = Arc::new(UnsyncedMetadata::default());
         // Recovery has flushed the WAL to tables, so all existing writes are durable.
         let durable = Arc::new(AtomicU64::new(database.latest_sequence_number()));
         let times = Histogram::new(exponential_buckets(0.000_5, 2.0, 14));

@@ -118,7 +118,7 @@ pub enum UnidentifiedCoordinators {
 
 /// A coordinator's response to `Identify`.
 #[derive(Debug, Clone)]
-pub(super) struct Identified {
+pub(super) struct PeerIdentity {
     pub(super) dialled: String,
     pub(super) member: Member,
     pub(super) directory: DirectoryId,
@@ -169,7 +169,7 @@ impl Node {
         self.await_leader(cluster).await
     }
 
-    async fn identify_all(&self) -> Result<Vec<Identified>, Error> {
+    async fn identify_all(&self) -> Result<Vec<PeerIdentity>, Error> {
         let own = self.own().raft_address.clone();
         let join = &self.settings().join;
         let addresses: BTreeSet<&String> = if join.is_empty() { BTreeSet::from([&own]) } else { join.iter().collect() };
@@ -210,7 +210,7 @@ impl Node {
 }
 
 /// Requests a coordinator's identity.
-pub(super) async fn identify(channels: &Channels, address: &str) -> Result<Identified, UnidentifiedCoordinators> {
+pub(super) async fn identify(channels: &Channels, address: &str) -> Result<PeerIdentity, UnidentifiedCoordinators> {
     let failed = |reason: String| UnidentifiedCoordinators::Silent { address: address.to_owned(), reason };
     let channel = channels.dedicated(address).map_err(|status| failed(describe(&status)))?;
     let asked = async { RaftClient::new(channel).identify(pb::IdentifyRequest {}).await };
@@ -230,7 +230,7 @@ pub(super) async fn identify(channels: &Channels, address: &str) -> Result<Ident
     identified(address, answer).map_err(|error| failed(error.to_string()))
 }
 
-fn identified(address: &str, answer: pb::IdentifyResponse) -> Result<Identified, convert::Error> {
+fn identified(address: &str, answer: pb::IdentifyResponse) -> Result<PeerIdentity, convert::Error> {
     let directory = convert::directory_id(&answer.directory_id, "IdentifyResponse.directory_id")?;
     let belongs = if answer.cluster_id.is_empty() {
         None
@@ -240,11 +240,11 @@ fn identified(address: &str, answer: pb::IdentifyResponse) -> Result<Identified,
     };
     let pb::IdentifyResponse { name, raft_address, client_address, initialized, run, format_version, .. } = answer;
     let member = Member { name, raft_address, client_address };
-    Ok(Identified { dialled: address.to_owned(), member, directory, belongs, initialized, run, format_version })
+    Ok(PeerIdentity { dialled: address.to_owned(), member, directory, belongs, initialized, run, format_version })
 }
 
 /// Returns the coordinators' common cluster, or `None` if no directory has been adopted.
-fn agreed_cluster(found: &[Identified]) -> Result<Option<ClusterId>, Error> {
+fn agreed_cluster(found: &[PeerIdentity]) -> Result<Option<ClusterId>, Error> {
     let clusters: BTreeSet<ClusterId> = found.iter().filter_map(|c| c.belongs).map(|(cluster, _)| cluster).collect();
     if clusters.len() > 1 {
         let described = found.iter().map(|coordinator| match coordinator.belongs {
@@ -257,7 +257,7 @@ fn agreed_cluster(found: &[Identified]) -> Result<Option<ClusterId>, Error> {
 }
 
 /// Assigns node ids from 1, in name order.
-fn allot(found: &[Identified]) -> Result<BTreeMap<NodeId, Identified>, Error> {
+fn allot(found: &[PeerIdentity]) -> Result<BTreeMap<NodeId, PeerIdentity>, Error> {
     let mut by_name = BTreeMap::new();
     for coordinator in found {
         let name = coordinator.member.name.clone();
@@ -272,7 +272,7 @@ fn allot(found: &[Identified]) -> Result<BTreeMap<NodeId, Identified>, Error> {
 /// adoption is idempotent.
 pub(super) async fn adopt(
     channels: &Channels,
-    coordinator: &Identified,
+    coordinator: &PeerIdentity,
     cluster: ClusterId,
     node: NodeId,
 ) -> Result<(), Error> {
@@ -297,7 +297,7 @@ pub(super) async fn adopt(
 
 async fn ask_to_adopt(
     channels: &Channels,
-    coordinator: &Identified,
+    coordinator: &PeerIdentity,
     cluster: ClusterId,
     node: NodeId,
 ) -> Result<(), Status> {

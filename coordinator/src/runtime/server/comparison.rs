@@ -36,7 +36,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 type StateChecksum = (u64, u64);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Verdict {
+enum ComparisonResult {
     Agrees,
     /// The listed nodes differ from this replica, but no majority shares another state.
     Differs(Vec<NodeId>),
@@ -45,16 +45,18 @@ enum Verdict {
 }
 
 /// Compares checksums. `others` holds the voters that responded at the same index as `own`.
-fn judge(own: u64, others: &BTreeMap<NodeId, u64>, voters: usize) -> Verdict {
+fn judge(own: u64, others: &BTreeMap<NodeId, u64>, voters: usize) -> ComparisonResult {
     let mut by_state: BTreeMap<u64, Vec<NodeId>> = BTreeMap::new();
     for (&node, &checksum) in others.iter().filter(|(_, checksum)| **checksum != own) {
         by_state.entry(checksum).or_default().push(node);
     }
     let majority = by_state.values().find(|nodes| nodes.len() > voters / 2);
     match majority {
-        Some(nodes) => Verdict::Outvoted(nodes.clone()),
-        None if by_state.is_empty() => Verdict::Agrees,
-        None => Verdict::Differs(others.iter().filter(|(_, state)| **state != own).map(|(node, _)| *node).collect()),
+        Some(nodes) => ComparisonResult::Outvoted(nodes.clone()),
+        None if by_state.is_empty() => ComparisonResult::Agrees,
+        None => ComparisonResult::Differs(
+            others.iter().filter(|(_, state)| **state != own).map(|(node, _)| *node).collect(),
+        ),
     }
 }
 
@@ -126,12 +128,12 @@ async fn compare(replica: &Replica, channels: &Channels) {
         names.collect::<Vec<_>>().join(" and ")
     };
     match judge(own.1, &found, voters.len()) {
-        Verdict::Agrees => replica.log.note_difference(None),
-        Verdict::Differs(nodes) => {
+        ComparisonResult::Agrees => replica.log.note_difference(None),
+        ComparisonResult::Differs(nodes) => {
             let reason = format!("its state at log index {} is not that of {}", own.0, names(&nodes));
             replica.log.note_difference(Some(reason));
         }
-        Verdict::Outvoted(nodes) => {
+        ComparisonResult::Outvoted(nodes) => {
             let names = names(&nodes);
             replica.log.give_up(format!("its state at log index {} is not that of {names}, a majority", own.0));
         }
@@ -152,19 +154,19 @@ async fn ask(id: NodeId, member: &Member, replica: &Replica, channels: &Channels
 mod tests {
     use super::*;
 
-    fn judged(others: &[(u64, u64)], voters: usize) -> Verdict {
+    fn judged(others: &[(u64, u64)], voters: usize) -> ComparisonResult {
         judge(7, &others.iter().map(|&(node, checksum)| (NodeId(node), checksum)).collect(), voters)
     }
 
     #[test]
     fn diverged_replica_stops_only_against_a_majority() {
         let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
-        assert_eq!(judged(&[(2, 7), (3, 7)], 3), Verdict::Agrees);
-        assert_eq!(judged(&[], 3), Verdict::Agrees);
-        assert_eq!(judged(&[(2, 8), (3, 7)], 3), Verdict::Differs(nodes(&[2])));
-        assert_eq!(judged(&[(2, 8)], 3), Verdict::Differs(nodes(&[2])));
-        assert_eq!(judged(&[(2, 8), (3, 9)], 3), Verdict::Differs(nodes(&[2, 3])));
-        assert_eq!(judged(&[(2, 8), (3, 8)], 3), Verdict::Outvoted(nodes(&[2, 3])));
-        assert_eq!(judged(&[(2, 8), (3, 8)], 4), Verdict::Differs(nodes(&[2, 3])));
+        assert_eq!(judged(&[(2, 7), (3, 7)], 3), ComparisonResult::Agrees);
+        assert_eq!(judged(&[], 3), ComparisonResult::Agrees);
+        assert_eq!(judged(&[(2, 8), (3, 7)], 3), ComparisonResult::Differs(nodes(&[2])));
+        assert_eq!(judged(&[(2, 8)], 3), ComparisonResult::Differs(nodes(&[2])));
+        assert_eq!(judged(&[(2, 8), (3, 9)], 3), ComparisonResult::Differs(nodes(&[2, 3])));
+        assert_eq!(judged(&[(2, 8), (3, 8)], 3), ComparisonResult::Outvoted(nodes(&[2, 3])));
+        assert_eq!(judged(&[(2, 8), (3, 8)], 4), ComparisonResult::Differs(nodes(&[2, 3])));
     }
 }

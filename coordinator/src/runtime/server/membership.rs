@@ -9,7 +9,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use tidemill_model::id::NodeId;
 
-use super::bootstrap::{Identified, adopt, identify};
+use super::bootstrap::{PeerIdentity, adopt, identify};
 use super::node::{Node, Replica};
 use crate::runtime::codec;
 use crate::runtime::raft::{Member, MemberView, MembershipError, RaftLog};
@@ -168,7 +168,7 @@ async fn admit(
     replica: &Replica,
     address: &str,
     replaces: Option<NodeId>,
-) -> Result<(NodeId, Identified), Error> {
+) -> Result<(NodeId, PeerIdentity), Error> {
     let found = identify(replica.log.channels(), address).await?;
     if found.format_version < codec::SECURED.into() && node.secured(|_| ()).is_some() {
         return Err(Error::OldRelease { name: found.member.name });
@@ -185,7 +185,7 @@ async fn admit(
 }
 
 /// Removes a member whose address has changed, so that it can be added with the new address.
-async fn forget_address(replica: &Replica, id: NodeId, found: &Identified) -> Result<(), Error> {
+async fn forget_address(replica: &Replica, id: NodeId, found: &PeerIdentity) -> Result<(), Error> {
     let Some(view) = replica.log.member_views().remove(&id) else { return Ok(()) };
     let address = view.member.raft_address.clone();
     if address == found.member.raft_address {
@@ -204,7 +204,7 @@ async fn forget_address(replica: &Replica, id: NodeId, found: &Identified) -> Re
 /// Returns the coordinator's existing node id, or allocates a new id.
 async fn number(
     replica: &Replica,
-    found: &Identified,
+    found: &PeerIdentity,
     address: &str,
     replaces: Option<NodeId>,
 ) -> Result<NodeId, Error> {

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, watch};
 use super::blob_store::BlobStore;
 use super::data_directory::{self, DataDirectory, Identity};
 use super::log_readers::LogReaders;
-use super::security::{KeyStore, Notes, Reports};
+use super::security::{KeyStore, RecentRequests, Reports};
 use super::settings::CoordinatorSettings;
 use crate::runtime::audit::AuditTrail;
 use crate::runtime::clock::Clock;
@@ -76,7 +76,7 @@ pub struct Node {
     keys: KeyStore,
     audit: AuditTrail,
     reports: Reports,
-    notes: Notes,
+    notes: RecentRequests,
 }
 
 impl Node {
@@ -109,7 +109,7 @@ impl Node {
             channels: Channels::new(keys.guard.clone()),
             keys,
             reports: Reports::default(),
-            notes: Notes::default(),
+            notes: RecentRequests::default(),
             log_readers: LogReaders::default(),
             clock: Clock::default(),
         };
@@ -153,7 +153,7 @@ impl Node {
         &self.audit
     }
 
-    pub(super) fn notes(&self) -> &Notes {
+    pub(super) fn notes(&self) -> &RecentRequests {
         &self.notes
     }
 

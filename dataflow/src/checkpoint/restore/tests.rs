@@ -19,7 +19,7 @@ fn each_subtask_value_has_one_owner_at_any_parallelism() {
             id: id.clone(),
             types,
             shape: None,
-            form: Form::Wire,
+            form: ValueEncoding::Wire,
             content: ContentIndex::Value(location),
         }];
         let index = SnapshotIndex { finished: false, states }.encode().unwrap();
@@ -40,7 +40,7 @@ fn each_subtask_value_has_one_owner_at_any_parallelism() {
 }
 
 /// Builds a snapshot with one state of this shape and these types.
-fn kept(shape: Option<StateShape>, types: &[&str], form: Form) -> EarlierState {
+fn kept(shape: Option<StateShape>, types: &[&str], form: ValueEncoding) -> EarlierState {
     let id = StateId { operator: "totals".to_owned(), name: "state".to_owned() };
     let state = StateIndex { id, types: stored_names(types), shape, form, content: ContentIndex::Keyed(Vec::new()) };
     let index = SnapshotIndex { finished: false, states: vec![state] }.encode().unwrap();
@@ -60,7 +60,7 @@ fn state_of_another_kind_is_refused() {
         let opened = restored.sections(&id, wanted, (&KeyGroupRange(0..1), 1), &mut |_| Ok(()));
         opened.map_err(|error| error.to_string())
     };
-    for form in [Form::Wire, Form::Described] {
+    for form in [ValueEncoding::Wire, ValueEncoding::Described] {
         let list = kept(Some(StateShape::of(StateKind::List)), &["list", "u8", "Sale"], form);
         assert_eq!(open(list.clone(), &["list", "u8", "Sale"], StateKind::List), Ok(()));
         assert_eq!(

@@ -21,14 +21,14 @@ const KEYS: u64 = 20_000;
 const PERIODIC: SnapshotPoint = SnapshotPoint::Barrier(CheckpointKind::Periodic);
 
 /// A keyed state and its checkpoint folder.
-struct Bench {
+struct StoreFixture {
     state: TestStore,
     table: KeyedTable<u64, String>,
     storage: JobStorage,
     folder: TempDir,
 }
 
-impl Bench {
+impl StoreFixture {
     fn new() -> Self {
         let state = TestStore::of_groups(GROUPS);
         let folder = TempDir::new().unwrap();
@@ -109,7 +109,7 @@ fn paths(SubtaskState(handles): &SubtaskState) -> BTreeSet<&str> {
 
 #[test]
 fn incremental_checkpoint_writes_only_new_files() {
-    let mut bench = Bench::new();
+    let mut bench = StoreFixture::new();
     bench.put(0..KEYS, 1);
     bench.state.compact();
     let (first, base, full) = bench.snapshot(1, PERIODIC, None);
@@ -130,7 +130,7 @@ fn incremental_checkpoint_writes_only_new_files() {
 
 #[test]
 fn savepoint_is_portable_and_the_next_checkpoint_is_full() {
-    let mut bench = Bench::new();
+    let mut bench = StoreFixture::new();
     bench.put(0..KEYS, 1);
     let (_, base, full) = bench.snapshot(1, PERIODIC, None);
     let (savepoint, base, written) = bench.snapshot(2, SnapshotPoint::Barrier(CheckpointKind::Savepoint), Some(&base));

@@ -12,20 +12,20 @@ use crate::erased::{Error, Format, Item, RequestedKind, Seed, Visit};
 
 /// Styles in trial order. Distinct numbers come first, to detect swapped fields. Later styles suit types that validate
 /// values.
-pub(super) const STYLES: [Style; 5] = [
-    Style { most: 100, truth: true, is_filled: true },
-    Style { most: 100, truth: false, is_filled: true },
-    Style { most: 12, truth: true, is_filled: true },
-    Style { most: 1, truth: true, is_filled: true },
-    Style { most: 0, truth: false, is_filled: true },
+pub(super) const STYLES: [SampleStyle; 5] = [
+    SampleStyle { most: 100, truth: true, is_filled: true },
+    SampleStyle { most: 100, truth: false, is_filled: true },
+    SampleStyle { most: 12, truth: true, is_filled: true },
+    SampleStyle { most: 1, truth: true, is_filled: true },
+    SampleStyle { most: 0, truth: false, is_filled: true },
 ];
 
 /// Minimal values, which may cause fields to be skipped.
-pub(super) const EMPTY: Style = Style { most: 0, truth: false, is_filled: false };
+pub(super) const EMPTY: SampleStyle = SampleStyle { most: 0, truth: false, is_filled: false };
 
 /// How values are chosen.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Style {
+pub(super) struct SampleStyle {
     /// Upper bound at which generated numbers wrap around.
     most: u8,
     truth: bool,
@@ -50,7 +50,7 @@ type Path = Vec<usize>;
 
 /// A part that can be omitted if its generation fails.
 #[derive(Debug, Clone)]
-enum Choice {
+enum OptionalPart {
     /// Contents of an option, list or map.
     Filled(Path),
     Variant(Path, usize),
@@ -58,7 +58,7 @@ enum Choice {
 
 /// A format that generates the values that a type requests.
 pub(super) struct SampleGenerator<'a> {
-    style: Style,
+    style: SampleStyle,
     texts: &'a Texts,
     /// Index of the string or length to use at each position. Defaults to 0.
     tried: BTreeMap<Path, usize>,
@@ -83,7 +83,7 @@ pub(super) struct SampleGenerator<'a> {
     last: Option<(Path, usize)>,
     /// Last field named, until its value is requested.
     named: Option<Path>,
-    choices: Vec<Choice>,
+    choices: Vec<OptionalPart>,
     /// Enums under construction, with their variants.
     enums: Vec<(&'static str, usize)>,
     /// Whether the current value is at least three levels deep in a recursive enum.
@@ -93,7 +93,7 @@ pub(super) struct SampleGenerator<'a> {
 }
 
 impl<'a> SampleGenerator<'a> {
-    pub(super) fn new(style: Style, texts: &'a Texts) -> Self {
+    pub(super) fn new(style: SampleStyle, texts: &'a Texts) -> Self {
         Self {
             style,
             texts,
@@ -165,11 +165,11 @@ impl<'a> SampleGenerator<'a> {
             self.tried.remove(&place);
         }
         let below: Path = match self.choices.pop() {
-            Some(Choice::Filled(place)) => {
+            Some(OptionalPart::Filled(place)) => {
                 self.empty.insert(place.clone());
                 place
             }
-            Some(Choice::Variant(place, index)) => {
+            Some(OptionalPart::Variant(place, index)) => {
                 if let Some(known) = self.variants.get_mut(&place).and_then(|variants| variants.get_mut(index)) {
                     *known = VariantCoverage::Impossible;
                 }
@@ -221,7 +221,7 @@ impl<'a> SampleGenerator<'a> {
             return fill(self, into, false);
         }
         self.open.push(of);
-        self.choices.push(Choice::Filled(self.path.clone()));
+        self.choices.push(OptionalPart::Filled(self.path.clone()));
         fill(self, into, true)?;
         self.choices.pop();
         self.open.pop();
@@ -261,7 +261,7 @@ impl<'a> SampleGenerator<'a> {
         let (index, is_new) = next.ok_or_else(|| Error::custom("no variant of the type can be made"))?;
         let place = self.path.clone();
         if is_new {
-            self.choices.push(Choice::Variant(place.clone(), index));
+            self.choices.push(OptionalPart::Variant(place.clone(), index));
         }
         self.enums.push((of, index));
         self.path.push(index);

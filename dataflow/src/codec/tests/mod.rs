@@ -92,10 +92,10 @@ impl TypeCheck for Heap {
 
 /// Round trip as RocksDB state.
 #[cfg(feature = "rocksdb")]
-struct Disk;
+struct DiskRoundTrip;
 
 #[cfg(feature = "rocksdb")]
-impl TypeCheck for Disk {
+impl TypeCheck for DiskRoundTrip {
     fn go<T: Data + PartialEq + Debug>(&mut self, values: Vec<T>) {
         let test = crate::state::rocks::tests::TestStore::of_groups(GROUPS);
         let mut table = fill(test.table("values"), &values);
@@ -148,8 +148,8 @@ fn state_round_trips_through_checkpoints_and_savepoints() {
 #[test]
 #[cfg(feature = "rocksdb")]
 fn state_round_trips_through_rocksdb() {
-    types::plain(&mut Disk);
-    types::described(&mut Disk);
+    types::plain(&mut DiskRoundTrip);
+    types::described(&mut DiskRoundTrip);
 }
 
 #[test]

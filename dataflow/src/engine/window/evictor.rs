@@ -200,8 +200,8 @@ mod tests {
 
     #[test]
     fn custom_evictor_runs_before_and_after_the_function() {
-        struct Ends;
-        impl Evictor<i64> for Ends {
+        struct EndsEvictor;
+        impl Evictor<i64> for EndsEvictor {
             fn evict_before(&self, elements: &mut Vec<Stamped<i64>>, _: TimeWindow, _: i64) {
                 elements.remove(0);
             }
@@ -209,7 +209,7 @@ mod tests {
                 elements.pop();
             }
         }
-        let evictor = AnyEvictor::custom(Ends);
+        let evictor = AnyEvictor::custom(EndsEvictor);
         assert_eq!(around(&evictor, &[(1, 1), (2, 2), (3, 3)]), (vec![2, 3], vec![2]));
         assert_eq!(around(&evictor, &[]), (vec![], vec![]));
     }

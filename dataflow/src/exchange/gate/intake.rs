@@ -7,7 +7,7 @@ use crate::record::{Control, Data, Error, decode_batch};
 use crate::support::any_batch::AnyBatch;
 
 /// A consumer of a gate's elements, independent of the record type.
-pub(crate) trait Intake {
+pub(crate) trait ElementConsumer {
     /// Processes a batch.
     fn batch(&mut self, batch: &mut dyn AnyBatch) -> Result<(), Stopped>;
 
@@ -32,7 +32,7 @@ impl<T, N> ChainIntake<T, N> {
     }
 }
 
-impl<T: Data, N: Push<T>> Intake for ChainIntake<T, N> {
+impl<T: Data, N: Push<T>> ElementConsumer for ChainIntake<T, N> {
     fn batch(&mut self, batch: &mut dyn AnyBatch) -> Result<(), Stopped> {
         self.next.push_batch(batch.typed())
     }

@@ -42,15 +42,15 @@ pub use error::Error;
 use error::io_error;
 pub use part::{StagedPart, StagedPosition};
 use permissions::Permissions;
-use places::Places;
+use places::StagingPaths;
 pub(crate) use places::{resolve_links, written_through};
 
 /// The extended attribute that names the job of a published output.
 const JOB_ATTRIBUTE: &str = "user.tidemill.job";
 
 impl StagedOutput {
-    fn places(&self) -> Result<Places, Error> {
-        Places::of(&self.path).ok_or_else(|| Error::NoFileName { path: self.path.clone() })
+    fn places(&self) -> Result<StagingPaths, Error> {
+        StagingPaths::of(&self.path).ok_or_else(|| Error::NoFileName { path: self.path.clone() })
     }
 
     /// Opens the file of one subtask.
@@ -166,7 +166,13 @@ impl StagedOutput {
         }
     }
 
-    fn publish_folder(&self, job: JobId, places: &Places, mark: &str, attempts: &[AttemptNumber]) -> Result<(), Error> {
+    fn publish_folder(
+        &self,
+        job: JobId,
+        places: &StagingPaths,
+        mark: &str,
+        attempts: &[AttemptNumber],
+    ) -> Result<(), Error> {
         let assembly = places.assembly(job);
         let wanted = u32::try_from(attempts.len()).unwrap_or(u32::MAX);
         let found = gather(job, places, &assembly, attempts)?;
@@ -223,7 +229,7 @@ impl StagedOutput {
 /// Moves each subtask's part into the assembly, and returns the number of parts there.
 ///
 /// Only the named attempts' files are ever moved, so a part already in the assembly is correct.
-fn gather(job: JobId, places: &Places, assembly: &Path, attempts: &[AttemptNumber]) -> Result<u32, Error> {
+fn gather(job: JobId, places: &StagingPaths, assembly: &Path, attempts: &[AttemptNumber]) -> Result<u32, Error> {
     let mut found = 0;
     for (part, &attempt) in (1u32..).zip(attempts) {
         let staged = places.staging(job, attempt).join(part.to_string());

@@ -8,7 +8,7 @@ use encoding_rs::Encoding;
 use memchr::{memchr, memchr_iter};
 
 use super::input::{self, Input};
-use crate::format::{Extent, Quoting};
+use crate::format::{Quoting, RecordExtent};
 
 /// Initial and regular read buffer size. The buffer starts small because most files are small.
 const READ_BYTES: (usize, usize) = (16 * 1024, 256 * 1024);
@@ -237,9 +237,9 @@ impl Lines {
         }
         let bytes_max = RECORD_BYTES_MAX.min(usize::try_from(self.manner.bytes_max).unwrap_or(usize::MAX));
         match quoting.extent(text, self.has_ended) {
-            Extent::Record(end) if end <= bytes_max.max(line) => Some(end),
-            Extent::Open if text.len() <= bytes_max => None,
-            Extent::Line | Extent::Record(_) | Extent::Open => Some(line),
+            RecordExtent::Record(end) if end <= bytes_max.max(line) => Some(end),
+            RecordExtent::Open if text.len() <= bytes_max => None,
+            RecordExtent::Line | RecordExtent::Record(_) | RecordExtent::Open => Some(line),
         }
     }
 

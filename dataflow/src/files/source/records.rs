@@ -6,7 +6,7 @@ use super::lines::{LINE_BYTES_MAX, Line, LineOptions, Lines, LocatedLine, line_n
 use super::splits::{FileEnumerator, FilesSeen};
 use super::text::{BYTES_PER_READ, PAUSE};
 use super::{FileSplit, FileSplits};
-use crate::format::{BadLine, BadRecord, Learned, LineDecoder, LineFormat};
+use crate::format::{BadLine, BadRecord, LeadingLine, LineDecoder, LineFormat};
 use crate::function::OutputTag;
 use crate::record::Data;
 use crate::source::{Boundedness, Reading, Source, SourceOutput, SplitReader};
@@ -140,9 +140,9 @@ impl<T: Data, D: LineDecoder<T>> RecordReader<T, D> {
                 Line::End => break,
             };
             match self.decoder.learn(text).map_err(|bad| bad_record(&self.split, line, line.number, bad))? {
-                Learned::Nothing => {}
-                Learned::Header => break,
-                Learned::Record => {
+                LeadingLine::Nothing => {}
+                LeadingLine::Header => break,
+                LeadingLine::Record => {
                     self.lines.back();
                     break;
                 }

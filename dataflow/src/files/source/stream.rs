@@ -6,7 +6,7 @@ use encoding_rs::Encoding;
 
 use super::lines::{LINE_BYTES_MAX, Line, LineOptions, Lines, LocatedLine};
 use super::records::too_long;
-use crate::format::{BadLine, BadRecord, Decode, DecodeError, Learned, LineDecoder, LineFormat};
+use crate::format::{BadLine, BadRecord, Decode, DecodeError, LeadingLine, LineDecoder, LineFormat};
 use crate::user_error::{UserError, permanent};
 
 /// The bytes of one text file, plain or compressed.
@@ -66,9 +66,9 @@ impl TextInput {
                 Line::End => break,
             };
             match decoder.learn(text).map_err(|bad| bad_record(&self.name, line, bad))? {
-                Learned::Nothing => {}
-                Learned::Header => break,
-                Learned::Record => {
+                LeadingLine::Nothing => {}
+                LeadingLine::Header => break,
+                LeadingLine::Record => {
                     lines.back();
                     break;
                 }

@@ -12,12 +12,12 @@ use std::marker::PhantomData;
 use serde::de::DeserializeOwned;
 
 use self::fields::{Error, Fields};
-pub use self::quoting::{Extent, Quoting};
+pub use self::quoting::{Quoting, RecordExtent};
 use self::row::Row;
 pub use self::values::Values;
 pub use self::write::{CsvFormat, CsvRows, CsvStyle};
 use super::shape::{Shape, shape};
-use super::{BadLine, Learned, LineDecoder, LineFormat, text};
+use super::{BadLine, LeadingLine, LineDecoder, LineFormat, text};
 
 /// Prefix of the line that declares the delimiter to spreadsheets.
 const DELIMITER_LINE: &str = "sep=";
@@ -147,40 +147,40 @@ impl<T: DeserializeOwned> CsvDecoder<T> {
 }
 
 impl<T: DeserializeOwned> LineDecoder<T> for CsvDecoder<T> {
-    fn learn(&mut self, line: Result<&[u8], BadLine>) -> Result<Learned, BadLine> {
+    fn learn(&mut self, line: Result<&[u8], BadLine>) -> Result<LeadingLine, BadLine> {
         if self.title_rows > 0 {
             self.title_rows -= 1;
-            return Ok(Learned::Nothing);
+            return Ok(LeadingLine::Nothing);
         }
         let line = match line.and_then(text) {
             Ok(line) => line,
             Err(bad) if self.format.header => return Err(bad),
-            Err(_) => return Ok(Learned::Record),
+            Err(_) => return Ok(LeadingLine::Record),
         };
         if let Some(delimiter) = line.strip_prefix(DELIMITER_LINE).and_then(|rest| rest.trim_end().parse::<char>().ok())
         {
             if delimiter == self.format.delimiter {
-                return Ok(Learned::Nothing);
+                return Ok(LeadingLine::Nothing);
             }
             let reason = format!("the file says that its delimiter is {delimiter:?}: call delimiter({delimiter:?})");
             return Err(BadLine::new(None, reason));
         }
         match self.cut(line) {
-            Ok(false) => return Ok(Learned::Nothing),
+            Ok(false) => return Ok(LeadingLine::Nothing),
             Ok(true) => {}
             Err(bad) if self.format.header => return Err(bad),
             // `decode` reports this line later. It must not determine the column count.
-            Err(_) => return Ok(Learned::Record),
+            Err(_) => return Ok(LeadingLine::Record),
         }
         if self.format.header {
             self.learn_names()?;
-            return Ok(Learned::Header);
+            return Ok(LeadingLine::Header);
         }
         // A list takes as many fields as there are.
         if self.shape != Shape::List && self.value().is_ok() {
             self.columns = self.row.len();
         }
-        Ok(Learned::Record)
+        Ok(LeadingLine::Record)
     }
 
     #[inline]

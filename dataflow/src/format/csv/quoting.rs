@@ -11,7 +11,7 @@ pub struct Quoting {
 
 /// Extent of the first record in a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Extent {
+pub enum RecordExtent {
     /// The first line only, because a quoted field is not properly closed.
     Line,
     /// Ends at this offset, followed by a line break or the end of input.
@@ -23,7 +23,7 @@ pub enum Extent {
 impl Quoting {
     /// Finds the end of the first record. `is_all` means that no input follows `text`.
     #[must_use]
-    pub fn extent(&self, text: &[u8], is_all: bool) -> Extent {
+    pub fn extent(&self, text: &[u8], is_all: bool) -> RecordExtent {
         let mut delimiter = [0; 4];
         let delimiter = self.delimiter.encode_utf8(&mut delimiter).as_bytes();
         let mut at = 0;
@@ -31,28 +31,28 @@ impl Quoting {
             let is_quoted = text.get(at) == Some(&b'"');
             if is_quoted {
                 let Some(behind) = behind_quotes(text, at + 1) else {
-                    return if is_all { Extent::Line } else { Extent::Open };
+                    return if is_all { RecordExtent::Line } else { RecordExtent::Open };
                 };
                 at = behind;
             } else {
                 // Quotes within a field that does not begin with one are text.
                 match memchr2(delimiter[0], b'\n', &text[at..]) {
                     Some(offset) => at += offset,
-                    None if is_all => return Extent::Record(text.len()),
-                    None => return Extent::Open,
+                    None if is_all => return RecordExtent::Record(text.len()),
+                    None => return RecordExtent::Open,
                 }
             }
             let rest = &text[at..];
             if rest.starts_with(delimiter) {
                 at += delimiter.len();
             } else if rest.starts_with(b"\n") || (is_all && matches!(rest, b"" | b"\r")) {
-                return Extent::Record(at);
+                return RecordExtent::Record(at);
             } else if rest.starts_with(b"\r\n") {
-                return Extent::Record(at + 1);
+                return RecordExtent::Record(at + 1);
             } else if !is_all && (delimiter.starts_with(rest) || rest == b"\r") {
-                return Extent::Open;
+                return RecordExtent::Open;
             } else if is_quoted {
-                return Extent::Line;
+                return RecordExtent::Line;
             } else {
                 // Another character shares its first byte with the multi-byte delimiter.
                 at += 1;
@@ -79,15 +79,15 @@ mod tests {
     #[test]
     fn a_record_ends_at_a_line_end_outside_of_quotes() {
         let cases = [
-            ("a,b\nc", Extent::Record(3)),
-            ("\"a\nb\",c\nd", Extent::Record(7)),
-            ("\"a\r\nb\"\r\nd", Extent::Record(7)),
-            ("x,\"say \"\"\n\"\"\"\nd", Extent::Record(13)),
-            ("5\" pipe,\"a\"\nd", Extent::Record(11)),
-            ("\"a\nb\"", Extent::Record(5)),
+            ("a,b\nc", RecordExtent::Record(3)),
+            ("\"a\nb\",c\nd", RecordExtent::Record(7)),
+            ("\"a\r\nb\"\r\nd", RecordExtent::Record(7)),
+            ("x,\"say \"\"\n\"\"\"\nd", RecordExtent::Record(13)),
+            ("5\" pipe,\"a\"\nd", RecordExtent::Record(11)),
+            ("\"a\nb\"", RecordExtent::Record(5)),
             // An improperly closed field invalidates only the first line.
-            ("\"a,1\n\"b\",2\n", Extent::Line),
-            ("\"a,1\nb,2\n", Extent::Line),
+            ("\"a,1\n\"b\",2\n", RecordExtent::Line),
+            ("\"a,1\nb,2\n", RecordExtent::Line),
         ];
         for (text, extent) in cases {
             assert_eq!(Quoting { delimiter: ',' }.extent(text.as_bytes(), true), extent, "{text:?}");
@@ -101,8 +101,8 @@ mod tests {
         let whole = quoting.extent(text, true);
         for length in 0..text.len() {
             let extent = quoting.extent(&text[..length], false);
-            assert!(extent == whole || extent == Extent::Open, "{length}: {extent:?}");
+            assert!(extent == whole || extent == RecordExtent::Open, "{length}: {extent:?}");
         }
-        assert_eq!(whole, Extent::Record(text.len() - 2));
+        assert_eq!(whole, RecordExtent::Record(text.len() - 2));
     }
 }

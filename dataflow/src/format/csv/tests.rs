@@ -32,12 +32,12 @@ fn read<T: DeserializeOwned + 'static>(format: &CsvLines, text: &str) -> Result<
     let mut lines = text.lines().peekable();
     while let Some(line) = lines.peek() {
         match decoder.learn(Ok(line.as_bytes())).map_err(described)? {
-            Learned::Nothing => drop(lines.next()),
-            Learned::Header => {
+            LeadingLine::Nothing => drop(lines.next()),
+            LeadingLine::Header => {
                 lines.next();
                 break;
             }
-            Learned::Record => break,
+            LeadingLine::Record => break,
         }
     }
     lines.filter_map(|line| decoder.decode(line.as_bytes()).map_err(described).transpose()).collect()
@@ -83,7 +83,7 @@ fn short_rows_are_padded_and_long_rows_refused() {
 fn invalid_first_line_does_not_set_the_field_count() {
     let format = CsvLines::default();
     let mut decoder = LineFormat::<(String, u8)>::decoder(&format);
-    assert!(matches!(decoder.learn(Ok(b"Sales 2026")), Ok(Learned::Record)));
+    assert!(matches!(decoder.learn(Ok(b"Sales 2026")), Ok(LeadingLine::Record)));
     assert!(decoder.decode(b"Sales 2026").is_err());
     assert_eq!(decoder.decode(b"tea,3"), Ok(Some(("tea".to_owned(), 3))));
 }

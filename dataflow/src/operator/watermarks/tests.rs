@@ -5,7 +5,7 @@ use tidemill_model::job::{JobSettings, RuntimeMode};
 use super::*;
 use crate::flow::FlowBuilder;
 use crate::harness::TestEvent::{self, EndOfInput, Record, Watermark};
-use crate::harness::{Bench, Harness};
+use crate::harness::{Harness, TestEndpoints};
 use crate::support::counter::Counters;
 
 /// Emits each record's time as a watermark.
@@ -25,7 +25,7 @@ impl WatermarkGenerator<i64> for PunctuatedWatermarks {
 /// Returns the output events for records with these times.
 fn events(mode: RuntimeMode, times: &[i64]) -> Vec<TestEvent<i64>> {
     let mut builder = FlowBuilder::new(Counters::default());
-    let mut bench = Bench::default();
+    let mut bench = TestEndpoints::default();
     let vertex = builder.add_vertex(1);
     builder.add_operator(vertex, "Source", Vec::new());
     let (records, feeder) = bench.input();

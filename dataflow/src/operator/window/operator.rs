@@ -6,7 +6,7 @@ use tidemill_model::execution::{Failure, FailureKind};
 use tidemill_model::key::{Key, KeyHash};
 
 use super::host::{KeyHost, WindowResources};
-use super::state::{DISCARDED, Path, RECORDS_KEPT, WindowState, arm, typed};
+use super::state::{DISCARDED, RECORDS_KEPT, WindowRepresentation, WindowState, arm, typed};
 use super::{SessionGap, Window, WindowFunction};
 use crate::engine::snapshot::StateId;
 use crate::engine::window::{AddOutcome, CurrentTimes, KeyWindows, TimeDomain, Windowing};
@@ -23,7 +23,7 @@ use crate::task::TaskSetup;
 pub(super) struct WindowOperator<T, S: KeySelector<T>, G, F: WindowFunction<S::Key, T>, N> {
     /// Empty unless the path is general.
     table: KeyedTable<S::Key, KeyWindows<F::Contents>>,
-    path: Path<S::Key, F::Contents>,
+    path: WindowRepresentation<S::Key, F::Contents>,
     state: StateId,
     pub(super) windowing: Windowing<T>,
     pub(super) selector: S,
@@ -184,11 +184,11 @@ where
     /// Fires the windows that a watermark ends.
     fn advance(&mut self, watermark: Timestamp) -> Result<(), Stopped> {
         let watermark = self.works.runtime.advance(watermark);
-        let mut path = std::mem::replace(&mut self.path, Path::General);
+        let mut path = std::mem::replace(&mut self.path, WindowRepresentation::General);
         match &mut path {
-            Path::Panes(panes) => self.advance_panes(panes, watermark)?,
-            Path::Sessions(sessions) => self.advance_sessions(sessions, watermark)?,
-            Path::General => self.fire_timers(TimeDomain::Event, watermark)?,
+            WindowRepresentation::Panes(panes) => self.advance_panes(panes, watermark)?,
+            WindowRepresentation::Sessions(sessions) => self.advance_sessions(sessions, watermark)?,
+            WindowRepresentation::General => self.fire_timers(TimeDomain::Event, watermark)?,
         }
         self.path = path;
         Ok(())
@@ -256,19 +256,21 @@ where
 
     fn push_batch(&mut self, batch: &mut Batch<T>) -> Result<(), Stopped> {
         let mut hashes = std::mem::take(&mut self.hashes);
-        let mut path = std::mem::replace(&mut self.path, Path::General);
+        let mut path = std::mem::replace(&mut self.path, WindowRepresentation::General);
         match &mut path {
-            Path::Panes(panes) => self.push_by_pane(panes, batch, &mut hashes)?,
-            Path::Sessions(sessions) => self.push_by_session(sessions, batch, &mut hashes)?,
-            Path::General => self.push_general(batch, &mut hashes)?,
+            WindowRepresentation::Panes(panes) => self.push_by_pane(panes, batch, &mut hashes)?,
+            WindowRepresentation::Sessions(sessions) => self.push_by_session(sessions, batch, &mut hashes)?,
+            WindowRepresentation::General => self.push_general(batch, &mut hashes)?,
         }
         self.hashes = hashes;
         match path {
-            Path::Panes(panes) if panes.has_too_many() => {
+            WindowRepresentation::Panes(panes) if panes.has_too_many() => {
                 panes.leave(&mut self.table);
                 arm(&self.windowing, &mut self.table, &mut self.works.runtime);
             }
-            Path::Panes(_) | Path::Sessions(_) | Path::General => self.path = path,
+            WindowRepresentation::Panes(_) | WindowRepresentation::Sessions(_) | WindowRepresentation::General => {
+                self.path = path
+            }
         }
         Ok(())
     }
@@ -288,9 +290,9 @@ where
             Control::EndOfInput => self.fire_timers(TimeDomain::Processing, END_OF_TIME)?,
             Control::Barrier(_) if self.works.runtime.task.takes_checkpoints() => {
                 let frozen = match &mut self.path {
-                    Path::Panes(panes) => panes.freeze(),
-                    Path::Sessions(sessions) => sessions.freeze(self.works.runtime.watermark),
-                    Path::General => self.table.freeze(),
+                    WindowRepresentation::Panes(panes) => panes.freeze(),
+                    WindowRepresentation::Sessions(sessions) => sessions.freeze(self.works.runtime.watermark),
+                    WindowRepresentation::General => self.table.freeze(),
                 };
                 let runtime = &self.works.runtime;
                 typed::<S::Key, T, F, _>(&self.windowing, |of| {

@@ -44,18 +44,18 @@ pub(super) struct WindowState<K, A> {
     pub(super) table: KeyedTable<K, KeyWindows<A>>,
     pub(super) state: StateId,
     pub(super) runtime: KeyedRuntime<K>,
-    pub(super) path: Path<K, A>,
+    pub(super) path: WindowRepresentation<K, A>,
 }
 
 /// The representation of a subtask's windows. Snapshots always use the general form.
-pub(super) enum Path<K, A> {
+pub(super) enum WindowRepresentation<K, A> {
     /// Windows are in the general table, and timers in the queue.
     General,
     Panes(Box<ByPane<K, A>>),
     Sessions(Box<BySession<K, A>>),
 }
 
-impl<K: Key, A: Data> Path<K, A> {
+impl<K: Key, A: Data> WindowRepresentation<K, A> {
     /// Moves the windows of an in-memory table to the fastest applicable path. `by_pane`: the function allows panes.
     #[cold]
     fn choose<T>(
@@ -107,10 +107,10 @@ impl<K: Key, A: Data> WindowState<K, A> {
         }
         let windowing = window.windowing.clone().with_discarded(discarded);
         let chooses_path = merge.is_some() && !table.is_on_disk();
-        let mut opened = Self { table, state, runtime, path: Path::General };
+        let mut opened = Self { table, state, runtime, path: WindowRepresentation::General };
         opened.go_on(&windowing, merge, !chooses_path, setup)?;
         if chooses_path {
-            opened.path = Path::choose(&windowing, F::BY_PANE, &mut opened.table, &opened.runtime);
+            opened.path = WindowRepresentation::choose(&windowing, F::BY_PANE, &mut opened.table, &opened.runtime);
             arm(&windowing, &mut opened.table, &mut opened.runtime);
         }
         if let Some(time) = opened.runtime.queue(TimeDomain::Processing).next_time() {

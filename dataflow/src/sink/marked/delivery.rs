@@ -27,7 +27,7 @@ pub(super) struct Progress {
 }
 
 #[derive(Default)]
-struct Orders {
+struct DeliveryQueue {
     /// Unwritten transactions. The task's pacing bounds their number.
     transactions: VecDeque<Vec<Piece>>,
     written: u64,
@@ -38,7 +38,7 @@ struct Orders {
 
 #[derive(Default)]
 struct DeliveryState {
-    orders: Mutex<Orders>,
+    orders: Mutex<DeliveryQueue>,
     changed: Condvar,
 }
 
@@ -61,7 +61,7 @@ impl DeliveryThread {
 
     pub(super) fn progress(&self) -> Result<Progress, (FailureKind, String)> {
         let orders = self.0.lock();
-        let Orders { written, bookmark, .. } = *orders;
+        let DeliveryQueue { written, bookmark, .. } = *orders;
         orders.failure.clone().map_or(Ok(Progress { written, bookmark, waiting: orders.transactions.len() }), Err)
     }
 }
@@ -74,7 +74,7 @@ impl Drop for DeliveryThread {
 }
 
 impl DeliveryState {
-    fn lock(&self) -> MutexGuard<'_, Orders> {
+    fn lock(&self) -> MutexGuard<'_, DeliveryQueue> {
         self.orders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

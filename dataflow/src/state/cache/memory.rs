@@ -17,12 +17,12 @@ impl CacheMemory {
 }
 
 /// One cache's share of the memory. It counts only from first use, because most page tables stay empty.
-pub(super) struct Share {
+pub(super) struct MemoryShare {
     memory: Rc<CacheMemory>,
     is_counted: bool,
 }
 
-impl Share {
+impl MemoryShare {
     pub(super) fn of(memory: &Rc<CacheMemory>) -> Self {
         Self { memory: Rc::clone(memory), is_counted: false }
     }

@@ -6,7 +6,7 @@ use tidemill_model::id::SubtaskIndex;
 use tidemill_model::key::Key;
 
 use super::*;
-use crate::engine::snapshot::Form;
+use crate::engine::snapshot::ValueEncoding;
 use crate::state::kept::tests::sections;
 use crate::state::{FrozenState, decode_entries};
 
@@ -32,7 +32,7 @@ fn put(groups: &mut Groups<u64, u64>, key: u64, value: u64) {
 
 fn contents(frozen: &FrozenTable<u64, u64>) -> BTreeMap<u64, u64> {
     let mut contents = BTreeMap::new();
-    for (section, _) in sections(frozen, Form::Wire, MAX_PARALLELISM) {
+    for (section, _) in sections(frozen, ValueEncoding::Wire, MAX_PARALLELISM) {
         decode_entries(&section, |key, value| assert_eq!(contents.insert(key, value), None)).unwrap();
     }
     contents

@@ -7,7 +7,7 @@ use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroup;
 
 use super::page::{Page, PageKey};
-use crate::engine::snapshot::Form;
+use crate::engine::snapshot::ValueEncoding;
 use crate::record::{self, Data};
 use crate::state::frozen::{decode_chunks, encode_entries};
 use crate::state::{FrozenState, StoredState, Table};
@@ -33,13 +33,13 @@ impl<K: Key, U: Ord + Data, V: Data, C: Data> FrozenState for FrozenPages<K, U, 
         self.whole.groups()
     }
 
-    fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error> {
+    fn encode(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error> {
         let mut bytes = Vec::new();
-        if self.pages.encode(index, Form::Wire, &mut bytes)? == 0 {
+        if self.pages.encode(index, ValueEncoding::Wire, &mut bytes)? == 0 {
             return self.whole.encode(index, form, section);
         }
         let mut large: Table<K, BTreeMap<U, V>> = Table::new();
-        decode_chunks(Form::Wire, &std::mem::take(&mut bytes), |chunk: Vec<(PageKey<K>, Page<U, V>)>| {
+        decode_chunks(ValueEncoding::Wire, &std::mem::take(&mut bytes), |chunk: Vec<(PageKey<K>, Page<U, V>)>| {
             for (PageKey { key, .. }, page) in chunk {
                 let Page::Entries(entries) = page else { continue };
                 match large.get_mut(key.key_hash(), |other| *other == key) {
@@ -49,8 +49,8 @@ impl<K: Key, U: Ord + Data, V: Data, C: Data> FrozenState for FrozenPages<K, U, 
             }
             Ok(())
         })?;
-        let count = self.whole.encode(index, Form::Wire, &mut bytes)?;
-        decode_chunks(Form::Wire, &bytes, |mut chunk: Vec<(K, C)>| {
+        let count = self.whole.encode(index, ValueEncoding::Wire, &mut bytes)?;
+        decode_chunks(ValueEncoding::Wire, &bytes, |mut chunk: Vec<(K, C)>| {
             for (key, collection) in &mut chunk {
                 if let Some(entries) = large.remove(key.key_hash(), |other| other == key) {
                     *collection = (self.join)(entries);

@@ -20,13 +20,13 @@ const GROUPS: u32 = 4;
 const RANGE: KeyGroupRange = KeyGroupRange(0..GROUPS);
 
 /// A store with a clock that the test sets.
-struct Bench {
+struct StoreFixture {
     disk: TestStore,
     clock: Arc<AtomicI64>,
     expiry: Option<Expiry>,
 }
 
-impl Bench {
+impl StoreFixture {
     fn new(expires: bool) -> Self {
         let clock = Arc::new(AtomicI64::new(0));
         let time_to_live = TimeToLive::new(Duration::from_millis(600));
@@ -59,7 +59,7 @@ impl Bench {
                 self.disk.store.set_aside();
                 both = self.open(time, new);
                 for (state, frozen) in both.iter_mut().zip(frozen.iter().rev()) {
-                    for (section, _) in sections(frozen.as_ref(), Form::Described, GROUPS) {
+                    for (section, _) in sections(frozen.as_ref(), ValueEncoding::Described, GROUPS) {
                         state.restore(&section, self.expiry.as_ref().map(Expiry::stored)).unwrap();
                     }
                 }
@@ -76,7 +76,7 @@ impl Bench {
     fn stored_keys(&self, state: &mut impl AnyState<u64>) -> u64 {
         let frozen = state.freeze();
         self.disk.store.set_aside();
-        sections(frozen.as_ref(), Form::Wire, GROUPS).into_iter().map(|(_, count)| count).sum()
+        sections(frozen.as_ref(), ValueEncoding::Wire, GROUPS).into_iter().map(|(_, count)| count).sum()
     }
 }
 
@@ -84,7 +84,7 @@ impl Bench {
 fn maps_in_pages_behave_as_on_the_heap() {
     for expires in [false, true] {
         let mut random = fastrand::Rng::with_seed(1);
-        Bench::new(expires).compare(Maps::<u64, i32, String>::new, |both, value| {
+        StoreFixture::new(expires).compare(Maps::<u64, i32, String>::new, |both, value| {
             let key = random.u64(..3);
             let hash = key.key_hash();
             let entry = random.i32(-100..100);
@@ -111,7 +111,7 @@ fn maps_in_pages_behave_as_on_the_heap() {
 fn lists_in_pages_behave_as_on_the_heap() {
     for expires in [false, true] {
         let mut random = fastrand::Rng::with_seed(2);
-        Bench::new(expires).compare(ListTable::<u64, String>::new, |both, value| {
+        StoreFixture::new(expires).compare(ListTable::<u64, String>::new, |both, value| {
             let key = random.u64(..3);
             let hash = key.key_hash();
             let action = random.usize(..1_000);

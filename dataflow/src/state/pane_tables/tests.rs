@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use super::*;
-use crate::engine::snapshot::Form;
+use crate::engine::snapshot::ValueEncoding;
 use crate::engine::window::{Assigner, KeyWindows, PaneSharing, Windowing};
 use crate::state::sections;
 
@@ -45,7 +45,7 @@ fn add(tables: &mut PaneTables<u64, u64>, time: i64, key: u64, value: u64) {
 /// Decodes a snapshot into each key's panes.
 fn stored(frozen: &dyn FrozenState, layout: &Panes, passed: i64) -> BTreeMap<u64, Vec<(i64, u64)>> {
     let mut all = BTreeMap::new();
-    for (section, _) in sections(frozen, Form::Wire, 128) {
+    for (section, _) in sections(frozen, ValueEncoding::Wire, 128) {
         super::super::decode_entries(&section, |key: u64, windows: KeyWindows<u64>| {
             let panes: Vec<(i64, u64)> =
                 windows.as_panes(passed).unwrap().map(|(start, held)| (start, *held)).collect();

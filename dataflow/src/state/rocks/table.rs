@@ -12,8 +12,8 @@ use tidemill_model::key_group::KeyGroup;
 use super::key::{KEY_BYTES, end_of, hash_of, key};
 use super::options::options;
 use super::store::{BATCH_BYTES, FAMILY, RocksStore, write};
-use crate::codec::{self, Carrier, Purpose};
-use crate::engine::snapshot::Form;
+use crate::codec::{self, Purpose, TypeEncoding};
+use crate::engine::snapshot::ValueEncoding;
 use crate::record::{self, Data, not_encoded};
 use crate::state::cache::Disk;
 use crate::state::dirty_entries::DirtyEntries;
@@ -32,7 +32,7 @@ pub(super) struct RocksTable<K, V> {
     batch: WriteBatch,
     keys: Vec<[u8; KEY_BYTES]>,
     /// The entry encoding; `None` until the first entry is written.
-    carrier: Option<Carrier>,
+    carrier: Option<TypeEncoding>,
     /// The first error since the last `check`.
     error: Option<UserError>,
     types: PhantomData<fn() -> (K, V)>,
@@ -75,7 +75,7 @@ impl<K: Key, V: Data> Disk<K, V> for RocksTable<K, V> {
         for (hash, value) in hashes.iter().zip(values) {
             match value {
                 Ok(None) => {}
-                Ok(Some(bytes)) => match Form::Wire.decode_entries(&bytes) {
+                Ok(Some(bytes)) => match ValueEncoding::Wire.decode_entries(&bytes) {
                     Ok(entries) => found(*hash, entries, bytes.len()),
                     Err(error) => self.failed(error),
                 },
@@ -168,7 +168,7 @@ fn put<K: Key, V: Data>(
     batch: &mut WriteBatch,
     key: [u8; KEY_BYTES],
     entries: &[(&K, &V)],
-    carrier: &mut Option<Carrier>,
+    carrier: &mut Option<TypeEncoding>,
 ) -> Result<usize, record::Error> {
     if entries.is_empty() {
         batch.delete(key);
@@ -210,7 +210,7 @@ fn for_each_entry<K: Key, V: Data>(
     for entry in db.iterator_opt(IteratorMode::From(&key(number, from), Direction::Forward), options) {
         let (key, value) = entry.map_err(super::store::database("read"))?;
         let hash = hash_of(&key).ok_or("RocksDB has a key that belongs to no state")?;
-        if !each(hash, Form::Wire.decode_entries(&value)?) {
+        if !each(hash, ValueEncoding::Wire.decode_entries(&value)?) {
             break;
         }
     }
@@ -228,7 +228,7 @@ struct FrozenRocks<K, V> {
 }
 
 impl<K: Key, V: Data> FrozenRocks<K, V> {
-    fn encode_group(&self, group: KeyGroup, form: Form, section: &mut Vec<u8>) -> Result<u64, UserError> {
+    fn encode_group(&self, group: KeyGroup, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, UserError> {
         let mut opened = self.opened.borrow_mut();
         let db = match &*opened {
             Some(db) => db,
@@ -268,7 +268,7 @@ impl<K: Key, V: Data> FrozenState for FrozenRocks<K, V> {
         self.groups.iter().map(|group| (*group, self.version)).collect()
     }
 
-    fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error> {
+    fn encode(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error> {
         self.encode_group(self.groups[index], form, section).map_err(|error| record::Error::Decode {
             record_type: std::any::type_name::<(K, V)>(),
             reason: error.to_string(),

@@ -10,7 +10,7 @@ use tidemill_model::key::Key;
 use tidemill_model::key_group::KeyGroupRange;
 
 use super::*;
-use crate::engine::snapshot::{Form, StateId};
+use crate::engine::snapshot::{StateId, ValueEncoding};
 use crate::record::Data;
 use crate::state::frozen::decode_entries;
 use crate::state::kept::tests::sections;
@@ -70,7 +70,7 @@ fn on_disk<V: Data>(store: &std::rc::Rc<RocksStore>, name: &str) -> KeyedTable<u
 
 fn entries<V: Data>(frozen: &dyn FrozenState) -> BTreeMap<u64, V> {
     let mut all = BTreeMap::new();
-    for (section, count) in sections(frozen, Form::Described, GROUPS) {
+    for (section, count) in sections(frozen, ValueEncoding::Described, GROUPS) {
         let before = all.len();
         decode_entries(&section, |key: u64, value: V| drop(all.insert(key, value))).unwrap();
         assert_eq!((all.len() - before) as u64, count);
@@ -243,7 +243,7 @@ fn heap_snapshot_restores_into_rocksdb() {
     let store = store(&folder.path().join("state"), &half);
     let mut table = on_disk::<u64>(&store, "numbers");
     let frozen = heap.freeze();
-    for (section, _) in sections(frozen.as_ref(), Form::Wire, GROUPS) {
+    for (section, _) in sections(frozen.as_ref(), ValueEncoding::Wire, GROUPS) {
         if half.contains(section.group) {
             table.restore_section(&section).unwrap();
         }

@@ -10,7 +10,7 @@ use tidemill_model::id::SubtaskIndex;
 use tidemill_model::key_group::{KeyGroup, KeyGroupRange};
 
 use super::*;
-use crate::engine::snapshot::Form;
+use crate::engine::snapshot::ValueEncoding;
 use crate::record::{decode, encode};
 use crate::state::TimeToLive;
 use crate::state::frozen::{decode_entries, encode_entries};
@@ -72,7 +72,7 @@ impl<V: Data> FrozenState for FrozenBytes<V> {
         (0..GROUPS).map(|group| (KeyGroup(group), 0)).collect()
     }
 
-    fn encode(&self, index: usize, form: Form, section: &mut Vec<u8>) -> Result<u64, record::Error> {
+    fn encode(&self, index: usize, form: ValueEncoding, section: &mut Vec<u8>) -> Result<u64, record::Error> {
         encode_entries(self.0[index].iter().map(|(key, value)| (key, value)), form, section)
     }
 }
@@ -173,7 +173,7 @@ fn check(table: &mut dyn StateTable<u64, u64>, restored: &mut dyn StateTable<u64
     let frozen = table.freeze();
     passed();
     let mut kept = 0;
-    for (section, entries) in sections(frozen.as_ref(), Form::Wire, GROUPS) {
+    for (section, entries) in sections(frozen.as_ref(), ValueEncoding::Wire, GROUPS) {
         kept += entries;
         restored.restore(&section).unwrap();
     }

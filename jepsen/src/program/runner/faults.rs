@@ -9,9 +9,9 @@ use tidemill::job_client::SavepointError;
 use super::{Run, RunContinuation, Runner, STUCK, has_started};
 use crate::cluster::runs;
 use crate::program::disturbance::Disturbance;
-use crate::program::outcome::{End, FiredFault, Outcome};
+use crate::program::outcome::{FiredFault, Outcome, RunEnd};
 use crate::program::output::Tail;
-use crate::record::Proof;
+use crate::record::FaultEvidence;
 use crate::{clock, nemesis};
 
 /// Share of an endless job's undisturbed output after which a fault could hit lines that are not compared.
@@ -91,8 +91,8 @@ impl Runner<'_> {
                 let Some(targets) = targets else { return Ok(Ok(())) };
                 let hosts = targets.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
                 match nemesis::inject(self.cluster, "", &entry, targets)?.proof {
-                    Proof::Fired(evidence) => (Some((hosts, evidence.join("; "))), Ok(())),
-                    Proof::NotFired(_) | Proof::Skipped(_) => (None, Ok(())),
+                    FaultEvidence::Fired(evidence) => (Some((hosts, evidence.join("; "))), Ok(())),
+                    FaultEvidence::NotFired(_) | FaultEvidence::Skipped(_) => (None, Ok(())),
                 }
             }
         };
@@ -122,7 +122,7 @@ impl Runner<'_> {
         let resumed = stopped.and_then(|()| {
             self.submit(new, Some(&path), (&run.output, &run.id)).map_err(|error| format!("{}", error.root_cause()))
         });
-        let going = resumed.map(|job| (run.job, run.parallelism) = (job, new)).map_err(End::Broke);
+        let going = resumed.map(|job| (run.job, run.parallelism) = (job, new)).map_err(RunEnd::Broke);
         Ok((Some((format!("from {old} to {new}"), format!("savepoint {path}"))), going))
     }
 }

@@ -32,15 +32,15 @@ enum Request {
 }
 
 #[derive(Default)]
-struct Notes {
+struct ProbeFindings {
     /// The request, and the name of the type that made it.
     request: RefCell<Option<(Request, &'static str)>>,
     /// Identifies the field of the path's last struct. Aliases of one field are equal in this.
     field: Cell<Option<u64>>,
 }
 
-fn run<T: DeserializeOwned>(path: &[Step]) -> Notes {
-    let notes = Notes::default();
+fn run<T: DeserializeOwned>(path: &[Step]) -> ProbeFindings {
+    let notes = ProbeFindings::default();
     drop(T::deserialize(Probe { path, notes: &notes }));
     notes
 }
@@ -101,7 +101,7 @@ pub(super) fn explore<T: DeserializeOwned>(path: &mut Vec<Step>, enclosing: &mut
 #[derive(Clone, Copy)]
 struct Probe<'a> {
     path: &'a [Step],
-    notes: &'a Notes,
+    notes: &'a ProbeFindings,
 }
 
 impl<'a> Probe<'a> {

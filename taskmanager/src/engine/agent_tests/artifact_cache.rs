@@ -13,7 +13,7 @@ const NEW: BlobId = BlobId([3; 32]);
 
 #[test]
 fn least_recently_used_artifacts_are_evicted() {
-    let agent = Bench::registered().agent;
+    let agent = AgentFixture::registered().agent;
     let sizes = |new| vec![cached(OLD, 40, 2), cached(NEW, new, 3), cached(OLDER, 30, 1)];
     assert_eq!(agent.surplus_artifacts(sizes(30)), [], "all of them fit");
     assert_eq!(agent.surplus_artifacts(sizes(31)), [OLDER]);
@@ -23,7 +23,7 @@ fn least_recently_used_artifacts_are_evicted() {
 
 #[test]
 fn fetching_and_needed_artifacts_are_not_evicted() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     let full = || vec![cached(ARTIFACT, 90, 1), cached(OLD, 20, 2)];
     assert_eq!(bench.agent.surplus_artifacts(full()), [ARTIFACT]);
     bench.deploy(0, &[0]);

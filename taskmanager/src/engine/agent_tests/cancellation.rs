@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn executor_is_killed_if_it_ignores_a_cancel() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     check(
         bench.cancel(0),
         expect![[r#"
@@ -30,7 +30,7 @@ fn executor_is_killed_if_it_ignores_a_cancel() {
 
 #[test]
 fn an_executor_that_is_not_ready_is_killed_by_a_cancel() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     bench.deploy(0, &[0, 1]);
     bench.step(Event::ArtifactReady { artifact: ARTIFACT });
     check(
@@ -49,7 +49,7 @@ fn an_executor_that_is_not_ready_is_killed_by_a_cancel() {
 
 #[test]
 fn cancel_kills_a_program_that_hangs_before_execute() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     bench.deploy(0, &[0, 1]);
     bench.step(Event::ArtifactReady { artifact: ARTIFACT });
     bench.step(Event::ExecutorStarted { executor: ONE, process_id: 7 });
@@ -83,7 +83,7 @@ fn cancel_kills_a_program_that_hangs_before_execute() {
 
 #[test]
 fn a_cancel_before_the_artifact_is_there_starts_nothing() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     bench.deploy(0, &[0, 1]);
     bench.cancel(0);
     check(bench.step(Event::ArtifactReady { artifact: ARTIFACT }), expect![""]);
@@ -91,7 +91,7 @@ fn a_cancel_before_the_artifact_is_there_starts_nothing() {
 
 #[test]
 fn cancel_of_an_unknown_attempt_is_answered() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     check(
         bench.cancel(0),
         expect![[r#"

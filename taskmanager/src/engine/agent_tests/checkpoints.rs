@@ -7,7 +7,7 @@ use tidemill_model::id::CheckpointId;
 
 use super::*;
 
-impl Bench {
+impl AgentFixture {
     fn checkpoint(&mut self, action: CheckpointAction, checkpoint: u64, attempts: &[ExecutionAttemptId]) -> String {
         let checkpoint = CheckpointId(checkpoint);
         let attempts = attempts.to_vec();
@@ -33,7 +33,7 @@ impl Bench {
 
 #[test]
 fn trigger_reaches_running_attempts_and_declines_unknown_ones() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     check(
         bench.checkpoint(CheckpointAction::Trigger(CheckpointKind::Periodic), 3, &[id(0, 0), id(0, 9)]),
         expect![[r#"
@@ -45,7 +45,7 @@ fn trigger_reaches_running_attempts_and_declines_unknown_ones() {
 
 #[test]
 fn a_trigger_that_crosses_the_end_of_an_attempt_is_not_declined() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     let trigger = CheckpointAction::Trigger(CheckpointKind::Periodic);
     bench.change(ONE, 1, 0, finished());
     check(
@@ -62,7 +62,7 @@ fn a_trigger_that_crosses_the_end_of_an_attempt_is_not_declined() {
 
 #[test]
 fn a_trigger_that_crosses_the_end_of_an_executor_is_not_declined() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     bench.exit(ONE, ExitStatus::Signal(9));
     let trigger = CheckpointAction::Trigger(CheckpointKind::Periodic);
     check(bench.checkpoint(trigger, 3, &[id(0, 0), id(1, 0)]), expect![[""]]);
@@ -70,7 +70,7 @@ fn a_trigger_that_crosses_the_end_of_an_executor_is_not_declined() {
 
 #[test]
 fn a_trigger_before_the_executor_is_ready_is_declined() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     bench.deploy(0, &[0]);
     check(
         bench.checkpoint(CheckpointAction::Trigger(CheckpointKind::Periodic), 3, &[id(0, 0)]),
@@ -82,7 +82,7 @@ fn a_trigger_before_the_executor_is_ready_is_declined() {
 
 #[test]
 fn acknowledgement_is_resent_until_a_leader_confirms_it() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     check(
         bench.acknowledged(ONE, id(0, 0), 3),
         expect![[r#"
@@ -115,7 +115,7 @@ fn acknowledgement_is_resent_until_a_leader_confirms_it() {
 
 #[test]
 fn leaderless_acknowledgements_are_in_the_next_report() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     bench.step(Event::SessionLost);
     check(bench.acknowledged(ONE, id(0, 0), 3), expect![[""]]);
     assert_eq!(bench.unconfirmed().len(), 1);
@@ -123,7 +123,7 @@ fn leaderless_acknowledgements_are_in_the_next_report() {
 
 #[test]
 fn executor_reports_only_its_own_attempt_number() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     check(bench.acknowledged(ONE, id(0, 1), 3), expect![[""]]);
     check(bench.acknowledged(TWO, id(0, 0), 3), expect![[""]]);
     assert_eq!(bench.unconfirmed(), Vec::<String>::new());
@@ -131,7 +131,7 @@ fn executor_reports_only_its_own_attempt_number() {
 
 #[test]
 fn an_older_leader_triggers_nothing() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     bench.reconnect(9);
     check(
         bench.checkpoint(CheckpointAction::Trigger(CheckpointKind::Periodic), 3, &[id(0, 0)]),
@@ -143,7 +143,7 @@ fn an_older_leader_triggers_nothing() {
 
 #[test]
 fn unconfirmed_acknowledgements_do_not_pile_up() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     for checkpoint in 0..100 {
         bench.acknowledged(ONE, id(0, 0), checkpoint);
     }

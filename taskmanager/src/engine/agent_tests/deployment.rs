@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn attempts_are_deployed_after_the_graph_is_verified() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     check(
         bench.deploy(0, &[0, 1]),
         expect![[r#"
@@ -29,7 +29,7 @@ fn attempts_are_deployed_after_the_graph_is_verified() {
 
 #[test]
 fn a_repeated_deployment_starts_nothing_and_reports_again() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     check(
         bench.deploy(0, &[0, 1]),
         expect![[r#"
@@ -41,7 +41,7 @@ fn a_repeated_deployment_starts_nothing_and_reports_again() {
 
 #[test]
 fn an_attempt_that_arrives_later_joins_the_running_executor() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     bench.deploy(0, &[0]);
     bench.bring_up(ONE);
     check(
@@ -55,7 +55,7 @@ fn an_attempt_that_arrives_later_joins_the_running_executor() {
 
 #[test]
 fn a_lower_attempt_number_is_refused() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     bench.deploy(3, &[0, 1]);
     check(
         bench.deploy(2, &[0, 1]),
@@ -67,7 +67,7 @@ fn a_lower_attempt_number_is_refused() {
 
 #[test]
 fn a_deployment_without_a_slot_here_is_refused() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     let mut deployment = deployment(0, &[0]);
     deployment.schedule.attempts.get_mut(&vertex(0)).expect("scheduled").slot.task_manager = ELSEWHERE;
     let text = bench.directed(TaskManagerCommand::Deploy { spec: Box::new(spec()), deployment });
@@ -76,7 +76,7 @@ fn a_deployment_without_a_slot_here_is_refused() {
 
 #[test]
 fn another_graph_fails_the_attempts_and_ends_the_executor() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     bench.deploy(0, &[0]);
     bench.step(Event::ArtifactReady { artifact: ARTIFACT });
     bench.step(Event::ExecutorStarted { executor: ONE, process_id: 1 });
@@ -87,7 +87,7 @@ fn another_graph_fails_the_attempts_and_ends_the_executor() {
 
 #[test]
 fn a_program_that_refuses_to_be_an_executor_fails_the_attempts() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     bench.deploy(0, &[0]);
     bench.step(Event::ArtifactReady { artifact: ARTIFACT });
     bench.step(Event::ExecutorStarted { executor: ONE, process_id: 1 });
@@ -104,7 +104,7 @@ fn a_program_that_refuses_to_be_an_executor_fails_the_attempts() {
 
 #[test]
 fn bad_artifact_fails_waiting_attempts_and_can_be_refetched() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     bench.deploy(0, &[0]);
     let message = "it is no Linux executable".to_owned();
     let failure = Failure { kind: FailureKind::InvalidArtifact, vertex: None, operator: None, message };
@@ -123,7 +123,7 @@ fn bad_artifact_fails_waiting_attempts_and_can_be_refetched() {
 
 #[test]
 fn data_connections_reach_the_ready_executor_of_their_attempt_only() {
-    let mut bench = Bench::new();
+    let mut bench = AgentFixture::new();
     let here = Handshake { cluster: CLUSTER, job: JOB, attempt: AttemptNumber(1), to: HERE };
     let refused = |admission: Admission| match admission {
         Admission::Refused(reason) => reason,
@@ -145,7 +145,7 @@ fn data_connections_reach_the_ready_executor_of_their_attempt_only() {
 
 #[test]
 fn a_job_without_an_artifact_fails_immediately_with_a_reason() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     let in_process = || Box::new(JobSpec { program: Program::InProcess, ..spec() });
     let told = bench.directed(TaskManagerCommand::Deploy { spec: in_process(), deployment: deployment(0, &[0]) });
     assert!(
@@ -162,7 +162,7 @@ fn a_job_without_an_artifact_fails_immediately_with_a_reason() {
 
 #[test]
 fn a_program_that_hangs_at_its_start_fails() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     bench.deploy(0, &[0]);
     bench.step(Event::ArtifactReady { artifact: ARTIFACT });
     bench.step(Event::ExecutorStarted { executor: ONE, process_id: 7 });

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn executor_death_fails_its_attempts_with_a_reason() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     bench.change(ONE, 0, 0, finished());
     check(
         bench.die(ONE, ExitStatus::Signal(9), "thread main overflowed its stack", 0),
@@ -17,7 +17,7 @@ fn executor_death_fails_its_attempts_with_a_reason() {
 
 #[test]
 fn memory_limit_death_names_the_limit() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     bench.change(ONE, 0, 0, finished());
     check(
         bench.die(ONE, ExitStatus::Signal(6), "memory allocation of 9 bytes failed", 1900),
@@ -27,7 +27,7 @@ fn memory_limit_death_names_the_limit() {
     );
     let mut limited = spec();
     limited.settings.executor_memory_bytes = Some(64 << 20);
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     bench.agent.settings.slot_process_bytes = Some(1 << 30);
     bench.directed(TaskManagerCommand::Deploy { spec: Box::new(limited), deployment: deployment(0, &[0]) });
     check(
@@ -48,7 +48,7 @@ fn memory_limit_death_names_the_limit() {
 
 #[test]
 fn collected_records_are_stored_before_the_attempt_is_finished() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     let records = bytes::Bytes::from_static(b"abc");
     let collected = CollectedRecords { collect_index: 0, subtask: SubtaskIndex(1), records };
     check(
@@ -71,7 +71,7 @@ fn collected_records_are_stored_before_the_attempt_is_finished() {
 
 #[test]
 fn refused_collected_records_fail_the_attempt() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     let collected = CollectedRecords { collect_index: 0, subtask: SubtaskIndex(1), records: "abc".into() };
     bench.change_with(ONE, 1, 0, finished(), vec![collected]);
     let failure =
@@ -86,7 +86,7 @@ fn refused_collected_records_fail_the_attempt() {
 
 #[test]
 fn release_abandons_pending_uploads() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     let collected = CollectedRecords { collect_index: 0, subtask: SubtaskIndex(1), records: "abc".into() };
     bench.change_with(ONE, 1, 0, finished(), vec![collected]);
     check(
@@ -101,7 +101,7 @@ fn release_abandons_pending_uploads() {
 
 #[test]
 fn files_are_removed_when_the_last_process_has_exited() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     bench.deploy(1, &[0]);
     bench.bring_up(TWO);
     check(
@@ -119,7 +119,7 @@ fn files_are_removed_when_the_last_process_has_exited() {
 
 #[test]
 fn executors_outlive_their_leader_until_the_orphan_timeout() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     bench.step(Event::SessionLost);
     bench.now = bench.now + Duration::from_secs(599);
     check(bench.step(Event::Tick), expect![""]);
@@ -135,7 +135,7 @@ fn executors_outlive_their_leader_until_the_orphan_timeout() {
 
 #[test]
 fn a_shutdown_ends_every_executor() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     let text = bench.step(Event::Shutdown);
     assert!(text.ends_with("kill executor-1\n"), "{text}");
     assert!(!bench.agent.is_idle());

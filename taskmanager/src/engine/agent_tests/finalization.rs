@@ -9,7 +9,7 @@ fn commit(attempt: u32) -> Finalization {
 
 #[test]
 fn finalization_outcome_is_kept_until_release() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     bench.change(ONE, 0, 0, finished());
     bench.change(ONE, 1, 0, finished());
     let commit = commit(0);
@@ -32,7 +32,7 @@ fn finalization_outcome_is_kept_until_release() {
 
 #[test]
 fn a_task_manager_without_an_executor_starts_one_to_finalize() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     check(
         bench.finalize(Finalization::Abort { checkpoint: None, keeps_staged: false }),
         expect!["fetch artifact abababab\n"],
@@ -60,7 +60,7 @@ fn a_task_manager_without_an_executor_starts_one_to_finalize() {
 
 #[test]
 fn an_executor_that_exited_is_started_again_to_finalize() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     bench.change(ONE, 0, 0, finished());
     bench.change(ONE, 1, 0, finished());
     check(bench.exit(ONE, ExitStatus::Code(0)), expect![""]);
@@ -78,7 +78,7 @@ fn an_executor_that_exited_is_started_again_to_finalize() {
 
 #[test]
 fn a_finalization_that_can_never_succeed_is_not_tried_again() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     let commit = commit(0);
     bench.finalize(commit.clone());
     let message = "the output exists".to_owned();
@@ -97,7 +97,7 @@ fn a_finalization_that_can_never_succeed_is_not_tried_again() {
 
 #[test]
 fn the_output_of_a_superseded_attempt_is_not_published() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     bench.deploy(2, &[0]);
     check(
         bench.finalize(commit(1)),
@@ -109,7 +109,7 @@ fn the_output_of_a_superseded_attempt_is_not_published() {
 
 #[test]
 fn repeated_abort_removes_output_again() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     bench.change(ONE, 0, 0, finished());
     bench.change(ONE, 1, 0, finished());
     let abort = Finalization::Abort { checkpoint: None, keeps_staged: false };

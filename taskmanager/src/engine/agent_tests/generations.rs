@@ -3,8 +3,8 @@
 use super::*;
 
 /// Runs subtask 0 as attempt 0 and subtask 1 as attempt 1. Attempt 0 of subtask 1 is still cancelling.
-fn two_generations() -> (Bench, String) {
-    let mut bench = Bench::running();
+fn two_generations() -> (AgentFixture, String) {
+    let mut bench = AgentFixture::running();
     bench.directed(TaskManagerCommand::Cancel { attempts: vec![id(1, 0)] });
     let mut text = bench.deploy(1, &[1]);
     text += &bench.bring_up(TWO);
@@ -12,7 +12,7 @@ fn two_generations() -> (Bench, String) {
     (bench, text)
 }
 
-fn acknowledge(bench: &mut Bench, attempts: &[ExecutionAttemptId]) -> String {
+fn acknowledge(bench: &mut AgentFixture, attempts: &[ExecutionAttemptId]) -> String {
     bench.directed(TaskManagerCommand::Acknowledge { attempts: attempts.to_vec() })
 }
 
@@ -46,7 +46,7 @@ fn higher_attempt_number_gets_its_own_executor() {
 
 #[test]
 fn each_executor_gets_the_memory_of_its_own_attempts_slots() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     bench.deploy(0, &[0]);
     check(
         bench.bring_up(ONE),
@@ -152,7 +152,7 @@ fn acknowledged_attempt_of_a_removed_generation_is_not_rerun() {
 
 #[test]
 fn a_lower_number_of_another_region_is_deployed_beside_a_higher_one() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     bench.deploy(4, &[0]);
     bench.bring_up(ONE);
     check(

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn fence_rises_before_the_report_and_refuses_older_leaders() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     check(
         bench.reconnect(9),
         expect![[r#"
@@ -19,7 +19,7 @@ fn fence_rises_before_the_report_and_refuses_older_leaders() {
 
 #[test]
 fn leaderless_events_are_in_the_next_report() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     check(bench.step(Event::SessionLost), expect![""]);
     check(bench.change(ONE, 0, 0, finished()), expect![""]);
     check(
@@ -44,7 +44,7 @@ fn leaderless_events_are_in_the_next_report() {
 
 #[test]
 fn a_leader_may_ask_for_a_report_of_one_job() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     check(
         bench.directed(TaskManagerCommand::ReportJob { job: JOB }),
         expect![[r#"
@@ -61,7 +61,7 @@ fn a_leader_may_ask_for_a_report_of_one_job() {
 
 #[test]
 fn an_acknowledged_attempt_is_not_run_again() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     bench.change(ONE, 0, 0, finished());
     bench.directed(TaskManagerCommand::Acknowledge { attempts: vec![id(0, 0)] });
     check(bench.deploy(0, &[0]), expect![""]);
@@ -69,14 +69,14 @@ fn an_acknowledged_attempt_is_not_run_again() {
 
 #[test]
 fn a_running_attempt_is_not_forgotten_by_an_acknowledgement() {
-    let mut bench = Bench::running();
+    let mut bench = AgentFixture::running();
     bench.directed(TaskManagerCommand::Acknowledge { attempts: vec![id(0, 0)] });
     assert_eq!(bench.agent.report().attempts.len(), 2);
 }
 
 #[test]
 fn a_message_for_another_incarnation_is_refused() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     let command = TaskManagerCommand::Release { job: JOB };
     let text =
         bench.step(Event::Commanded(AddressedCommand { epoch: LeaderEpoch(7), task_manager: ELSEWHERE, command }));
@@ -88,7 +88,7 @@ fn a_message_for_another_incarnation_is_refused() {
 
 #[test]
 fn a_leader_of_another_cluster_is_left() {
-    let mut bench = Bench::registered();
+    let mut bench = AgentFixture::registered();
     let cluster = ClusterId(Uuid::from_u128(99));
     let text = bench.step(Event::Welcomed { epoch: LeaderEpoch(50), task_manager: HERE, cluster });
     assert!(text.starts_with("drop session: this task manager belongs to cluster"), "{text}");

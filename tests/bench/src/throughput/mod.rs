@@ -16,10 +16,10 @@ use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec, Programs};
 
 use run::{ClusterCpu, Run};
 pub use workload::WORKLOADS;
-use workload::{Form, Workload};
+use workload::{RunMode, Workload};
 
 /// Forms that are slow, or compared with no goal.
-const RUN_ONCE: [Form; 4] = [Form::Cluster, Form::TlsCluster, Form::Embedded(1), Form::Flink];
+const RUN_ONCE: [RunMode; 4] = [RunMode::Cluster, RunMode::TlsCluster, RunMode::Embedded(1), RunMode::Flink];
 
 /// Settings of a benchmark run.
 #[derive(Debug, Clone)]
@@ -65,8 +65,8 @@ impl Bench {
                 let held = Workload { events, ..workload };
                 memory.push((
                     workload.name,
-                    self.bytes_per_result(held, Form::Loop)?,
-                    self.bytes_per_result(held, Form::EarlyWatermarks)?,
+                    self.bytes_per_result(held, RunMode::Loop)?,
+                    self.bytes_per_result(held, RunMode::EarlyWatermarks)?,
                 ));
             }
         }
@@ -87,12 +87,12 @@ impl Bench {
         Ok(())
     }
 
-    fn alone(&self, workload: Workload<'_>, form: Form) -> Result<Run> {
+    fn alone(&self, workload: Workload<'_>, form: RunMode) -> Result<Run> {
         Run::alone(form.engine(), self.command(workload, form)?)
     }
 
     /// Measures peak memory per result, with a short run as baseline. All results stay in memory until the end.
-    fn bytes_per_result(&self, workload: Workload<'_>, form: Form) -> Result<f64> {
+    fn bytes_per_result(&self, workload: Workload<'_>, form: RunMode) -> Result<f64> {
         let measure = |events: u64| -> Result<(f64, f64)> {
             let mut command = self.command(Workload { events, ..workload }, form)?;
             command.args(["--within", "3600000"]);
@@ -146,7 +146,7 @@ impl Bench {
         Ok(hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
-    fn command(&self, workload: Workload<'_>, form: Form) -> Result<Command> {
+    fn command(&self, workload: Workload<'_>, form: RunMode) -> Result<Command> {
         let (program, arguments) = workload.program(form);
         let folder = if form.is_foreign() { self.dir.join("peers") } else { self.bin_dir.join("examples") };
         let mut command = Command::new(folder.join(program));
@@ -154,7 +154,7 @@ impl Bench {
         if workload.reads_orders() {
             command.arg("--input").arg(self.orders(workload)?);
         }
-        if matches!(form, Form::Checkpointed | Form::CheckpointedCluster) {
+        if matches!(form, RunMode::Checkpointed | RunMode::CheckpointedCluster) {
             let checkpoints = self.dir.join("checkpoints");
             remove(&checkpoints)?;
             command.args(["-D", "execution.runtime-mode=streaming", "-D", "execution.checkpointing.interval=1 s"]);
@@ -208,7 +208,7 @@ impl Bench {
     }
 
     /// Runs the workload on three coordinators, and task managers that have just enough slots.
-    async fn on_a_cluster(&self, workload: Workload<'_>, form: Form, task_managers: u32) -> Result<Run> {
+    async fn on_a_cluster(&self, workload: Workload<'_>, form: RunMode, task_managers: u32) -> Result<Run> {
         let dir = self.dir.join("cluster");
         remove(&dir)?;
         let spec = LocalClusterSpec {
@@ -220,7 +220,8 @@ impl Bench {
             programs: Programs::find()?,
             kill_on_drop: true,
         };
-        let mut cluster = LocalCluster::start(if form == Form::TlsCluster { spec.with_tls()? } else { spec }).await?;
+        let mut cluster =
+            LocalCluster::start(if form == RunMode::TlsCluster { spec.with_tls()? } else { spec }).await?;
         if self.workloads.first().is_some_and(|first| first == workload.name) {
             for name in cluster.layout().names() {
                 let memory = cluster.pid(name).map_or(0, run::resident_kilobytes);

@@ -8,7 +8,7 @@ pub const WORKLOADS: &str = "json,csv,parquet,wide,w1,w2,w3,w3-few,w4,w4-many,w5
 
 /// A way to run a workload. Unless a form says otherwise, it has parallelism 2 and default settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum RunMode {
     /// One thread.
     Loop,
     /// One thread.
@@ -31,7 +31,7 @@ pub(super) enum Form {
     WideCluster,
 }
 
-impl Form {
+impl RunMode {
     pub(super) fn engine(self) -> &'static str {
         match self {
             Self::Loop => "loop",
@@ -81,18 +81,18 @@ impl Form {
 pub(super) struct Workload<'a> {
     pub(super) name: &'a str,
     pub(super) events: u64,
-    pub(super) forms: &'static [Form],
+    pub(super) forms: &'static [RunMode],
     /// The most events that leave all their windows or pairs open at once; `None`: memory is not compared.
     pub(super) events_held: Option<u64>,
 }
 
 impl<'a> Workload<'a> {
     pub(super) fn named(name: &'a str, small: bool) -> Result<Self> {
-        use Form::{
+        use RunMode::{
             Batch, Checkpointed, CheckpointedCluster, Cluster, DuckDb, EarlyWatermarks, Embedded, Flink, Lean, Loop,
             Timely, TlsCluster, WideCluster,
         };
-        let forms: &[Form] = match name {
+        let forms: &[RunMode] = match name {
             _ if !WORKLOADS.split(',').any(|known| known == name) => bail!("workload {name:?} is none of {WORKLOADS}"),
             "json" => &[Loop, DuckDb, Flink, Embedded(2), Lean, Checkpointed, CheckpointedCluster],
             "csv" => &[Loop, DuckDb, Embedded(2), Lean],
@@ -129,28 +129,28 @@ impl<'a> Workload<'a> {
     }
 
     /// Returns the program, and its first arguments.
-    pub(super) fn program(self, form: Form) -> (&'static str, Vec<&'a str>) {
+    pub(super) fn program(self, form: RunMode) -> (&'static str, Vec<&'a str>) {
         let mut arguments = match self.name {
             "w3-few" => vec!["w3", "--keys", "10000"],
             "w4-many" => vec!["w4", "--keys", "1000000"],
             "w8-wide" => vec!["w8", "--within", "1000"],
             name => vec![name],
         };
-        if form == Form::Batch {
+        if form == RunMode::Batch {
             arguments.extend(["--mode", "batch"]);
-        } else if form == Form::EarlyWatermarks {
+        } else if form == RunMode::EarlyWatermarks {
             arguments.extend(["--watermarks", "early"]);
         }
         match (self.name.starts_with('q'), form) {
-            (true, Form::Loop) => ("nexmark", vec!["loop", self.name]),
+            (true, RunMode::Loop) => ("nexmark", vec!["loop", self.name]),
             (true, _) => ("nexmark", arguments),
-            (false, Form::Loop) if self.name == "parquet" => ("parquet_orders", vec!["loop"]),
-            (false, Form::Lean) if self.name == "parquet" => ("parquet_orders", arguments),
-            (false, Form::Loop) => ("hand_written_loop", arguments),
-            (false, Form::Timely) => ("timely_peer", arguments),
-            (false, Form::DuckDb) => ("duckdb", arguments),
-            (false, Form::Flink) => ("flink", arguments),
-            (false, Form::Lean) => ("lean_orders", arguments),
+            (false, RunMode::Loop) if self.name == "parquet" => ("parquet_orders", vec!["loop"]),
+            (false, RunMode::Lean) if self.name == "parquet" => ("parquet_orders", arguments),
+            (false, RunMode::Loop) => ("hand_written_loop", arguments),
+            (false, RunMode::Timely) => ("timely_peer", arguments),
+            (false, RunMode::DuckDb) => ("duckdb", arguments),
+            (false, RunMode::Flink) => ("flink", arguments),
+            (false, RunMode::Lean) => ("lean_orders", arguments),
             (false, _) => (if self.reads_orders() { "orders" } else { "workloads" }, arguments),
         }
     }

@@ -106,7 +106,9 @@ pub(super) const ROWS: &[Row] = &[
         tries: &["DataStream::sink_with_marks"],
         run: |job| {
             fs::create_dir_all(job.output())?;
-            job.events("events").sink_with_marks(Marks { folder: job.output(), writer: String::new() }).uid("output");
+            job.events("events")
+                .sink_with_marks(MarkFileSink { folder: job.output(), writer: String::new() })
+                .uid("output");
             job.run().map(drop)
         },
         expected: |_| events().iter().map(csv).collect(),
@@ -238,12 +240,12 @@ impl BatchSink<Event> for Append {
 
 /// A file for each mark. A late writer can only replace a file with the same text, so it need not be shut out.
 #[derive(Clone)]
-struct Marks {
+struct MarkFileSink {
     folder: PathBuf,
     writer: String,
 }
 
-impl MarkedSink<Event> for Marks {
+impl MarkedSink<Event> for MarkFileSink {
     fn stage(&mut self, event: Event, _time: i64, staged: &mut Vec<u8>) -> Result<(), UserError> {
         Ok(writeln!(staged, "{}", csv(&event))?)
     }

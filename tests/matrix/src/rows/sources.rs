@@ -18,7 +18,7 @@ const COUNT: u64 = 2_000;
 
 /// A padded number, so that a source reads few records at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Roomy(u64, [[u64; 32]; 4]);
+struct PaddedNumber(u64, [[u64; 32]; 4]);
 
 /// The file with the port of the row's own server.
 const PORT: &str = "port";
@@ -28,7 +28,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "from_collection",
         tries: &["Environment::from_collection"],
         run: |job| {
-            let records = (0..COUNT).map(|number| Roomy(number, [[number; 32]; 4])).collect();
+            let records = (0..COUNT).map(|number| PaddedNumber(number, [[number; 32]; 4])).collect();
             let records = job.slowly("records", job.env.from_collection(records).uid("records"));
             job.write(records.map(|record| record.0 + record.1[3][31]).uid("sum"))
         },

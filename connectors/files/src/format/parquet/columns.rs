@@ -4,7 +4,7 @@ use tidemill_types::{Conversion, Error, Field, FieldNames, Schema, Shape, TimeUn
 
 /// The user's wish for a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Choice {
+pub(super) enum FieldSelection {
     Timestamp,
     Nanoseconds,
     Decimal { precision: u8, scale: u8 },
@@ -13,7 +13,7 @@ pub(super) enum Choice {
 struct Columns<'a> {
     schema: Schema,
     /// The choices that have not met their field yet.
-    choices: Vec<(String, Choice)>,
+    choices: Vec<(String, FieldSelection)>,
     conversion: &'a Conversion,
 }
 
@@ -21,7 +21,7 @@ struct Columns<'a> {
 pub(super) fn schema(
     conversion: &Conversion,
     first: &Value<'_>,
-    choices: &[(String, Choice)],
+    choices: &[(String, FieldSelection)],
 ) -> Result<Schema, Error> {
     let mut columns = Columns { schema: Schema::default(), choices: choices.to_vec(), conversion };
     columns.schema.root = columns.add(&conversion.shape, Some(first), "")?;
@@ -123,20 +123,20 @@ impl Columns<'_> {
             is_utc,
         };
         Ok(match (choice, shape) {
-            (Choice::Timestamp, Shape::Int { bits: 64, .. }) => {
+            (FieldSelection::Timestamp, Shape::Int { bits: 64, .. }) => {
                 timestamp(self.conversion.integer_times.unwrap_or(TimeUnit::Milliseconds), true)
             }
-            (Choice::Timestamp, Shape::Epoch(unit)) => timestamp(*unit, true),
-            (Choice::Timestamp, Shape::DateTime { .. }) => otherwise,
-            (Choice::Nanoseconds, Shape::DateTime { is_utc }) => timestamp(TimeUnit::Nanoseconds, *is_utc),
-            (Choice::Nanoseconds, Shape::Time) => Type::Time(TimeUnit::Nanoseconds),
+            (FieldSelection::Timestamp, Shape::Epoch(unit)) => timestamp(*unit, true),
+            (FieldSelection::Timestamp, Shape::DateTime { .. }) => otherwise,
+            (FieldSelection::Nanoseconds, Shape::DateTime { is_utc }) => timestamp(TimeUnit::Nanoseconds, *is_utc),
+            (FieldSelection::Nanoseconds, Shape::Time) => Type::Time(TimeUnit::Nanoseconds),
             (
-                Choice::Decimal { precision: precision @ 1..=38, scale },
+                FieldSelection::Decimal { precision: precision @ 1..=38, scale },
                 Shape::Decimal | Shape::Text | Shape::Int { .. } | Shape::Float | Shape::Double,
             ) if scale <= precision => Type::Decimal { precision: precision.into(), scale: scale.into(), size: None },
-            (Choice::Timestamp, _) => return Err(Error::new("Parquet::timestamp needs an i64")),
-            (Choice::Nanoseconds, _) => return Err(Error::new("Parquet::nanoseconds needs a time of chrono")),
-            (Choice::Decimal { .. }, _) => {
+            (FieldSelection::Timestamp, _) => return Err(Error::new("Parquet::timestamp needs an i64")),
+            (FieldSelection::Nanoseconds, _) => return Err(Error::new("Parquet::nanoseconds needs a time of chrono")),
+            (FieldSelection::Decimal { .. }, _) => {
                 return Err(Error::new("Parquet::decimal needs a number, and a scale within 1 to 38 digits"));
             }
         })

@@ -7,7 +7,7 @@ use tidemill_model::mutant::{self, Mutant};
 use tidemill_model::protocol::{Report, TaskManagerCommand, TaskManagerMessage};
 use tidemill_model::time::Instant;
 
-use super::{Link, ResourceManager, ResourceManagerAction, TaskManager};
+use super::{ResourceManager, ResourceManagerAction, SessionState, TaskManager};
 use crate::engine::leader::job_master::JobMasterEvent;
 use crate::engine::leader::message::{JobReport, SessionId};
 
@@ -26,7 +26,7 @@ impl ResourceManager {
         known.heard = now;
         match message {
             TaskManagerMessage::Report(report) => {
-                known.link = Link::Registered { session };
+                known.link = SessionState::Registered { session };
                 let live = report.attempts.iter().filter(|it| !it.state.is_terminal());
                 known.live = live.map(|it| it.attempt).filter(|attempt| self.jobs.contains_key(&attempt.job)).collect();
                 self.pool.offer(id, known.hello.slots.count);
@@ -151,7 +151,7 @@ impl ResourceManager {
         }
         self.jobs.insert(job, Default::default());
         for known in self.task_managers.values() {
-            if matches!(known.link, Link::Registered { .. }) {
+            if matches!(known.link, SessionState::Registered { .. }) {
                 let location = known.hello.location.clone();
                 let report = JobReport::default();
                 actions
@@ -165,7 +165,7 @@ impl ResourceManager {
     fn ask_for_reports(&mut self, now: Instant, job: JobId, actions: &mut Vec<ResourceManagerAction>) {
         for (&id, known) in &mut self.task_managers {
             // An unregistered task manager will send a full report anyway.
-            let Link::Registered { session } = known.link else { continue };
+            let SessionState::Registered { session } = known.link else { continue };
             if known.hello.reports_jobs && !mutant::active(Mutant::StreamsClosedByPanic) {
                 *known.asked.entry(job).or_default() += 1;
                 let command = TaskManagerCommand::ReportJob { job };

@@ -7,7 +7,7 @@ use tidemill_model::id::NodeId;
 use super::error::{Error, STALLED};
 use crate::runtime::raft::Member;
 use crate::runtime::server::blob_exchange::ask_to_sync;
-use crate::runtime::server::bootstrap::Identified;
+use crate::runtime::server::bootstrap::PeerIdentity;
 use crate::runtime::server::node::{Node, Replica};
 
 /// Interval between checks of a learner's progress.
@@ -52,7 +52,7 @@ pub(super) async fn catch_up(node: &Node, replica: &Replica, id: NodeId, member:
 
 /// Asks a new voter to fetch the blobs registered between its last sync and its promotion.
 /// The voter's regular sweep repairs a failure.
-pub(super) async fn settle_in(replica: &Replica, id: NodeId, found: &Identified) {
+pub(super) async fn settle_in(replica: &Replica, id: NodeId, found: &PeerIdentity) {
     match ask_to_sync(replica, id, &found.member).await {
         Ok(missing) if missing.is_empty() => {}
         Ok(missing) => tracing::warn!(node_id = %id, ?missing, "a new voter lacks blobs"),

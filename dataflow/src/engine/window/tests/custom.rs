@@ -104,8 +104,8 @@ fn custom_trigger_merges_with_its_windows() {
 
 #[test]
 fn custom_trigger_is_notified_of_window_cleanup() {
-    struct Told(AtomicI64);
-    impl Trigger<i64> for Told {
+    struct RecordingTrigger(AtomicI64);
+    impl Trigger<i64> for RecordingTrigger {
         fn on_element(&self, _: &i64, _: i64, _: TimeWindow, context: &mut TriggerContext<'_>) -> TriggerResult {
             context.state.bytes.push(7);
             TriggerResult::Continue
@@ -115,7 +115,7 @@ fn custom_trigger_is_notified_of_window_cleanup() {
             self.0.store(window.end, Ordering::Relaxed);
         }
     }
-    let told = Arc::new(Told(AtomicI64::new(0)));
+    let told = Arc::new(RecordingTrigger(AtomicI64::new(0)));
     let trigger = AnyTrigger::Custom(told.clone()).purging();
     let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), Some(trigger), 5);
     driver.add(1, 1);

@@ -1,14 +1,14 @@
 //! Tests that window state from released versions stays readable.
 
 use super::*;
-use crate::engine::snapshot::Form;
+use crate::engine::snapshot::ValueEncoding;
 
 fn bytes(hex: &str) -> Vec<u8> {
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
 }
 
 #[track_caller]
-fn check(driver: &Driver, stored: [(Form, &str); 2]) {
+fn check(driver: &Driver, stored: [(ValueEncoding, &str); 2]) {
     for (form, hex) in stored {
         assert_eq!(form.decode::<KeyWindows<Vec<i64>>>(&bytes(hex)).unwrap(), driver.keys, "{form:?}");
     }
@@ -23,9 +23,9 @@ fn windows_stored_by_the_first_release_are_read() {
     check(
         &panes,
         [
-            (Form::Wire, "010206283c01010101060708064f0668063b"),
+            (ValueEncoding::Wire, "010206283c01010101060708064f0668063b"),
             (
-                Form::Described,
+                ValueEncoding::Described,
                 "9281a25630980999a349363481a853657175656e63650181aa4f7074696f6e536f6d650281a6537472756374940300000181a8536571\
                  75656e63650481ad4e65777479706553747275637492040181a6537472756374940201000281ae4e65777479706556617269616e7493\
                  01000781a65374727563749400020003939201039405060601910890939202039401040506910097a4666f726da570616e6573a57374\
@@ -40,9 +40,9 @@ fn windows_stored_by_the_first_release_are_read() {
     check(
         &entries,
         [
-            (Form::Wire, "020206003c063c780101010106070801010601010640000000000000000080000000000000000080"),
+            (ValueEncoding::Wire, "020206003c063c780101010106070801010601010640000000000000000080000000000000000080"),
             (
-                Form::Described,
+                ValueEncoding::Described,
                 "9281a25630980c9ca349363481a6537472756374940400000181a853657175656e63650181aa4f7074696f6e536f6d6503a355363481\
                  ae4e65777479706556617269616e749305010581a6537472756374940301000281a853657175656e63650781ad4e6577747970655374\
                  7275637492060181a6537472756374940202000381ae4e65777479706556617269616e749301000a81a6537472756374940003000494\

@@ -39,15 +39,15 @@ fn count_windows_are_chunks_of_the_stream() {
 
 #[test]
 fn sliding_count_windows_look_back_as_far_as_their_evictor_keeps() {
-    struct Keeper {
+    struct EvictingHost {
         evictor: AnyEvictor<i64>,
         fired: Vec<Vec<i64>>,
     }
-    impl TimerSink for Keeper {
+    impl TimerSink for EvictingHost {
         fn register(&mut self, _: TimeDomain, _: i64) {}
         fn delete(&mut self, _: TimeDomain, _: i64) {}
     }
-    impl Host<i64, Vec<Stamped<i64>>> for Keeper {
+    impl Host<i64, Vec<Stamped<i64>>> for EvictingHost {
         fn fold(&mut self, contents: &mut Option<Vec<Stamped<i64>>>, value: i64) {
             contents.get_or_insert_default().push(Stamped { timestamp: value, value });
         }
@@ -64,7 +64,7 @@ fn sliding_count_windows_look_back_as_far_as_their_evictor_keeps() {
     for (size, slide) in [(5i64, 2i64), (2, 5), (3, 3), (4, 1)] {
         let windowing = Windowing::count_sliding(slide.unsigned_abs()).unwrap();
         let evictor = AnyEvictor::count(usize::try_from(size).unwrap(), Order::Before).unwrap();
-        let mut keeper = Keeper { evictor, fired: Vec::new() };
+        let mut keeper = EvictingHost { evictor, fired: Vec::new() };
         let mut keys = KeyWindows::default();
         let now = CurrentTimes { watermark: i64::MIN, processing_time: 0 };
         (0..30).for_each(|value| assert_eq!(windowing.add(&mut keys, value, 0, now, &mut keeper), AddOutcome::Kept));

@@ -27,12 +27,12 @@ const LINKS_MAX: usize = 40;
 const FOLDERS_MAX: usize = 256;
 
 /// An output's staging paths.
-pub(super) struct Places {
+pub(super) struct StagingPaths {
     pub(super) parent: PathBuf,
     name: String,
 }
 
-impl Places {
+impl StagingPaths {
     /// Returns `None` if the path has no file name.
     pub(super) fn of(path: &Path) -> Option<Self> {
         let name = staged_name(path.file_name()?);
@@ -69,7 +69,7 @@ impl Places {
     }
 }
 
-impl StagingLocation for Places {
+impl StagingLocation for StagingPaths {
     fn folder(&self) -> &Path {
         &self.parent
     }

@@ -120,11 +120,11 @@ fn commit_publishes_only_the_named_attempts() {
 }
 
 /// One commit step performed before a simulated crash. Part 1 comes from attempt 1, and part 2 from attempt 0.
-type Interruption = fn(&StagedOutput, &Places);
+type Interruption = fn(&StagedOutput, &StagingPaths);
 
 #[test]
 fn a_commit_that_was_interrupted_anywhere_is_completed_by_a_retry() {
-    let assemble = |places: &Places, part: &str, attempt: AttemptNumber| {
+    let assemble = |places: &StagingPaths, part: &str, attempt: AttemptNumber| {
         fs::create_dir_all(places.assembly(job(1))).unwrap();
         fs::rename(places.staging(job(1), attempt).join(part), places.assembly(job(1)).join(part)).unwrap();
     };

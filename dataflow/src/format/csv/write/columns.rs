@@ -8,13 +8,13 @@ use crate::format::flatten::{Error, Fields, Row};
 
 /// A field's dotted path within its record. Unnamed elements are numbered from 1, and a scalar record is named `value`.
 #[derive(Debug, Clone, Default)]
-struct Place {
+struct FieldPath {
     name: String,
     /// For each open compound value: the length of its path, and the number of elements started.
     open: Vec<(usize, usize)>,
 }
 
-impl Place {
+impl FieldPath {
     fn part(&mut self, name: Option<&str>) {
         let Some((above, count)) = self.open.last_mut() else { return };
         *count += 1;
@@ -45,7 +45,7 @@ pub(super) struct Columns {
     pub(super) names: Vec<String>,
     /// Fields seen so far in the current record.
     count: usize,
-    place: Place,
+    place: FieldPath,
 }
 
 impl Columns {

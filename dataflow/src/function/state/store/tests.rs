@@ -9,7 +9,7 @@ use tidemill_model::id::SubtaskIndex;
 use tidemill_model::key_group::KeyGroup;
 
 use super::*;
-use crate::engine::snapshot::Form;
+use crate::engine::snapshot::ValueEncoding;
 use crate::state::{FrozenState, TimeToLive, decode_entries, sections};
 
 const GROUPS: u32 = 16;
@@ -84,8 +84,10 @@ fn freeze(store: &mut StateStore<u64>) -> Box<dyn FrozenState> {
 fn held(store: &mut StateStore<u64>) -> usize {
     let frozen = freeze(store);
     let groups = 0..frozen.groups().len();
-    usize::try_from(groups.map(|group| frozen.encode(group, Form::Wire, &mut Vec::new()).unwrap()).sum::<u64>())
-        .unwrap()
+    usize::try_from(
+        groups.map(|group| frozen.encode(group, ValueEncoding::Wire, &mut Vec::new()).unwrap()).sum::<u64>(),
+    )
+    .unwrap()
 }
 
 #[test]
@@ -267,7 +269,7 @@ fn a_frozen_group_stays_as_it_was() {
         }
         let mut seen = BTreeMap::new();
         assert_eq!(frozen.groups(), versions);
-        for (section, _) in sections(frozen.as_ref(), Form::Wire, GROUPS) {
+        for (section, _) in sections(frozen.as_ref(), ValueEncoding::Wire, GROUPS) {
             decode_entries(&section, |key: u64, value: String| drop(seen.insert(key, value))).unwrap();
         }
         assert_eq!(seen, (0..100u64).map(|key| (key, key.to_string())).collect());
