@@ -84,7 +84,6 @@ impl DiskBug {
 
 impl Bug {
     /// Returns the missing capability, or `None` if this machine can inject the bug.
-    #[must_use]
     pub fn missing(self) -> Option<String> {
         match self {
             Self::Server(_) => None,

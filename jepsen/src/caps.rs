@@ -46,20 +46,17 @@ fn try_all() -> Vec<Capability> {
 }
 
 /// Returns why a veth network cannot be built, or `None` if it can.
-#[must_use]
 pub fn lacks_veth() -> Option<String> {
     let needed = ["root", "ip", "nft", "namespaces"];
     needed.into_iter().find_map(lacks)
 }
 
 /// Returns why the capability is missing, or `None` if it is available.
-#[must_use]
 pub fn lacks(name: &str) -> Option<String> {
     let capability = all().iter().find(|capability| capability.name == name)?;
     capability.missing.as_ref().map(|why| format!("{name}: {why}"))
 }
 
-#[must_use]
 pub fn has(name: &str) -> bool {
     lacks(name).is_none()
 }

@@ -29,13 +29,11 @@ impl Recorder {
     }
 
     /// Allocates a logical process id.
-    #[must_use]
     pub fn fresh_client(&self) -> u64 {
         self.clients.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Returns the recorded operations, sorted by call time.
-    #[must_use]
     pub fn history(&self) -> Vec<Op> {
         let mut ops = self.ops.lock().unwrap_or_else(PoisonError::into_inner).clone();
         ops.sort_by_key(|op| (op.call, op.client));

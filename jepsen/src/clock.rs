@@ -5,13 +5,11 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 
 /// Returns `CLOCK_MONOTONIC` in nanoseconds.
-#[must_use]
 pub fn now() -> u64 {
     nanoseconds(ClockId::Monotonic)
 }
 
 /// Returns nanoseconds since the Unix epoch, for matching a report with logs.
-#[must_use]
 pub fn wall() -> u64 {
     nanoseconds(ClockId::Realtime)
 }
@@ -22,13 +20,11 @@ pub fn pause(duration: Duration) {
 }
 
 /// Converts a duration to nanoseconds, saturating.
-#[must_use]
 pub fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Returns `to - from` in seconds; the result may be negative.
-#[must_use]
 pub fn seconds(from: u64, to: u64) -> f64 {
     if to >= from { (to - from) as f64 / 1e9 } else { -((from - to) as f64 / 1e9) }
 }

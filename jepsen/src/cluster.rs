@@ -152,7 +152,6 @@ impl Cluster {
     }
 
     /// Returns the hosts of a role, without the spare.
-    #[must_use]
     pub fn hosts(&self, role: Role) -> Vec<Host> {
         self.servers().filter(|host| host.role == role && Some(*host) != self.spare).collect()
     }
@@ -163,43 +162,36 @@ impl Cluster {
     }
 
     /// Returns the client addresses of all coordinators, including the spare.
-    #[must_use]
     pub fn addresses(&self) -> BTreeMap<Host, String> {
         let address = |host: Host| format!("{}:{CLIENT_PORT}", self.net.address(host));
         self.servers().filter(|host| host.role == Role::Coordinator).map(|host| (host, address(host))).collect()
     }
 
     /// Returns the checkpoint folder.
-    #[must_use]
     pub fn checkpoints(&self) -> PathBuf {
         self.stored("checkpoints")
     }
 
     /// Returns a path in the shared store.
-    #[must_use]
     pub fn stored(&self, name: &str) -> PathBuf {
         self.folders.data.join(disks::STORE).join(name)
     }
 
     /// Returns the data directory of a host.
-    #[must_use]
     pub fn data(&self, host: Host) -> PathBuf {
         self.folders.data.join(host.to_string())
     }
 
-    #[must_use]
     pub fn raft_address(&self, host: Host) -> String {
         format!("{}:{RAFT_PORT}", self.net.address(host))
     }
 
     /// Creates a client of all coordinators.
-    #[must_use]
     pub fn client(&self, timeout: Duration) -> JobClient {
         self.client_of(self.addresses().into_values().collect()).with_timeout(timeout)
     }
 
     /// Creates a client of some coordinators.
-    #[must_use]
     pub fn client_of(&self, addresses: Vec<String>) -> JobClient {
         self.token.iter().fold(JobClient::new(addresses), JobClient::with_token)
     }
@@ -306,7 +298,6 @@ impl Cluster {
     }
 
     /// Returns a host's process, or `None` if it was not started or was taken.
-    #[must_use]
     pub fn process(&self, host: Host) -> Option<&Process> {
         self.processes.get(&host)
     }

@@ -61,7 +61,6 @@ pub enum CallKind {
 }
 
 impl CallKind {
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -77,7 +76,6 @@ impl CallKind {
     }
 
     /// Returns whether the call is read-only. An unanswered read carries no information.
-    #[must_use]
     pub fn is_read(&self) -> bool {
         match self {
             Self::Read | Self::ReadList | Self::Get | Self::List => true,
@@ -103,7 +101,6 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Ok { .. } => "ok",
@@ -113,7 +110,6 @@ impl Outcome {
     }
 
     /// Returns the answer, or `None` unless the outcome is `Ok`.
-    #[must_use]
     pub fn answer(&self) -> Option<&Answer> {
         match self {
             Self::Ok { output } => Some(output),
@@ -145,13 +141,11 @@ pub enum Answer {
 }
 
 impl Op {
-    #[must_use]
     pub fn is_ok(&self) -> bool {
         matches!(self.outcome, Outcome::Ok { .. })
     }
 
     /// Returns whether checkers must consider the call. Excludes definite failures and unanswered reads.
-    #[must_use]
     pub fn counts(&self) -> bool {
         match self.outcome {
             Outcome::Ok { .. } => true,
@@ -161,7 +155,6 @@ impl Op {
     }
 
     /// Returns the latest time at which the call can take effect; `u64::MAX` without an answer.
-    #[must_use]
     pub fn latest(&self) -> u64 {
         match (&self.outcome, self.returned) {
             (Outcome::Ok { .. }, Some(returned)) => returned,

@@ -46,7 +46,6 @@ impl Host {
     }
 
     /// Returns the last octet of the host's address, unique within the run.
-    #[must_use]
     pub fn octet(self) -> u8 {
         let base = match self.role {
             Role::Coordinator => 10,

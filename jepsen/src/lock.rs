@@ -11,7 +11,6 @@ use rustix::fs::{FlockOperation, flock};
 pub const VARIABLE: &str = "TIDEMILL_JOB_JEPSEN_RUN";
 
 /// Returns this user's folder for lock files and default run output.
-#[must_use]
 pub fn folder() -> PathBuf {
     std::env::temp_dir().join(format!("tidemill-jepsen-{}", rustix::process::geteuid().as_raw()))
 }
@@ -52,7 +51,6 @@ impl Lock {
         Ok(Some(Self { run: run.to_owned(), path, _file: file }))
     }
 
-    #[must_use]
     pub fn run(&self) -> &str {
         &self.run
     }
@@ -74,7 +72,6 @@ impl Lock {
     }
 
     /// Hashes the run's name to a subnet number. Collisions are possible.
-    #[must_use]
     pub fn subnet(&self) -> u8 {
         self.run.bytes().fold(7, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte))
     }
@@ -88,7 +85,6 @@ impl Drop for Lock {
 }
 
 /// Lists the runs that have a lock file.
-#[must_use]
 pub fn runs() -> Vec<String> {
     let Ok(entries) = fs::read_dir(folder()) else { return Vec::new() };
     let names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());

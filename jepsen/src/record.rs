@@ -145,13 +145,11 @@ pub struct Run {
 }
 
 impl Run {
-    #[must_use]
     pub fn phase(&self, name: &str) -> Option<&PhaseTimes> {
         self.phases.iter().find(|phase| phase.name == name)
     }
 
     /// Returns the record of a phase's sequence jobs, or `None` if the phase has none.
-    #[must_use]
     pub fn sequence(&self, phase: &str) -> Option<&SequenceRecord> {
         self.sequences.iter().find(|sequence| sequence.phase == phase)
     }

@@ -45,7 +45,6 @@ pub struct Setup {
     pub folder: PathBuf,
 }
 
-#[must_use]
 pub fn hosts(schedule: &Schedule) -> Vec<Host> {
     let coordinators = (1..=schedule.coordinators).map(Host::coordinator);
     let task_managers = (1..=schedule.task_managers).map(Host::task_manager);

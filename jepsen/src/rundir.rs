@@ -53,7 +53,6 @@ impl RunDir {
         Self { path: path.to_owned() }
     }
 
-    #[must_use]
     pub fn file(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }

@@ -63,12 +63,10 @@ impl Entry {
     }
 
     /// Returns the offset from the start of the phase.
-    #[must_use]
     pub fn begins(&self) -> Duration {
         Duration::from_millis(self.at_ms)
     }
 
-    #[must_use]
     pub fn lasts(&self) -> Duration {
         Duration::from_millis(self.for_ms)
     }
@@ -147,7 +145,6 @@ impl Schedule {
     }
 
     /// Returns the spare coordinator's host, or `None` if the members never change.
-    #[must_use]
     pub fn spare(&self) -> Option<Host> {
         let entries = self.phases.iter().flat_map(|phase| &phase.faults);
         let mut faults = entries.flat_map(|entry| [Some(entry.fault), entry.during]).flatten();
@@ -156,7 +153,6 @@ impl Schedule {
     }
 
     /// Returns the total duration of the phases.
-    #[must_use]
     pub fn time(&self) -> Duration {
         Duration::from_millis(self.phases.iter().map(|phase| phase.time_ms).sum())
     }
@@ -175,7 +171,6 @@ fn phase(name: &str, time_ms: u64, leader_changes: u32, faults: Vec<Entry>) -> P
 }
 
 /// Builds the continuous integration suite: each leader fault once, with the default timers.
-#[must_use]
 pub fn smoke(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
     let chance = &mut chance;
@@ -203,7 +198,6 @@ fn power_loss(chance: &mut Stream) -> Phase {
 }
 
 /// Cuts the power of all coordinators at once while clients write.
-#[must_use]
 pub fn lose_power_of_all(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
     let all = fault(&mut chance, 3_000, Fault::PowerLoss, Target::AllCoordinators, 500);
@@ -211,7 +205,6 @@ pub fn lose_power_of_all(seed: u64) -> Schedule {
 }
 
 /// Cuts the power of one follower.
-#[must_use]
 pub fn lose_power_of_follower(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
     let follower = fault(&mut chance, 1_000, Fault::PowerLoss, Target::Follower, 1_000);
@@ -225,7 +218,6 @@ fn old_folder(chance: &mut Stream) -> Phase {
 }
 
 /// Kills the leader once.
-#[must_use]
 pub fn kill_once(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
     let kill = fault(&mut chance, 1_000, Fault::Kill, Target::Leader, 2_000);
@@ -233,7 +225,6 @@ pub fn kill_once(seed: u64) -> Schedule {
 }
 
 /// Repeatedly pauses the leader for long enough that another coordinator takes over.
-#[must_use]
 pub fn pause_often(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
     let pauses = (0..6).map(|number| fault(&mut chance, 1_000 + number * 6_000, Fault::Pause, Target::Leader, 3_000));

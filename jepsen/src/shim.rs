@@ -62,7 +62,6 @@ impl Control {
     }
 
     /// Returns the environment variables that preload the library with this control file.
-    #[must_use]
     pub fn environment(&self, library: &Path) -> Vec<(String, String)> {
         let entry = |name: &str, path: &Path| (name.to_owned(), path.display().to_string());
         vec![entry("LD_PRELOAD", library), entry(VARIABLE, &self.path)]

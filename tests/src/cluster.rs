@@ -90,12 +90,10 @@ impl TestCluster {
     }
 
     /// Returns a path in the test's folder.
-    #[must_use]
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    #[must_use]
     pub fn client(&self) -> JobClient {
         self.processes.client()
     }
@@ -202,7 +200,6 @@ pub struct HeldJob {
 
 impl HeldJob {
     /// Returns the client's process id.
-    #[must_use]
     pub fn process_id(&self) -> u32 {
         self.submitted.process_id()
     }
@@ -243,7 +240,6 @@ impl SubmittedProgram {
     }
 
     /// Returns the client's process id.
-    #[must_use]
     pub fn process_id(&self) -> u32 {
         self.client.0.id()
     }
@@ -287,7 +283,6 @@ pub struct ProgramExit {
 }
 
 /// Returns the sorted output of the `sequence` job for the numbers below `count`.
-#[must_use]
 pub fn expected_sums(count: u64) -> Vec<String> {
     let sum = |digit: u64| (0..count).filter(|n| n % 10 == digit).sum::<u64>();
     (0..10).map(|digit| format!("{digit} {}", sum(digit))).collect()

@@ -24,7 +24,6 @@ pub struct Load {
 }
 
 impl Load {
-    #[must_use]
     #[expect(clippy::disallowed_methods, reason = "a test's own task, which is waited for")]
     pub fn start(client: JobClient) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
@@ -50,7 +49,6 @@ impl Load {
 }
 
 /// Builds a job that needs too many slots to ever be scheduled.
-#[must_use]
 pub fn waiting_job() -> JobSpec {
     let operator = OperatorDescriptor { name: "source".to_owned(), uid: "source".to_owned() };
     let vertex = JobVertex {

@@ -43,7 +43,6 @@ pub fn write_input(folder: &Path, count: u64, files: u64) -> Result<()> {
 }
 
 /// Returns the sorted output for `count` input lines.
-#[must_use]
 pub fn expected(count: u64) -> Vec<String> {
     let mut counts = BTreeMap::new();
     let mut sums = BTreeMap::new();
@@ -79,7 +78,6 @@ pub fn check(found: &[String], count: u64) -> Result<()> {
 }
 
 /// Totals each key's window sums, regardless of window size.
-#[must_use]
 pub fn sums_of_windows(lines: &[String]) -> BTreeMap<&str, u64> {
     let mut sums = BTreeMap::new();
     for line in lines {

@@ -43,7 +43,6 @@ pub enum Slot {
 
 impl Slot {
     /// Returns the byte offset in the control file.
-    #[must_use]
     pub const fn offset(self) -> usize {
         8 * self as usize
     }

@@ -7,7 +7,6 @@ use super::verdict::Verdict;
 use crate::history::{Answer, CallKind, Op, Outcome};
 
 /// Checks the lists of a phase.
-#[must_use]
 pub fn check(history: &[Op], phase: &str) -> Verdict {
     let mut lists: BTreeMap<&str, Vec<&Op>> = BTreeMap::new();
     for op in history.iter().filter(|op| op.phase == phase) {

@@ -10,7 +10,6 @@ use super::verdict::Verdict;
 use crate::sequence::record::{CheckpointSample, SequenceRecord};
 
 /// C1: completed ids increase in log order, and each id identifies one checkpoint.
-#[must_use]
 pub fn ids(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     let mut completed = 0;
     for job in &record.jobs {
@@ -59,7 +58,6 @@ fn twice(timeline: &Timeline<'_>) -> Option<(String, (u64, u64))> {
 }
 
 /// C2: a later query never reports an older checkpoint as the newest.
-#[must_use]
 pub fn newest(record: &SequenceRecord) -> Verdict {
     let mut looks = 0;
     for job in &record.jobs {
@@ -81,7 +79,6 @@ pub fn newest(record: &SequenceRecord) -> Verdict {
 
 /// C3: every attempt restores the acknowledged state of the checkpoint that was newest when it was scheduled. An
 /// attempt starts empty only if no checkpoint existed.
-#[must_use]
 pub fn restores(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     let mut restored = 0;
     for job in &record.jobs {

@@ -7,7 +7,6 @@ use tidemill_model::event::{Event, EventAttempt, EventRecord};
 use super::verdict::Verdict;
 
 /// L2: the epochs that a task manager incarnation accepts never decrease.
-#[must_use]
 pub fn no_older_epoch(events: &[EventRecord]) -> Verdict {
     let mut newest: BTreeMap<String, u64> = BTreeMap::new();
     let mut obeyed = 0;
@@ -46,7 +45,6 @@ pub fn no_older_epoch(events: &[EventRecord]) -> Verdict {
 }
 
 /// L4: each attempt starts at most once.
-#[must_use]
 pub fn one_execution(events: &[EventRecord]) -> Verdict {
     let mut started: BTreeMap<EventAttempt, u64> = BTreeMap::new();
     let mut starts = 0;
@@ -92,7 +90,6 @@ fn in_order(events: &[EventRecord]) -> Vec<&EventRecord> {
 }
 
 /// Returns the task start and stop events in a time range, as log lines.
-#[must_use]
 pub fn task_changes(events: &[EventRecord], from: u64, to: u64) -> Vec<String> {
     let changed = |record: &&EventRecord| {
         matches!(record.event, Event::TaskStart { .. } | Event::TaskStop { .. })

@@ -27,7 +27,6 @@ pub struct Leadership {
 }
 
 /// Returns all leaderships, sorted by start time.
-#[must_use]
 pub fn leaderships(events: &[EventRecord]) -> Vec<Leadership> {
     let start = |record: &EventRecord| {
         let Event::LeaderStart { term, raft_term, .. } = &record.event else { return None };
@@ -40,7 +39,6 @@ pub fn leaderships(events: &[EventRecord]) -> Vec<Leadership> {
 }
 
 /// L1: one node for each epoch and for each Raft term, and epochs grow with the terms.
-#[must_use]
 pub fn one_leader(events: &[EventRecord]) -> Verdict {
     let leaderships = leaderships(events);
     if leaderships.is_empty() {
@@ -73,14 +71,12 @@ pub fn one_leader(events: &[EventRecord]) -> Verdict {
 }
 
 /// Counts the leaderships that began in a time range.
-#[must_use]
 pub fn changes(run: &Run, from: u64, to: u64) -> u32 {
     let begun = leaderships(&run.events).iter().filter(|leadership| (from..=to).contains(&leadership.at)).count();
     u32::try_from(begun).unwrap_or(u32::MAX)
 }
 
 /// L3: the epochs of effective commands never decrease in log order.
-#[must_use]
 pub fn no_older_decision(events: &[EventRecord]) -> Verdict {
     let mut applied: BTreeMap<u64, (u64, &EventRecord)> = BTreeMap::new();
     for record in events {
@@ -106,13 +102,11 @@ pub fn no_older_decision(events: &[EventRecord]) -> Verdict {
     Verdict::valid(format!("{} commands in the order of their epochs", applied.len()))
 }
 
-#[must_use]
 pub fn isolates_coordinator(fault: &FaultRecord) -> bool {
     fault.fault.isolates() && fault.targets.iter().all(|host| host.role == Role::Coordinator)
 }
 
 /// L5: no call succeeds on a leader that has been isolated for longer than its lease.
-#[must_use]
 pub fn isolated_leader_is_silent(run: &Run, phase: &str) -> Verdict {
     let isolations = run
         .faults_of(phase)

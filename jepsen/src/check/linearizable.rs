@@ -15,7 +15,6 @@ const CONTEXT: usize = 12;
 type Part = Vec<(Op, Operation<CallKind, Answer>)>;
 
 /// Checks the keys of a phase.
-#[must_use]
 pub fn check(history: &[Op], phase: &str) -> Verdict {
     let mut registers = partition(history, phase, is_register);
     registers.values_mut().for_each(settle);
@@ -50,7 +49,6 @@ fn judge<M: Model<Input = CallKind, Output = Answer>>(model: &M, key: &str, part
 }
 
 /// Formats a call as one line.
-#[must_use]
 pub fn describe(op: &Op) -> String {
     let result = match &op.outcome {
         Outcome::Ok { output } => format!("{output:?}"),

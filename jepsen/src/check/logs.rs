@@ -33,7 +33,6 @@ fn in_text(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Checks the complaints, ignoring those about files that a fault damaged.
-#[must_use]
 pub fn check(complaints: &[String], faults: &[FaultRecord]) -> Verdict {
     let damaged: Vec<&str> = faults.iter().flat_map(damaged).collect();
     let is_due = |line: &&String| damaged.iter().any(|path| line.contains(path));
@@ -60,7 +59,6 @@ fn damaged(fault: &FaultRecord) -> Vec<&str> {
 }
 
 /// Z1: no resources remain after the cluster has stopped.
-#[must_use]
 pub fn nothing_left(leftovers: &[String]) -> Verdict {
     match leftovers.first() {
         None => Verdict::valid("the cancelled job's executors ended, and no process was left on any host"),

@@ -55,7 +55,6 @@ pub const CHECKERS: [(&str, &str); 23] = [
 ];
 
 /// Runs all checkers.
-#[must_use]
 pub fn all(run: &Run) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut say = |checker: &str, phase: &str, verdict: Verdict| {

@@ -23,7 +23,6 @@ struct Job<'a> {
 }
 
 /// Checks that each reader opened after a restore began at its split's checkpointed position.
-#[must_use]
 pub fn check(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     let jobs: Vec<Job<'_>> = jobs(record, events);
     let mut compared = 0;

@@ -11,7 +11,6 @@ use crate::sequence::{Counted, Numbered, id_of, place_of};
 const SHOWN: usize = 5;
 
 /// Checks that the jobs ended as expected, and that their committed output is exact and never changed.
-#[must_use]
 pub fn check(record: &SequenceRecord) -> Verdict {
     let between =
         (record.output_looks.first().map_or(0, |look| look.at), record.output_looks.last().map_or(0, |look| look.at));

@@ -23,7 +23,6 @@ const BUSY_MARGIN: Duration = Duration::from_millis(300);
 pub const BASELINE: &str = "baseline";
 
 /// D1: attempts, executors and task managers are the same in every sample of a phase, and no takeover restarted a task.
-#[must_use]
 pub fn undisturbed(run: &Run, phase: &PhaseTimes) -> Verdict {
     if let Some(change) = fence::task_changes(&run.events, phase.from, phase.to).into_iter().next() {
         return Verdict::invalid(format!("a task started or ended: {change}"), vec![change], (phase.from, phase.to));
@@ -111,7 +110,6 @@ fn takeovers(run: &Run, phase: &PhaseTimes) -> Verdict {
 }
 
 /// Returns the longest output gap of any sink in the phase: its length in seconds and its start time.
-#[must_use]
 pub fn longest_gap(run: &Run, phase: &PhaseTimes) -> Option<(f64, u64)> {
     let first = phase.from / BUCKET + 1;
     let last = phase.to / BUCKET;
@@ -135,7 +133,6 @@ pub fn longest_gap(run: &Run, phase: &PhaseTimes) -> Option<(f64, u64)> {
 }
 
 /// Describes the load if the machine was too busy for timing checks; otherwise returns `None`.
-#[must_use]
 pub fn busy(run: &Run, from: u64, to: u64) -> Option<String> {
     let margin = nanos(BUSY_MARGIN);
     let window = from.saturating_sub(margin)..=to.saturating_add(margin);
@@ -148,7 +145,6 @@ pub fn busy(run: &Run, from: u64, to: u64) -> Option<String> {
 }
 
 /// D2: no sink's output gap exceeds the bound derived from the baseline.
-#[must_use]
 pub fn output_goes_on(run: &Run, phase: &PhaseTimes) -> Verdict {
     let baseline = run.phase(BASELINE).and_then(|baseline| longest_gap(run, baseline));
     let Some((baseline, _)) = baseline else { return Verdict::unknown("there is no baseline") };
@@ -170,7 +166,6 @@ pub fn output_goes_on(run: &Run, phase: &PhaseTimes) -> Verdict {
 }
 
 /// Returns the phase's output rate in records per second.
-#[must_use]
 pub fn rate(run: &Run, phase: &PhaseTimes) -> f64 {
     let first = phase.from / BUCKET + 1;
     let last = phase.to / BUCKET;
@@ -179,7 +174,6 @@ pub fn rate(run: &Run, phase: &PhaseTimes) -> f64 {
 }
 
 /// D3: the output rate is at least half of the baseline rate.
-#[must_use]
 pub fn rate_goes_on(run: &Run, phase: &PhaseTimes) -> Verdict {
     let Some(baseline) = run.phase(BASELINE).map(|baseline| rate(run, baseline)).filter(|rate| *rate > 0.0) else {
         return Verdict::unknown("there is no baseline");

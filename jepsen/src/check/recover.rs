@@ -16,7 +16,6 @@ const MOVE_S: f64 = 11.0;
 
 /// Returns the seconds from a fault until a write sent after it is acknowledged. Ignores paused and isolated targets,
 /// which lead until their lease expires.
-#[must_use]
 pub fn until_write(run: &Run, fault: &FaultRecord) -> Option<f64> {
     let is_away = fault.fault.isolates() || matches!(fault.fault, Fault::Pause | Fault::Freeze);
     let is_hit =
@@ -28,7 +27,6 @@ pub fn until_write(run: &Run, fault: &FaultRecord) -> Option<f64> {
 
 /// Returns the seconds from a fault until a sequence job completes a checkpoint triggered after it. By then all
 /// subtasks have recovered and earlier output is visible.
-#[must_use]
 pub fn until_checkpoint(run: &Run, fault: &FaultRecord) -> Option<f64> {
     let record = run.sequence(&fault.phase)?;
     let completed = record.jobs.iter().flat_map(|job| {
@@ -43,7 +41,6 @@ pub fn until_checkpoint(run: &Run, fault: &FaultRecord) -> Option<f64> {
 
 /// Checks the time to the first write after each fault. The time counts from the fault's end if the fault leaves no
 /// majority, degrades a link, or spans another fault.
-#[must_use]
 pub fn check(run: &Run, phase: &PhaseTimes) -> Verdict {
     let mut times = Vec::new();
     for fault in run.faults_of(&phase.name) {
@@ -70,7 +67,6 @@ pub fn check(run: &Run, phase: &PhaseTimes) -> Verdict {
 
 /// R2: during a long cut between workers, the job names the cut and completes a checkpoint elsewhere. Returns `None` if
 /// the phase has no such cut.
-#[must_use]
 pub fn leaves_cut(run: &Run, phase: &str) -> Option<Verdict> {
     let long = |fault: &&FaultRecord| fault.fault.is_between_workers() && seconds(fault.from, fault.to) >= MOVE_S;
     let judge = |fault: &FaultRecord| {

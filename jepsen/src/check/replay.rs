@@ -10,7 +10,6 @@ use super::verdict::Verdict;
 use crate::history::{Answer, CallKind, Op};
 
 /// Checks the operations of a phase.
-#[must_use]
 pub fn check(history: &[Op], phase: &str) -> Verdict {
     let mut indexed: Vec<(u64, &Op)> = history
         .iter()

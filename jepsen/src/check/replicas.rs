@@ -11,7 +11,6 @@ use crate::host::Host;
 use crate::record::{Run, StatusSample};
 
 /// Checks the whole run.
-#[must_use]
 pub fn check(run: &Run) -> Verdict {
     let applied = match applied(&run.events) {
         Ok(applied) => applied,

@@ -17,7 +17,6 @@ use crate::sequence::record::{CheckpointSample, SequenceRecord};
 const GARBAGE_LIMIT: Duration = Duration::from_secs(20);
 
 /// C5: in every sample, each file of each retained checkpoint exists and is long enough.
-#[must_use]
 pub fn complete(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     let mut compared = 0;
     for look in &record.checkpoint_looks {
@@ -47,7 +46,6 @@ pub fn complete(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
 
 /// C5 for a damaged newest checkpoint: the job must fail and name a damaged file, rather than restore another
 /// checkpoint.
-#[must_use]
 pub fn loud(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     let Some(job) = record.jobs.first() else { return Verdict::unknown("no job ran") };
     let timeline = Timeline::of(events, job.job);
@@ -82,7 +80,6 @@ fn needed(events: &[EventRecord], of: JobId) -> BTreeMap<u64, &[EventFile]> {
 }
 
 /// Z1: the retention limit holds, unreferenced files are deleted promptly, and nothing remains after the jobs end.
-#[must_use]
 pub fn nothing_left(record: &SequenceRecord, events: &[EventRecord]) -> Verdict {
     if let Some(first) = record.left.first() {
         let why = format!("{} things were left: {first}", record.left.len());

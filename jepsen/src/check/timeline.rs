@@ -117,7 +117,6 @@ impl<'a> Timeline<'a> {
 
     /// Returns the newest checkpoint completed before an attempt number was scheduled. `Some(None)`: no checkpoint
     /// existed. `None`: the scheduling was not logged.
-    #[must_use]
     pub fn base(&self, attempt: u32) -> Option<Option<Completion<'a>>> {
         // A repeated proposal schedules nothing new, so the first entry counts.
         let (index, _) = self.scheduled.iter().find(|(_, number)| **number == attempt)?;
@@ -125,13 +124,11 @@ impl<'a> Timeline<'a> {
     }
 
     /// Returns the highest attempt number deployed by the time `at`.
-    #[must_use]
     pub fn attempt_at(&self, at: u64) -> Option<u32> {
         self.deployed.iter().filter(|(_, deployed)| **deployed <= at).map(|(number, _)| *number).max()
     }
 
     /// Counts the attempt numbers that restored a checkpoint.
-    #[must_use]
     pub fn restores(&self) -> usize {
         let mut numbers: Vec<u32> = self.restored.iter().map(|restored| restored.attempt.attempt.0).collect();
         numbers.sort_unstable();

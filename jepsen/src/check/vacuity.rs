@@ -19,7 +19,6 @@ const OK_PER_PHASE: usize = 50;
 const OPS: [&str; 9] = ["read", "write", "cas", "append", "read-list", "submit", "cancel", "get", "list"];
 
 /// Checks that every fault of a phase fired, the phase reached its minimum counts, and clients got answers.
-#[must_use]
 pub fn phase(run: &Run, phase: &PhaseTimes) -> Verdict {
     let mut fired = 0;
     for fault in run.faults_of(&phase.name) {
@@ -64,7 +63,6 @@ pub fn phase(run: &Run, phase: &PhaseTimes) -> Verdict {
 }
 
 /// Checks that every kind of operation was answered often enough for the length of the run.
-#[must_use]
 pub fn operations(run: &Run) -> Verdict {
     let time: u64 = run.phases.iter().map(|phase| phase.to - phase.from).sum();
     let needed = OK_PER_OP.min(time / nanos(Duration::from_secs(OK_PER_OP_S))).max(1);

@@ -42,7 +42,6 @@ impl Verdict {
         Self::Invalid { why: why.into(), ops, between }
     }
 
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Valid { .. } => "valid",
@@ -52,7 +51,6 @@ impl Verdict {
         }
     }
 
-    #[must_use]
     pub fn reason(&self) -> &str {
         match self {
             Self::Valid { evidence } => evidence,

@@ -10,7 +10,6 @@ use crate::schedule::Fault;
 
 /// Checks that a task manager with the wrong checkpoint folder is named and blocks all checkpoints. Also checks that
 /// the newer of two task managers with one name stays registered.
-#[must_use]
 pub fn check(run: &Run, phase: &str) -> Verdict {
     let mut found = Vec::new();
     for fault in run.faults_of(phase).filter(|fault| fault.fault.package() == "worker") {

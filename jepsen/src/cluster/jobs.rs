@@ -93,7 +93,6 @@ impl Cluster {
 }
 
 /// Returns whether every subtask is running or finished.
-#[must_use]
 pub fn runs(details: &JobDetails) -> bool {
     let runs = |attempt: &AttemptDetails| matches!(attempt.report.state.name(), "RUNNING" | "FINISHED");
     !details.attempts.is_empty() && details.attempts.iter().all(runs)

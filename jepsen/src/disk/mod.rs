@@ -66,7 +66,6 @@ impl Disk {
     }
 
     /// Returns the mount point.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.mount
     }
@@ -175,14 +174,12 @@ fn attached() -> Vec<(String, String)> {
 }
 
 /// Lists the runs that have attached disks.
-#[must_use]
 pub fn runs() -> Vec<String> {
     let run = |(_, file): (String, String)| Some(file.strip_prefix("tmj-")?.split_once('-')?.0.to_owned());
     attached().into_iter().filter_map(run).collect()
 }
 
 /// Describes a run's attached disks.
-#[must_use]
 pub fn left_of(run_id: &str) -> Vec<String> {
     let own = attached().into_iter().filter(|(_, file)| file.starts_with(&prefix(run_id)));
     own.map(|(device, file)| format!("disk {file} on {device}")).collect()

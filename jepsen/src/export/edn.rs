@@ -8,7 +8,6 @@ use std::fmt::Write;
 use crate::history::{Answer, CallKind, Op, Outcome};
 
 /// Formats the history as EDN, with invocations and completions in time order.
-#[must_use]
 pub fn write(history: &[Op]) -> String {
     let mut events: Vec<(u64, bool, &Op)> = Vec::with_capacity(history.len() * 2);
     for op in history {

@@ -9,7 +9,6 @@ use anyhow::{Context, bail};
 use crate::clock;
 
 /// Returns the cgroup v2 mount point, or `None` if it is not mounted.
-#[must_use]
 pub fn mount_point() -> Option<PathBuf> {
     let mounts = fs::read_to_string("/proc/self/mounts").ok()?;
     let is_v2 = |line: &&str| line.split_whitespace().nth(2) == Some("cgroup2");
@@ -35,13 +34,11 @@ impl Cgroup {
     }
 
     /// Returns the path of `cgroup.procs`.
-    #[must_use]
     pub fn processes(&self) -> PathBuf {
         self.path.join("cgroup.procs")
     }
 
     /// Returns the ids of the live member processes.
-    #[must_use]
     pub fn members(&self) -> Vec<u32> {
         members(&self.path)
     }

@@ -88,7 +88,6 @@ impl Drop for Process {
 }
 
 /// Describes an exit status.
-#[must_use]
 pub fn ended(status: ExitStatus) -> String {
     match (status.signal(), status.code()) {
         (Some(signal), _) => format!("signal {signal}"),

@@ -63,7 +63,6 @@ pub struct Stat {
 
 impl Stat {
     /// Reads a process's status, or returns `None` if the process does not exist.
-    #[must_use]
     pub fn read(id: u32) -> Option<Self> {
         Self::parse(&fs::read_to_string(format!("/proc/{id}/stat")).ok()?)
     }
@@ -80,7 +79,6 @@ impl Stat {
 }
 
 /// Returns all processes except zombies, by id.
-#[must_use]
 pub fn living() -> BTreeMap<u32, Stat> {
     let Ok(entries) = fs::read_dir("/proc") else { return BTreeMap::new() };
     let ids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
@@ -88,20 +86,17 @@ pub fn living() -> BTreeMap<u32, Stat> {
 }
 
 /// Returns the number of runnable threads on the machine.
-#[must_use]
 pub fn runnable() -> Option<u32> {
     let text = fs::read_to_string("/proc/stat").ok()?;
     text.lines().find_map(|line| line.strip_prefix("procs_running "))?.trim().parse().ok()
 }
 
 /// Returns the live children of a process.
-#[must_use]
 pub fn children(parent: u32) -> Vec<ProcessKey> {
     living().into_values().filter(|stat| stat.parent == parent).map(|stat| stat.key).collect()
 }
 
 /// Returns the other live processes whose command line contains `text`.
-#[must_use]
 pub fn mentioning(text: &str) -> Vec<ProcessKey> {
     let own = std::process::id();
     let mentions = |stat: &Stat| {

@@ -84,7 +84,6 @@ impl SurvivalVerdict {
 }
 
 /// Tests a program and returns the exit code.
-#[must_use]
 pub fn run(arguments: &Arguments) -> u8 {
     let fail = |error: anyhow::Error, code| {
         eprintln!("tidemill: {}", visible_lines(&format!("{error:#}")));

@@ -6,7 +6,6 @@ use crate::record::Run;
 use crate::schedule::PhaseJob;
 
 /// Returns names and values in report order.
-#[must_use]
 pub fn of(run: &Run) -> Vec<(String, f64)> {
     let mut figures = Vec::new();
     for phase in &run.phases {

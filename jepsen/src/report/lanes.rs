@@ -78,7 +78,6 @@ fn frame(run: &Run, axis: &Axis, name: &str, height: f64) -> Svg {
 }
 
 /// Renders all lanes, from top to bottom.
-#[must_use]
 pub fn all(run: &Run) -> Vec<String> {
     let axis = Axis::of(run);
     vec![

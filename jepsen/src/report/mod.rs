@@ -30,7 +30,6 @@ pub fn write(folder: &RunDir) -> anyhow::Result<()> {
 }
 
 /// Renders the report.
-#[must_use]
 pub fn html(run: &Run, verdicts: &Verdicts, environment: &Environment) -> String {
     let mut html = heading(verdicts, environment);
     html += &table(run, &verdicts.findings);

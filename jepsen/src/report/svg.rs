@@ -10,7 +10,6 @@ pub struct Svg {
 }
 
 /// Escapes text for XML.
-#[must_use]
 pub fn escaped(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for character in text.chars() {
@@ -78,7 +77,6 @@ impl Svg {
     }
 
     /// Returns the SVG document.
-    #[must_use]
     pub fn finish(self) -> String {
         let Self { width, height, body } = self;
         format!(

@@ -66,7 +66,6 @@ pub enum Fault {
 
 impl Fault {
     /// Returns the fault's category, which selects its colour in the report.
-    #[must_use]
     pub fn package(self) -> &'static str {
         match self {
             Self::Kill | Self::KillExecutor => "kill",
@@ -92,7 +91,6 @@ impl Fault {
         }
     }
 
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Kill => "kill",
@@ -127,13 +125,11 @@ impl Fault {
     }
 
     /// Returns whether the fault separates its targets from all other servers, in at least one direction.
-    #[must_use]
     pub fn isolates(self) -> bool {
         matches!(self, Self::Isolate | Self::IsolateOut | Self::IsolateIn)
     }
 
     /// Returns whether the fault cuts only links between task managers, which the leader cannot observe.
-    #[must_use]
     pub fn is_between_workers(self) -> bool {
         matches!(self, Self::CutWorkers | Self::CutPair | Self::CutOneWay)
     }

@@ -44,7 +44,6 @@ const OF_WORKER: [Fault; 12] = [
 ];
 
 /// Builds a schedule with about `time` of faults. A third of it runs under the streaming job.
-#[must_use]
 pub fn random(seed: u64, time: Duration, secured: bool) -> Schedule {
     let total_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let rotations = if secured { ROTATIONS_MAX } else { 0 };

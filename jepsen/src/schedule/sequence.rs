@@ -5,7 +5,6 @@ use crate::seed::Stream;
 
 /// Builds the exactly-once phases of the smoke suite. They cover process kills, suspension with rescaling,
 /// cancellation, store power loss, two misconfigurations and a damaged checkpoint.
-#[must_use]
 pub fn phases(chance: &mut Stream) -> Vec<Phase> {
     let finished = vec![
         fault(chance, 500, Fault::Kill, Target::TaskManager, 1_000),
@@ -33,7 +32,6 @@ pub fn phases(chance: &mut Stream) -> Vec<Phase> {
 }
 
 /// Builds the suite of task managers that are cut off or paused while a third stands free.
-#[must_use]
 pub fn workers(seed: u64) -> Schedule {
     let chance = &mut Stream::new(seed, "schedule");
     let cut = vec![fault(chance, 0, Fault::CutPair, Target::TwoWorkers, 12_000)];
@@ -51,7 +49,6 @@ pub fn workers(seed: u64) -> Schedule {
 }
 
 /// Repeatedly kills executors of a sequence job.
-#[must_use]
 pub fn kill_executors(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
     let kill = |number: u64| fault(&mut chance, 500 + number * 2_000, Fault::KillExecutor, Target::TaskManager, 100);
@@ -59,7 +56,6 @@ pub fn kill_executors(seed: u64) -> Schedule {
 }
 
 /// Kills the leader and then an executor during a sequence job.
-#[must_use]
 pub fn kill_leader_and_executors(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
     let faults = vec![
@@ -70,7 +66,6 @@ pub fn kill_leader_and_executors(seed: u64) -> Schedule {
 }
 
 /// Repeatedly cuts the power of the shared store and all task managers during a sequence job.
-#[must_use]
 pub fn lose_power_of_store(seed: u64) -> Schedule {
     let mut chance = Stream::new(seed, "schedule");
     let loss =

@@ -37,13 +37,11 @@ impl Numbered {
     }
 
     /// Formats the output line.
-    #[must_use]
     pub fn line(self) -> String {
         format!("{} {:08x}", self.id, self.check)
     }
 
     /// Parses an output line; `None` if it is malformed or the checksum is wrong.
-    #[must_use]
     pub fn parse(line: &str) -> Option<Self> {
         let (id, check) = line.split_once(' ')?;
         let record = Self { id: id.parse().ok()?, check: u32::from_str_radix(check, 16).ok()? };
@@ -63,13 +61,11 @@ pub struct Counted {
 
 impl Counted {
     /// Formats the output line.
-    #[must_use]
     pub fn line(self) -> String {
         format!("{} {} {}", self.key, self.count, self.id)
     }
 
     /// Parses an output line; `None` if it is malformed or the key does not match the number.
-    #[must_use]
     pub fn parse(line: &str) -> Option<Self> {
         let mut numbers = line.split(' ').map(|number| number.parse::<u64>().ok());
         let counted = Self { key: numbers.next()??, count: numbers.next()??, id: numbers.next()?? };
@@ -78,12 +74,10 @@ impl Counted {
 }
 
 /// Returns the checksum of a number.
-#[must_use]
 pub fn check_of(id: u64) -> u32 {
     u32::try_from(mixed(id) >> 32).unwrap_or(u32::MAX)
 }
 
-#[must_use]
 pub fn key_of(id: u64) -> u64 {
     mixed(id) % KEYS
 }
@@ -93,13 +87,11 @@ fn mixed(id: u64) -> u64 {
 }
 
 /// Returns the number at `offset` in a split.
-#[must_use]
 pub fn id_of(split: u64, offset: u64, splits: u64) -> u64 {
     offset * splits + split
 }
 
 /// Returns the split and offset of a number.
-#[must_use]
 pub fn place_of(id: u64, splits: u64) -> (u64, u64) {
     (id % splits, id / splits)
 }

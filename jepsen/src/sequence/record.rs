@@ -90,7 +90,6 @@ pub struct CheckpointSample {
 
 impl SequenceRecord {
     /// Returns the phase's subfolder of a run's folder.
-    #[must_use]
     pub fn folder(run: &Path, phase: &str) -> PathBuf {
         run.join("sequence").join(phase)
     }

@@ -12,7 +12,6 @@ const READS_MAX: usize = 5;
 
 /// Returns the host of the process that holds the first of a connection's ends; `None` if neither it nor an ancestor is
 /// known.
-#[must_use]
 pub fn owner(ends: [SocketAddr; 2], known: &BTreeMap<u32, Host>) -> Option<Host> {
     let inode = (0..READS_MAX).find_map(|_| inode(&fs::read_to_string("/proc/net/tcp").ok()?, ends))?;
     let living = procfs::living();

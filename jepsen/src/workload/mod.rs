@@ -24,7 +24,6 @@ impl Stage {
         phase.clone_into(&mut self.phase.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    #[must_use]
     pub fn phase(&self) -> String {
         self.phase.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -34,7 +33,6 @@ impl Stage {
         self.over.send_replace(true);
     }
 
-    #[must_use]
     pub fn is_over(&self) -> bool {
         *self.over.borrow()
     }

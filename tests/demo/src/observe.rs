@@ -7,7 +7,6 @@ use anyhow::{Context, Result};
 use tidemill::job_client::JobClient;
 
 /// Returns whether a process exists and is not a zombie.
-#[must_use]
 pub fn is_alive(process_id: u32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{process_id}/stat")).unwrap_or_default();
     stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
@@ -51,7 +50,6 @@ pub async fn first_write(coordinators: &[String], since: Instant) -> Result<Dura
 }
 
 /// Reads the monotonic clock for printed measurements.
-#[must_use]
 #[expect(clippy::disallowed_methods, reason = "the demo and the benchmarks measure wall time")]
 pub fn now() -> Instant {
     Instant::now()

@@ -77,7 +77,6 @@ pub enum Violation {
 
 impl Violation {
     /// Returns the violated invariant's name.
-    #[must_use]
     pub fn invariant(&self) -> &'static str {
         match self {
             Self::Acknowledged(_) => "acknowledged",

@@ -59,14 +59,12 @@ impl fmt::Display for Row {
 
 impl Row {
     /// Returns whether the mutant caused a violation.
-    #[must_use]
     pub fn killed(&self) -> bool {
         matches!(self.verdict, Verdict::Killed { .. })
     }
 }
 
 /// Searches for a scenario or seed that detects a mutant.
-#[must_use]
 pub fn hunt(mutant: Mutant, seeds: u64) -> Row {
     let scenarios = Scenario::ALL
         .into_iter()

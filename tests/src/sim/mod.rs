@@ -103,7 +103,6 @@ impl fmt::Display for Failure {
 /// # Panics
 ///
 /// When a thread cannot be joined.
-#[must_use]
 pub fn simulate_all(first: u64, count: u64) -> (Totals, Vec<Failure>) {
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let next = AtomicU64::new(first);
@@ -135,13 +134,11 @@ pub fn simulate_all(first: u64, count: u64) -> (Totals, Vec<Failure>) {
 }
 
 /// Runs one seed.
-#[must_use]
 pub fn simulate(seed: u64, telling: TraceMode) -> Outcome {
     run(Plan::of(seed), telling)
 }
 
 /// Runs a directed scenario.
-#[must_use]
 pub fn play(scenario: Scenario, telling: TraceMode) -> Outcome {
     run(Plan::of_scenario(scenario), telling)
 }

@@ -83,7 +83,6 @@ impl Totals {
     }
 
     /// Returns the number of applied commands with this name.
-    #[must_use]
     pub fn applied(&self, name: &str) -> u64 {
         self.applied.get(name).copied().unwrap_or(0)
     }

@@ -69,19 +69,16 @@ impl S3Proxy {
     }
 
     /// Returns the number of 503 responses.
-    #[must_use]
     pub fn throttled(&self) -> u64 {
         self.requests.load(Ordering::SeqCst).div_ceil(2)
     }
 
     /// Returns whether `FaultMode::BlockedPuts` has blocked a request.
-    #[must_use]
     pub fn holds(&self) -> bool {
         self.requests.load(Ordering::SeqCst) > 0
     }
 
     /// Returns environment variables that point S3 clients at the proxy.
-    #[must_use]
     pub fn environment(&self) -> Vec<(&'static str, String)> {
         s3_options(&self.proxy)
     }

@@ -15,19 +15,16 @@ impl Figures {
     }
 
     /// Returns the quantile for a `share` from 0 to 1, or NaN without samples.
-    #[must_use]
     pub fn quantile(&self, share: f64) -> f64 {
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a place in the list")]
         let place = (share * self.sorted.len() as f64) as usize;
         self.sorted.get(place.min(self.sorted.len().saturating_sub(1))).copied().unwrap_or(f64::NAN)
     }
 
-    #[must_use]
     pub fn median(&self) -> f64 {
         self.quantile(0.5)
     }
 
-    #[must_use]
     pub fn count(&self) -> usize {
         self.sorted.len()
     }

@@ -26,7 +26,6 @@ impl Digest {
     }
 
     /// Returns what a job's [`DigestSink`] received; `None` if the job has none.
-    #[must_use]
     pub fn of_job(result: &JobExecutionResult) -> Option<Self> {
         Some(Self { count: result.counter("count")?.cast_unsigned(), sum: result.counter("digest")?.cast_unsigned() })
     }
@@ -34,7 +33,6 @@ impl Digest {
 
 /// Turns a text into a field of a result.
 #[inline]
-#[must_use]
 pub fn text_field(text: &str) -> u64 {
     text.bytes().fold(0, |hash: u64, byte| hash.wrapping_mul(31).wrapping_add(u64::from(byte)))
 }

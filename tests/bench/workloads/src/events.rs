@@ -23,7 +23,6 @@ pub const TOP: usize = 10;
 
 /// Applies the finaliser of splitmix64.
 #[inline]
-#[must_use]
 pub fn mix(x: u64) -> u64 {
     let z = x.wrapping_add(0x9E37_79B9_7F4A_7C15);
     let z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -33,14 +32,12 @@ pub fn mix(x: u64) -> u64 {
 
 /// Returns the event time in milliseconds.
 #[inline]
-#[must_use]
 pub fn time(number: u64) -> u64 {
     number / EVENTS_PER_MS
 }
 
 /// Returns a random key below `keys`, and a value.
 #[inline]
-#[must_use]
 pub fn keyed(number: u64, keys: u64) -> (u64, u64) {
     let random = mix(number);
     (random % keys, (random >> 32) % 1000)
@@ -48,14 +45,12 @@ pub fn keyed(number: u64, keys: u64) -> (u64, u64) {
 
 /// Returns one of [`FEW_KEYS`] keys. The first key has a twentieth of the events.
 #[inline]
-#[must_use]
 pub fn skewed(number: u64) -> u64 {
     (mix(number) % 100_000).pow(3) / (100_000_u64.pow(3) / FEW_KEYS)
 }
 
 /// Returns a random string key, and a value.
 #[inline]
-#[must_use]
 pub fn named(number: u64) -> (String, u64) {
     let (key, value) = keyed(number, SOME_KEYS);
     (format!("customer-{key}"), value)
@@ -63,7 +58,6 @@ pub fn named(number: u64) -> (String, u64) {
 
 /// Returns the key and value of a join's event. Even numbers are on the left; the next number is the only partner.
 #[inline]
-#[must_use]
 pub fn paired(number: u64) -> (u64, u64) {
     let key = number / 2;
     (key, mix(key ^ (number % 2)) % 1000)
@@ -71,7 +65,6 @@ pub fn paired(number: u64) -> (u64, u64) {
 
 /// Returns an auction and a price.
 #[inline]
-#[must_use]
 pub fn bid(number: u64) -> (u64, u64) {
     let random = mix(number);
     (random % 100_000, (random >> 20) % 10_000_000)

@@ -91,7 +91,6 @@ pub fn exit_code(result: Result<(), impl Display>) -> ExitCode {
 }
 
 /// Reads a clock that all processes of the machine share.
-#[must_use]
 pub fn monotonic() -> Duration {
     read(ClockId::Monotonic)
 }
