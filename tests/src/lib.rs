@@ -1,6 +1,7 @@
 //! Shared code of cluster tests, the simulation and benchmarks.
 
 pub mod cluster;
+pub mod counting;
 pub mod invariants;
 pub mod load;
 pub mod on_call;

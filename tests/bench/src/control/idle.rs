@@ -1,13 +1,13 @@
 //! Measures the processor time of a cluster without jobs.
 
-use std::fs;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use tidemill_demo::observe::now;
 
 use super::ControlBench;
 use super::figures::Figures;
+use crate::usage::processor_time;
 
 const SAMPLE: Duration = Duration::from_secs(1);
 
@@ -24,14 +24,4 @@ pub(super) async fn measure(bench: &ControlBench) -> Result<String> {
     cluster.stop().await?;
     println!("{} idle servers: {shares} % of a core", servers.len());
     Ok(format!("idle {shares} % of a core"))
-}
-
-/// Sums the time that a process's threads have run. Ticks would be too coarse.
-fn processor_time(process: u32) -> Result<Duration> {
-    let mut nanos = 0;
-    for thread in fs::read_dir(format!("/proc/{process}/task"))? {
-        let text = fs::read_to_string(thread?.path().join("schedstat")).context("read a thread's statistics")?;
-        nanos += text.split(' ').next().unwrap_or_default().parse::<u64>()?;
-    }
-    Ok(Duration::from_nanos(nanos))
 }

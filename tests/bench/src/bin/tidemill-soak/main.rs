@@ -1,0 +1,114 @@
+//! `make soak`: hours of kills, rolling restarts and short jobs on a secured cluster, beside a job with growing state.
+
+mod bounds;
+mod faults;
+mod short_jobs;
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::Parser;
+use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec};
+use tidemill::job_client::{JobClient, JobDetails};
+use tidemill::{JobId, JobStatus};
+use tidemill_test_servers::{RELAXED_TIMERS, poll};
+use tidemill_tests::counting;
+
+use self::bounds::Peaks;
+
+const PARALLELISM: u64 = 4;
+
+/// Lifetimes and limits that a cluster would otherwise reach only after weeks.
+const SETTINGS: [&str; 4] = [
+    "security.certificate-lifetime=10 min",
+    "coordinator.raft.snapshot-every=2000",
+    "taskmanager.artifacts.max-size=200 mb",
+    "taskmanager.logs.max-age=10 min",
+];
+
+#[derive(Debug, Parser)]
+struct Arguments {
+    #[arg(long, default_value_t = 120)]
+    minutes: u32,
+    /// An empty folder for the cluster and the output.
+    #[arg(long)]
+    dir: PathBuf,
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<()> {
+    let Arguments { minutes, dir } = Arguments::parse();
+    let dir = std::path::absolute(dir)?;
+    let settings = RELAXED_TIMERS.into_iter().chain(SETTINGS).map(str::to_owned).collect();
+    let spec = LocalClusterSpec::new(dir.join("cluster"))?;
+    let program = spec.programs.coordinator.with_file_name("tidemill-test-job");
+    let spec = LocalClusterSpec { task_managers: Some(3), slots: Some(4), settings, kill_on_drop: true, ..spec };
+    let mut cluster = LocalCluster::start(spec.with_tls()?).await?;
+    let submitter = Submitter { coordinators: cluster.addresses().join(","), dir };
+    let words = format!("counting 500 counts --detached -p {PARALLELISM}");
+    let job: JobId = submitter.run(&program, &words)?.trim().parse()?;
+    let mut peaks = Peaks::new(&submitter.dir, std::fs::metadata(&program)?.len());
+
+    static IS_OVER: AtomicBool = AtomicBool::new(false);
+    let output = submitter.dir.join("counts");
+    let short_jobs = std::thread::spawn(move || short_jobs::run(&submitter, &program, &IS_OVER));
+    let client = cluster.client();
+    let mut ticks = tokio::time::interval(Duration::from_secs(60));
+    ticks.tick().await;
+    for minute in 1..=minutes {
+        ticks.tick().await;
+        let details = next_checkpoint(&client, job).await?;
+        peaks.sample(minute, &cluster, &details)?;
+        let victim = faults::kill(&mut cluster, minute, &details).await?;
+        let JobDetails { checkpoints_completed, restarts, .. } = next_checkpoint(&client, job).await?;
+        println!("minute {minute}: killed {victim}; {checkpoints_completed} checkpoints, {restarts} restarts");
+        if minute % 10 == 0 {
+            faults::roll(&mut cluster, minute == minutes).await?;
+        }
+    }
+    IS_OVER.store(true, Ordering::Relaxed);
+    let short_jobs = short_jobs.join().ok().context("the short jobs' thread panicked")?;
+    let bounds = peaks.report();
+
+    let JobStatus::Finished(result) = client.drain_job(job).await? else { bail!("the long job did not finish") };
+    cluster.stop().await?;
+    let records = counting::check(&output, PARALLELISM)?;
+    let read = result.accumulators.get(counting::RECORDS);
+    ensure!(read == Some(&records.try_into()?), "the long job read {read:?} records, and wrote {records}");
+    println!("the long job wrote each of {records} records once");
+    println!("{} short jobs had the right output", short_jobs?);
+    bounds
+}
+
+/// Runs jobs with a checkpoint each second. Relative paths are in `dir`.
+struct Submitter {
+    coordinators: String,
+    dir: PathBuf,
+}
+
+impl Submitter {
+    fn run(&self, program: &Path, words: &str) -> Result<String> {
+        let output = Command::new(program)
+            .args(words.split(' '))
+            .args(["--coordinators", &self.coordinators, "-Dexecution.checkpointing.interval=1s"])
+            // Otherwise a failure each minute raises the delay to a minute.
+            .arg("-Drestart-strategy.exponential-delay.max-backoff=2s")
+            .arg(format!("-Dexecution.checkpointing.dir={}/checkpoints", self.dir.display()))
+            .current_dir(&self.dir)
+            .output()?;
+        ensure!(output.status.success(), "{words}: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(String::from_utf8(output.stdout)?)
+    }
+}
+
+/// Waits for a checkpoint that begins after this call.
+async fn next_checkpoint(client: &JobClient, job: JobId) -> Result<JobDetails> {
+    let before = client.get_job(job).await?.checkpoints_completed;
+    let has_advanced = |now: &JobDetails| {
+        now.checkpoints_completed >= before + 2 && now.attempts.iter().any(|attempt| attempt.process_id.is_some())
+    };
+    poll("the long job completes a checkpoint", async || client.get_job(job).await.ok().filter(has_advanced)).await
+}
