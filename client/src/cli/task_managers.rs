@@ -8,10 +8,14 @@ use super::error::Error;
 use super::output::print;
 use super::task_manager_arguments::{DrainCommand, ListCommand, TaskManagerCommand, UndrainCommand};
 use super::{json, text};
-use crate::job_client::{DrainingSet, JobClient, TaskManagerStatus};
+use crate::clock;
+use crate::job_client::{self, DrainingSet, JobClient, TaskManagerStatus};
 
 /// Polling interval of `drain --wait`.
-const LOOK: Duration = Duration::from_millis(300);
+const POLL: Duration = Duration::from_millis(300);
+
+/// Time for which a task manager may be missing from the list of a new leader.
+const REGISTRATION_TIME: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(before_command: Option<Vec<String>>, command: TaskManagerCommand) -> Result<ExitCode, Error> {
     match command {
@@ -21,7 +25,7 @@ pub(super) async fn run(before_command: Option<Vec<String>>, command: TaskManage
         }
         TaskManagerCommand::Drain(DrainCommand { target, task_manager, wait, json }) => {
             let client = target_client(target, before_command)?;
-            let set = client.drain(&task_manager).await?;
+            let set = drain(&client, &task_manager, if wait { REGISTRATION_TIME } else { Duration::ZERO }).await?;
             if wait {
                 wait_until_left(&client, &set).await?;
             }
@@ -34,15 +38,34 @@ pub(super) async fn run(before_command: Option<Vec<String>>, command: TaskManage
     }
 }
 
+/// Starts a drain. Waits up to `limit` for the task manager to register.
+async fn drain(client: &JobClient, name: &str, limit: Duration) -> Result<DrainingSet, job_client::Error> {
+    let deadline = clock::now() + limit;
+    loop {
+        match client.drain(name).await {
+            Err(job_client::Error::NotFound(_)) if clock::now() < deadline => tokio::time::sleep(POLL).await,
+            outcome => return outcome,
+        }
+    }
+}
+
 /// Waits until the task manager is drained or gone. Reports progress on standard error.
 async fn wait_until_left(client: &JobClient, set: &DrainingSet) -> Result<(), Error> {
     let mut told = String::new();
-    while let Some(waits) = still_used(&client.task_managers().await?, set) {
-        if waits != told {
-            eprintln!("{waits}");
-            told = waits;
+    let mut missed = Duration::ZERO;
+    while missed < REGISTRATION_TIME {
+        let managers = client.task_managers().await?;
+        if managers.iter().any(|manager| manager.name == set.name) {
+            missed = Duration::ZERO;
+            let Some(waits) = still_used(&managers, set) else { break };
+            if waits != told {
+                eprintln!("{waits}");
+                told = waits;
+            }
+        } else {
+            missed += POLL;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL).await;
     }
     Ok(())
 }
