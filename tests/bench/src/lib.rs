@@ -1,5 +1,6 @@
 //! Drivers of the benchmarks: they start programs and clusters, and print figures.
 
 pub mod control;
+pub mod submitter;
 pub mod throughput;
 pub mod usage;

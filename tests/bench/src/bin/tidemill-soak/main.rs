@@ -4,8 +4,7 @@ mod bounds;
 mod faults;
 mod short_jobs;
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use clap::Parser;
 use tidemill::cli::local_cluster::{LocalCluster, LocalClusterSpec};
 use tidemill::job_client::{JobClient, JobDetails};
 use tidemill::{JobId, JobStatus};
+use tidemill_benchmarks::submitter::Submitter;
 use tidemill_test_servers::{RELAXED_TIMERS, poll};
 use tidemill_tests::counting;
 
@@ -81,27 +81,6 @@ async fn main() -> Result<()> {
     println!("the long job wrote each of {records} records once");
     println!("{} short jobs had the right output", short_jobs?);
     bounds
-}
-
-/// Runs jobs with a checkpoint each second. Relative paths are in `dir`.
-struct Submitter {
-    coordinators: String,
-    dir: PathBuf,
-}
-
-impl Submitter {
-    fn run(&self, program: &Path, words: &str) -> Result<String> {
-        let output = Command::new(program)
-            .args(words.split(' '))
-            .args(["--coordinators", &self.coordinators, "-Dexecution.checkpointing.interval=1s"])
-            // Otherwise a failure each minute raises the delay to a minute.
-            .arg("-Drestart-strategy.exponential-delay.max-backoff=2s")
-            .arg(format!("-Dexecution.checkpointing.dir={}/checkpoints", self.dir.display()))
-            .current_dir(&self.dir)
-            .output()?;
-        ensure!(output.status.success(), "{words}: {}", String::from_utf8_lossy(&output.stderr));
-        Ok(String::from_utf8(output.stdout)?)
-    }
 }
 
 /// Waits for a checkpoint that begins after this call.

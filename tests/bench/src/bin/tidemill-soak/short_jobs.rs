@@ -5,9 +5,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, ensure};
+use tidemill_benchmarks::submitter::Submitter;
 use tidemill_tests::cluster::{expected_sums, sorted_lines};
-
-use crate::Submitter;
 
 const RECORDS: u64 = 2_000;
 const RATE: u64 = 200;
@@ -37,13 +36,15 @@ pub(crate) fn run(submitter: &Submitter, program: &Path, is_over: &AtomicBool) -
 }
 
 fn run_one(submitter: &Submitter, program: &Path, number: u32) -> Result<()> {
-    // A streaming job writes each running sum, and a batch job only the totals.
-    let (mode, count) = if number.is_multiple_of(2) { ("streaming", RECORDS) } else { ("batch", 10) };
-    submitter
-        .run(program, &format!("sequence {RECORDS} {RATE} short-{number} -p 2 -Dexecution.runtime-mode={mode}"))?;
+    // The job `numbers` appends 16 numbers from a collection.
+    let (job, mode, mut expected) = if number.is_multiple_of(2) {
+        ("numbers", "streaming", (0..RECORDS + 16).map(|record| record.to_string()).collect())
+    } else {
+        ("sequence", "batch", expected_sums(RECORDS))
+    };
+    expected.sort();
+    submitter.run(program, &format!("{job} {RECORDS} {RATE} short-{number} -p 2 -Dexecution.runtime-mode={mode}"))?;
     let output = submitter.dir.join(format!("short-{number}"));
-    let lines = sorted_lines(&output)?;
-    let has_totals = expected_sums(RECORDS).iter().all(|total| lines.contains(total));
-    ensure!(has_totals && lines.len() as u64 == count, "{} has the wrong output", output.display());
+    ensure!(sorted_lines(&output)? == expected, "{} has the wrong output", output.display());
     Ok(fs::remove_dir_all(output)?)
 }
