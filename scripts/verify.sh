@@ -55,10 +55,6 @@ step clippy "${with_clippy[@]}" cargo check "$@" --all-targets
 step documentation env RUSTDOCFLAGS='-D warnings' "${with_clippy[@]}" cargo doc "$@" --no-deps --lib --example word_count
 wait
 
-# One test replaces the first release's processes during a job.
-if [ -n "$releases" ] && tar -C "$steps" -xf "$releases/840c7fd/bin.tar.xz"; then
-  export TIDEMILL_RELEASED_BIN_DIR=$steps/bin
-fi
 step tests make test
 # The chaos run is alone, because it does not judge times on a busy machine.
 step chaos make chaos SUITES=smoke

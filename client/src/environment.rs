@@ -7,7 +7,7 @@ use tidemill_dataflow::process::ExecutorRole;
 use tidemill_dataflow::support::counter::{Counter, Counters};
 use tidemill_dataflow::support::instruments::{Gauge, Histogram};
 use tidemill_model::config::{
-    CLIENT_TIMEOUT, COORDINATOR_ADDRESSES, Configuration, EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS,
+    CLIENT_JOB_KEY, CLIENT_TIMEOUT, COORDINATOR_ADDRESSES, Configuration, EXECUTION_STATE_RECOVERY_IGNORE_WATERMARKS,
     PARALLELISM_DEFAULT, PIPELINE_MAX_PARALLELISM, Scope,
 };
 use tidemill_model::id::JobId;
@@ -161,7 +161,12 @@ impl Environment {
         } else {
             let coordinators = arguments.coordinators.clone();
             let detached = arguments.detached;
-            Role::Client { coordinators, timeout: configuration.get(&CLIENT_TIMEOUT), detached }
+            Role::Client {
+                coordinators,
+                timeout: configuration.get(&CLIENT_TIMEOUT),
+                detached,
+                key: configuration.get(&CLIENT_JOB_KEY),
+            }
         };
         let configured = configuration.get(&PARALLELISM_DEFAULT);
         let parallelism = match (&role, arguments.parallelism) {
@@ -478,7 +483,7 @@ impl Environment {
                 std::process::exit(0)
             }
             Role::Executor(role) => role::run_as_executor(role, execute_index, flow).map(Job::Earlier),
-            Role::Client { coordinators, timeout, detached } => {
+            Role::Client { coordinators, timeout, detached, key } => {
                 let submission = Submission {
                     defaults: self.inner.defaults.clone(),
                     coordinators: coordinators.clone(),
@@ -488,6 +493,7 @@ impl Environment {
                     execute_index,
                     timeout: *timeout,
                     detached: *detached,
+                    key: key.clone(),
                     earlier_results: state.awaited.fill(&state.results),
                 };
                 Ok(Job::Submitted(Box::new(submission)))

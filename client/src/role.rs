@@ -23,7 +23,7 @@ pub(crate) enum Role {
     /// Runs its jobs in an embedded cluster.
     Embedded,
     /// Submits its jobs.
-    Client { coordinators: Vec<String>, timeout: Duration, detached: bool },
+    Client { coordinators: Vec<String>, timeout: Duration, detached: bool, key: Option<String> },
     /// Runs subtasks for a task manager. `None` after reporting that the flow could not be built.
     Executor(Option<Box<ExecutorRole>>),
     /// Prints the job graph.

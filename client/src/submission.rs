@@ -1,6 +1,7 @@
 //! Submits a job graph with the running executable and waits for the job to end.
 
 mod following;
+mod key;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -95,6 +96,8 @@ pub(crate) struct Submission {
     pub(crate) timeout: Duration,
     /// Whether to return when the job is accepted.
     pub(crate) detached: bool,
+    /// `client.job-key`.
+    pub(crate) key: Option<String>,
 }
 
 /// The outcome of a successful submission.
@@ -161,22 +164,35 @@ async fn submit(client: &JobClient, submission: Submission) -> Result<JobId, Err
         return Err(job_client::Error::Refused(missed.to_owned()).into());
     }
     let artifact = client.put_blob_file(Path::new(OWN_EXECUTABLE)).await?;
+    let key = submission.key.clone();
+    let is_detached = submission.detached;
     let spec = job_spec(submission, artifact)?;
     warn_of_credentials(&spec);
-    client.submit_job(&spec).await.map_err(|error| unanswered(spec.id, error))?;
-    eprintln!("job {} ({:?}) has been submitted", spec.id, spec.name);
-    Ok(spec.id)
+    let job = match key {
+        Some(key) => key::submit(client, &spec, &key, is_detached).await,
+        None => client.submit_job(&spec).await.map(|_| spec.id),
+    };
+    let job = job.map_err(|error| unanswered(spec.id, error))?;
+    if job == spec.id {
+        eprintln!("job {job} ({:?}) has been submitted", spec.name);
+    }
+    Ok(job)
 }
 
 async fn submit_and_follow(submission: Submission) -> Result<JobOutcome, Error> {
     let (client, detached, from_savepoint) =
         (submission.client(), submission.detached, submission.settings.savepoint.is_some());
+    let has_key = submission.key.is_some();
     let job = submit(&client, submission).await?;
     if detached {
         // Print the id for scripts. Ignore errors: a reader that closed the pipe does not need the id.
         writeln!(std::io::stdout(), "{job}").ok();
         if from_savepoint {
-            until_interrupted(&client, job, taken_up(&client, job)).await?;
+            match until_interrupted(&client, job, taken_up(&client, job)).await {
+                // A key's finished job may have left the history.
+                Err(Error::Client(job_client::Error::NotFound(_))) if has_key => {}
+                restored => restored?,
+            }
         }
         return Ok(JobOutcome::Detached { job });
     }
@@ -342,6 +358,7 @@ mod tests {
             earlier_results: Vec::new(),
             timeout: Duration::from_secs(120),
             detached,
+            key: None,
         }
     }
 

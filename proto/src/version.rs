@@ -12,6 +12,9 @@ use crate::pb::ErrorKind;
 /// Increment it for changes that an older release would misinterpret. A new optional field needs no increment.
 pub const PROTOCOL_VERSION: u32 = 1;
 
+/// The version that `--version` prints.
+pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
 /// gRPC metadata key for the client's protocol version.
 pub const PROTOCOL_METADATA: &str = "tidemill-protocol";
 

@@ -11,6 +11,7 @@ use super::audit::AuditCommand;
 use super::checkpoints::CheckpointsCommand;
 use super::jobs::{CancelCommand, ListCommand, StatusCommand, WaitCommand};
 use super::logs::LogsCommand;
+use super::may_stop::MayStopCommand;
 use super::member_arguments::{AddCommand, MembersCommand, RemoveCommand, ReplaceCommand, TransferLeaderCommand};
 use super::new::NewCommand;
 use super::proxy::ProxyCommand;
@@ -118,6 +119,16 @@ pub(super) enum Command {
     Security(SecurityCommand),
     /// Show who changed what, and who was refused.
     Audit(AuditCommand),
+    /// Print a script with which a shell completes these commands.
+    Completions {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
+    /// Write a manual page for each command.
+    ManPages {
+        /// The pages' folder.
+        dir: PathBuf,
+    },
 }
 
 /// Cluster management commands.
@@ -142,14 +153,16 @@ Examples:
     Status(ClusterStatusCommand),
     /// Stop a cluster started by `cluster start`; its data and jobs are retained.
     Stop(StopCommand),
-    /// List the coordinators with their roles and replication lag.
+    /// List the coordinators with their roles and replication lag, and each process's release.
     #[command(after_help = "\
 ROLE is leader, voter or learner (receives the log without voting). LAG counts the leader's log entries that a \
-coordinator has not applied.
+coordinator has not applied. RELEASE is \"earlier\" for a release that does not report itself.
 
 Example:
   tidemill cluster members --coordinators a:6123,b:6123,c:6123")]
     Members(MembersCommand),
+    /// Tell whether the quorum and the jobs survive the stop of a process or a host.
+    MayStop(MayStopCommand),
     /// Add a waiting coordinator to the cluster.
     #[command(after_help = "\
 First start the coordinator with an empty data directory and a unique name. The coordinator gets a new node id, and \
@@ -285,6 +298,9 @@ pub(super) struct RunCommand {
     /// Return when the job is accepted, and print its id on standard output.
     #[arg(short, long)]
     pub(super) detached: bool,
+    /// Run the job at most once under this key; a repeated command follows the first job, or reports its end.
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(super) key: Option<String>,
     /// A file with options of the job: TOML, or YAML as in Flink's config.yaml.
     #[arg(long, value_name = "FILE")]
     pub(super) config: Option<PathBuf>,

@@ -27,6 +27,7 @@ pub(super) async fn run(before_command: Option<Vec<String>>, command: ClusterCom
         ClusterCommand::Init(command) => init(before_command, command).await,
         ClusterCommand::Secure(command) => security::secure(before_command, command).await,
         ClusterCommand::Members(command) => members::members(before_command, command).await,
+        ClusterCommand::MayStop(command) => super::may_stop::run(before_command, command).await,
         ClusterCommand::Add(command) => members::add(before_command, command).await,
         ClusterCommand::Remove(command) => members::remove(before_command, command).await,
         ClusterCommand::Replace(command) => members::replace(before_command, command).await,

@@ -9,6 +9,7 @@ use tidemill_model::job::JobStatus;
 
 use super::answers::{Answers, leading, several_clusters};
 use super::local_cluster::{Layout, ProcessName};
+use super::roster::Roster;
 use crate::job_client::{
     AttemptDetails, ClusterStatus, DrainingSet, Freshness, JobDetails, JobSummary, JoinTokens, KeptLog, LogText,
     MemberStatus, MembershipChanged, NodeStatus, Read, TakenSavepoint, TaskManagerStatus,
@@ -117,7 +118,8 @@ fn freshness(freshness: &Freshness) -> Value {
     })
 }
 
-pub(super) fn members(members: &[MemberStatus]) -> String {
+pub(super) fn members(roster: &Roster) -> String {
+    let members = &roster.members;
     let member = |member: &MemberStatus| {
         let own = member.own.as_ref();
         json!({
@@ -130,12 +132,17 @@ pub(super) fn members(members: &[MemberStatus]) -> String {
             "applied_index": own.ok().map(|own| own.applied_index),
             "matched_index": member.node.matched_index,
             "lag": member.lag,
+            "release": roster.member_release(member),
             "answered_ms": member.node.answered.map(millis),
             "alarms": own.map(|own| own.alarms.clone()).unwrap_or_default(),
             "error": own.err().map(ToString::to_string),
         })
     };
-    line(&json!({ "members": members.iter().map(member).collect::<Vec<_>>() }))
+    let worker = |one: &TaskManagerStatus| json!({ "name": one.name.0, "release": roster.task_manager_release(one) });
+    line(&json!({
+        "members": members.iter().map(member).collect::<Vec<_>>(),
+        "task_managers": roster.task_managers.iter().map(worker).collect::<Vec<_>>(),
+    }))
 }
 
 pub(super) fn membership(changed: &MembershipChanged) -> String {

@@ -6,13 +6,13 @@ use super::connect::{CALL_TIMEOUT, target_client};
 use super::error::Error;
 use super::member_arguments::{AddCommand, MembersCommand, RemoveCommand, ReplaceCommand, TransferLeaderCommand};
 use super::output::print;
+use super::roster::Roster;
 use super::{json, text};
 use crate::job_client::MembershipChanged;
 
-/// Lists the coordinators.
 pub(super) async fn members(before_command: Option<Vec<String>>, command: MembersCommand) -> Result<ExitCode, Error> {
-    let members = target_client(command.target, before_command)?.with_timeout(CALL_TIMEOUT).members().await?;
-    print(&if command.json { json::members(&members) } else { text::members(&members) })
+    let roster = Roster::read(&target_client(command.target, before_command)?.with_timeout(CALL_TIMEOUT)).await?;
+    print(&if command.json { json::members(&roster) } else { text::members(&roster) })
 }
 
 pub(super) async fn add(before_command: Option<Vec<String>>, command: AddCommand) -> Result<ExitCode, Error> {

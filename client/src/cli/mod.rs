@@ -18,16 +18,19 @@ mod json;
 pub mod local_cluster;
 mod logins;
 mod logs;
+mod may_stop;
 mod member_arguments;
 mod members;
 mod new;
 mod output;
 mod program;
 mod proxy;
+mod roster;
 mod savepoints;
 mod secrets;
 mod security;
 mod shared_arguments;
+mod shell_support;
 mod sinks;
 mod source;
 mod task_manager_arguments;
@@ -79,6 +82,8 @@ fn run(arguments: Arguments) -> Result<ExitCode, Error> {
         Command::Secret(command) => block_on(secrets::run(given, command)),
         Command::Audit(command) => block_on(audit::run(given, command)),
         Command::Proxy(command) => block_on(proxy::run(given, command)),
+        Command::Completions { shell } => shell_support::completions(shell),
+        Command::ManPages { dir } => shell_support::man_pages(&dir),
         Command::New(command) => new::run(&command),
         Command::Run(command) => program::run(given, command),
         Command::Info(command) => program::info(given, command),

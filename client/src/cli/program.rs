@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use tidemill_model::config::{
-    CLIENT_TIMEOUT, COORDINATOR_ADDRESSES, Configuration, EXECUTION_STATE_RECOVERY_IGNORE_UNCLAIMED,
+    CLIENT_JOB_KEY, CLIENT_TIMEOUT, COORDINATOR_ADDRESSES, Configuration, EXECUTION_STATE_RECOVERY_IGNORE_UNCLAIMED,
     EXECUTION_STATE_RECOVERY_PATH, Scope,
 };
 
@@ -71,6 +71,9 @@ pub(super) fn run_arguments(command: &RunCommand) -> Vec<OsString> {
     }
     if command.allow_non_restored_state {
         own.extend(["-D".into(), format!("{}=true", EXECUTION_STATE_RECOVERY_IGNORE_UNCLAIMED.key()).into()]);
+    }
+    if let Some(key) = &command.key {
+        own.extend(["-D".into(), format!("{}={key}", CLIENT_JOB_KEY.key()).into()]);
     }
     if command.detached {
         own.push("--detached".into());

@@ -11,6 +11,7 @@ use super::answers::{Answers, leading, several_clusters};
 use super::checkpoints;
 use super::json::{role, status_failure};
 use super::local_cluster::{Layout, ProcessName};
+use super::roster::Roster;
 use crate::job_client::{
     ClusterStatus, Consistency, Error, Freshness, JobDetails, JobSummary, KeptLog, LogText, MemberStatus,
     TaskManagerStatus,
@@ -51,7 +52,8 @@ pub(super) fn freshness(freshness: &Freshness) -> String {
     }
 }
 
-pub(super) fn members(members: &[MemberStatus]) -> String {
+pub(super) fn members(roster: &Roster) -> String {
+    let members = &roster.members;
     let row = |member: &MemberStatus| {
         let own = member.own.as_ref().ok();
         vec![
@@ -63,10 +65,16 @@ pub(super) fn members(members: &[MemberStatus]) -> String {
             member.node.answered.map_or_else(dash, |ago| format!("{} ago", duration(ago))),
             member.node.raft_address.clone(),
             member.node.client_address.clone(),
+            roster.member_release(member).map_or_else(dash, str::to_owned),
         ]
     };
-    let header = ["NODE", "NAME", "ROLE", "APPLIED", "LAG", "ANSWERED", "RAFT", "CLIENT"];
+    let header = ["NODE", "NAME", "ROLE", "APPLIED", "LAG", "ANSWERED", "RAFT", "CLIENT", "RELEASE"];
     let mut text = table(&header, members.iter().map(row));
+    if !roster.task_managers.is_empty() {
+        let release = |one| roster.task_manager_release(one).map_or_else(dash, str::to_owned);
+        let rows = roster.task_managers.iter().map(|one| vec![one.name.0.clone(), release(one)]);
+        text += &format!("\n{}", table(&["TASK MANAGER", "RELEASE"], rows));
+    }
     for member in members {
         let name = &member.node.name;
         match &member.own {

@@ -40,10 +40,12 @@ impl JobClient {
     ///
     /// When no leader answers.
     pub async fn members(&self) -> Result<Vec<MemberStatus>, Error> {
-        let status = self.leader_status().await?;
-        let end = status.last_log_index;
-        let leaders = &status;
-        let members = status.nodes.iter().cloned().map(|node| async move {
+        Ok(self.members_of(&self.leader_status().await?).await)
+    }
+
+    pub(crate) async fn members_of(&self, leaders: &ClusterStatus) -> Vec<MemberStatus> {
+        let end = leaders.last_log_index;
+        let members = leaders.nodes.iter().cloned().map(|node| async move {
             let own =
                 if node.id == leaders.node { Ok(leaders.clone()) } else { self.status_of(&node.client_address).await };
             // Another coordinator may have reused the address.
@@ -57,7 +59,23 @@ impl JobClient {
             let lag = own.as_ref().ok().map(|own| own.applied_index).or(stored).map(|index| end.saturating_sub(index));
             MemberStatus { node, own, lag }
         });
-        Ok(join_all(members).await)
+        join_all(members).await
+    }
+
+    /// Asks the leader, or else another member, for the running processes. `None`: all run an earlier release.
+    #[cfg(feature = "cli")]
+    pub(crate) async fn processes(&self, status: &ClusterStatus) -> Option<pb::ListProcessesResponse> {
+        let forwarded = self.forwarded.load(std::sync::atomic::Ordering::Relaxed);
+        let members = status.leader().into_iter().chain(&status.nodes).map(|node| node.client_address.clone());
+        let call = |mut stub: Stub| async move { stub.list_processes(pb::ListProcessesRequest {}).await };
+        for address in if forwarded { self.coordinators.clone() } else { members.collect() } {
+            let answer =
+                self.try_one(EligibleCoordinators::Leader, (&address, forwarded), Some(super::ANSWER_TIMEOUT), &call);
+            if let Ok(answer) = answer.await {
+                return Some(answer.into_inner());
+            }
+        }
+        None
     }
 
     /// Adds the waiting coordinator at `raft_address` as a voter. Returns when it has the log and every blob.

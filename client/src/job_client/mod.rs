@@ -144,6 +144,27 @@ impl JobClient {
         Ok(self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner().created)
     }
 
+    /// Submits a job unless the key has one. Returns the key's job, with its status if it has ended.
+    pub(crate) async fn submit_keyed_job(
+        &self,
+        spec: &JobSpec,
+        key: &str,
+        digest: [u8; 32],
+    ) -> Result<(JobId, Option<String>), Error> {
+        let request = pb::SubmitKeyedJobRequest {
+            spec: Some(spec.clone().into()),
+            key: key.to_owned(),
+            digest: digest.to_vec().into(),
+        };
+        let call = |mut stub: Stub| {
+            let request = request.clone();
+            async move { stub.submit_keyed_job(request).await }
+        };
+        let answer = self.ask(EligibleCoordinators::Leader, Some(ANSWER_TIMEOUT), call).await?.into_inner();
+        let job = convert::job_id(&answer.job_id, "SubmitKeyedJobResponse.job_id");
+        Ok((job.map_err(|error| self.malformed(&error))?, answer.ended))
+    }
+
     /// Returns a job's details by a linearizable read. [`read_job`](Self::read_job) allows weaker consistency.
     ///
     /// # Errors

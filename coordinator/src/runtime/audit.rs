@@ -129,7 +129,7 @@ fn parse(text: &[u8]) -> impl DoubleEndedIterator<Item = AuditLine> {
 fn describe(body: &CommandBody) -> (String, String) {
     let subject = match body {
         CommandBody::Security(command) => return describe_security(command),
-        CommandBody::SubmitJob { spec } => match &spec.program {
+        CommandBody::SubmitJob { spec } | CommandBody::SubmitKeyedJob { spec, .. } => match &spec.program {
             Program::Artifact(program) => {
                 format!("{} {:?}: {} {:?}", spec.id, spec.name, program.name, mask_arguments(&program.args))
             }

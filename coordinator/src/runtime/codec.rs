@@ -21,7 +21,10 @@ pub const UNPUBLISHED: u8 = 3;
 /// Adds the command `Operation`, and the operations' state.
 pub const OPERATIONS: u8 = 4;
 
-pub const NEWEST: u8 = OPERATIONS;
+/// Adds the command `SubmitKeyedJob`, and the jobs' keys.
+pub const JOB_KEYS: u8 = 5;
+
+pub const NEWEST: u8 = JOB_KEYS;
 
 /// A decoding error. `what` names the value being decoded.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +49,9 @@ pub fn encode_entry<T: Serialize>(entry: &T, command: Option<&CommandBody>) -> V
 /// Returns the oldest version that has the command.
 #[must_use]
 pub fn version_of(command: &CommandBody) -> u8 {
-    if matches!(command.unwrapped(), CommandBody::Operation(_)) {
+    if matches!(command.unwrapped(), CommandBody::SubmitKeyedJob { .. }) {
+        JOB_KEYS
+    } else if matches!(command.unwrapped(), CommandBody::Operation(_)) {
         OPERATIONS
     } else if matches!(command, CommandBody::EndUnpublished { .. }) {
         UNPUBLISHED
@@ -59,6 +64,9 @@ pub fn version_of(command: &CommandBody) -> u8 {
 
 #[must_use]
 pub fn encode_state(state: &ClusterState) -> Vec<u8> {
+    if !state.job_keys.is_empty() {
+        return encode_as(JOB_KEYS, &(state, &state.security, &state.operations, &state.job_keys));
+    }
     if !state.operations.is_empty() {
         return encode_as(OPERATIONS, &(state, &state.security, &state.operations));
     }
@@ -82,6 +90,10 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
 
 /// Reverses [`encode_state`].
 pub fn decode_state(what: &'static str, bytes: &[u8]) -> Result<ClusterState, Error> {
+    if bytes.first() == Some(&JOB_KEYS) {
+        let (state, security, operations, job_keys) = decode(what, bytes)?;
+        return Ok(ClusterState { security, operations, job_keys, ..state });
+    }
     if bytes.first() == Some(&OPERATIONS) {
         let (state, security, operations) = decode(what, bytes)?;
         return Ok(ClusterState { security, operations, ..state });

@@ -165,7 +165,7 @@ fn step(
 ) -> Option<(&'static str, Timestamp, Attributes)> {
     let before: Option<&HistoryEntry> = job.history.iter().rev().nth(1);
     Some(match body {
-        CommandBody::SubmitJob { .. } => ("submission", now, Vec::new()),
+        CommandBody::SubmitJob { .. } | CommandBody::SubmitKeyedJob { .. } => ("submission", now, Vec::new()),
         CommandBody::RecordSchedule { schedule, .. } => {
             let mut attributes = vec![("subtasks", schedule.attempts.len().to_string())];
             attributes.extend(before?.cause.as_ref().map(|cause| ("cause", cause.to_string())));

@@ -2,8 +2,12 @@
 
 mod failure;
 mod file;
+mod host;
+mod platform;
 mod runtime;
 
 pub use failure::report_failure;
 pub use file::{Error, configuration};
+pub use host::advertised_host;
+pub use platform::Platform;
 pub use runtime::server_runtime;

@@ -16,7 +16,7 @@ The file is TOML, or YAML if its name ends in `.yaml` or `.yml`. Keys may be dot
 Unknown keys and invalid values are refused. An option without effect causes a warning.
 
 A job's options come from `-D`, else from `--config`, else from its program, else from the leader's configuration.
-The leader's job options are thus the cluster's defaults; give all coordinators the same. `execution.state-recovery.path` and `client.timeout` have no such default.
+The leader's job options are thus the cluster's defaults; give all coordinators the same. `execution.state-recovery.path` and `client.*` have no such default.
 Programs that were built before `--config` existed ignore these defaults, and so does `tidemill info`.
 
 Times take a unit (`ms`, `s`, `min`, `h`, `d`) or ISO 8601 (`PT1M`); a bare number is milliseconds.

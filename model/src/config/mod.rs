@@ -282,7 +282,7 @@ impl Declaration {
     /// Tells whether a process reads this option, or hands it to jobs as their default.
     fn concerns(&self, scope: Scope) -> bool {
         let is_default = self.scopes == [Scope::Job]
-            && ![EXECUTION_STATE_RECOVERY_PATH.key(), CLIENT_TIMEOUT.key()].contains(&self.key);
+            && ![EXECUTION_STATE_RECOVERY_PATH.key(), CLIENT_TIMEOUT.key(), CLIENT_JOB_KEY.key()].contains(&self.key);
         self.scopes.contains(&scope) || (scope == Scope::Coordinator && is_default)
     }
 }

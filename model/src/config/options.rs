@@ -44,7 +44,7 @@ options! {
     /// Address on which this coordinator listens.
     COORDINATOR_BIND_HOST: String = "coordinator.bind-host", COORDINATOR, text("127.0.0.1");
     /// Host that this coordinator advertises to other processes.
-    COORDINATOR_HOST: Option<String> = "coordinator.host", COORDINATOR, optional_text("`coordinator.bind-host`");
+    COORDINATOR_HOST: Option<String> = "coordinator.host", COORDINATOR, optional_text("`coordinator.bind-host`, or for a wildcard the machine's host name");
     /// Further names or addresses in this coordinator's certificate, with commas between them, such as a load balancer's.
     COORDINATOR_ALTERNATIVE_NAMES: Option<String> = "coordinator.alternative-names", COORDINATOR, optional_text("none");
     /// Port for clients, the command line and task managers.
@@ -114,7 +114,7 @@ options! {
     /// Address on which this task manager listens.
     TASKMANAGER_BIND_HOST: String = "taskmanager.bind-host", TASK_MANAGER, text("127.0.0.1");
     /// Host that this task manager advertises to other task managers.
-    TASKMANAGER_HOST: Option<String> = "taskmanager.host", TASK_MANAGER, optional_text("`taskmanager.bind-host`");
+    TASKMANAGER_HOST: Option<String> = "taskmanager.host", TASK_MANAGER, optional_text("`taskmanager.bind-host`, or for a wildcard the machine's host name");
     /// Port for records from other task managers.
     TASKMANAGER_DATA_PORT: u16 = "taskmanager.data.port", TASK_MANAGER, port("6121");
     /// Port for health checks and metrics.
@@ -143,6 +143,8 @@ options! {
     EXECUTION_STATE_RECOVERY_FROM_LOCAL: bool = "execution.state-recovery.from-local", TASK_MANAGER, flag("false");
     /// Time for which tasks keep running without a leader.
     TASKMANAGER_ORPHAN_TIMEOUT: Duration = "taskmanager.orphan-timeout", TASK_MANAGER, duration("10 min");
+    /// Longest time for which this task manager drains itself after SIGTERM. It gives up after 10 s without a leader, or without free slots elsewhere.
+    TASKMANAGER_DRAIN_TIMEOUT: Duration = "taskmanager.drain-timeout", TASK_MANAGER, pause("0 ms");
     /// Initial delay between attempts to reach the leader.
     TASKMANAGER_REGISTRATION_INITIAL_BACKOFF: Duration = "taskmanager.registration.initial-backoff", TASK_MANAGER, duration("20 ms");
     /// Maximum delay between attempts to reach the leader.
@@ -151,6 +153,8 @@ options! {
     TASK_CANCELLATION_TIMEOUT: Duration = "task.cancellation.timeout", TASK_MANAGER, duration("30 s");
     /// Time limit for one client call, including retries and leader discovery.
     CLIENT_TIMEOUT: Duration = "client.timeout", JOB, duration("60 s");
+    /// Key under which a cluster runs this job at most once, however often it is submitted. `tidemill run --key` sets it.
+    CLIENT_JOB_KEY: Option<String> = "client.job-key", JOB, optional_text("none");
     /// Parallelism of a job that does not set its own.
     PARALLELISM_DEFAULT: u32 = "parallelism.default", JOB, count(1, MAX_PARALLELISM_LIMIT, "1");
     /// Number of key groups. It limits the parallelism of any operator that restores the job's keyed state.

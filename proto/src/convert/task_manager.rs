@@ -22,7 +22,11 @@ use crate::version::PROTOCOL_VERSION;
 
 /// Encodes a session's first message. `cluster` is `None` until a leader has welcomed the task manager.
 #[must_use]
-pub fn hello_to_pb(hello: TaskManagerHello, cluster: Option<ClusterId>) -> pb::TaskManagerMessage {
+pub fn hello_to_pb(
+    hello: TaskManagerHello,
+    installation: pb::Installation,
+    cluster: Option<ClusterId>,
+) -> pb::TaskManagerMessage {
     let hello = pb::Hello {
         cluster_id: cluster.map(|cluster| uuid_bytes(cluster.0)).unwrap_or_default(),
         task_manager_id: uuid_bytes(hello.location.id.0),
@@ -34,6 +38,7 @@ pub fn hello_to_pb(hello: TaskManagerHello, cluster: Option<ClusterId>) -> pb::T
         fence: hello.fence.0,
         protocol_version: PROTOCOL_VERSION,
         reports_jobs: hello.reports_jobs,
+        installation: Some(installation),
     };
     pb::TaskManagerMessage { message: Some(ToLeader::Hello(hello)) }
 }

@@ -1006,6 +1006,743 @@ pub mod user_metric {
         Histogram(Histogram),
     }
 }
+/// First message of a session. The task manager raises its fence on Welcome, and only then sends its Report.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Hello {
+    /// Empty if not yet known; the task manager then adopts the leader's cluster id.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub task_manager_id: ::prost::bytes::Bytes,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub data_address: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "5")]
+    pub slots: u32,
+    #[prost(uint64, tag = "6")]
+    pub slot_memory_bytes: u64,
+    #[prost(uint32, tag = "7")]
+    pub process_id: u32,
+    /// The highest epoch this incarnation has seen.
+    #[prost(uint64, tag = "8")]
+    pub fence: u64,
+    /// A leader refuses a task manager whose protocol is newer than its own.
+    #[prost(uint32, tag = "9")]
+    pub protocol_version: u32,
+    /// Whether the task manager supports ReportJob. If not, the leader closes the stream to obtain a new report.
+    #[prost(bool, tag = "10")]
+    pub reports_jobs: bool,
+    /// Absent in earlier releases.
+    #[prost(message, optional, tag = "11")]
+    pub installation: ::core::option::Option<Installation>,
+}
+/// A task manager's release and machine.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Installation {
+    #[prost(string, tag = "1")]
+    pub release: ::prost::alloc::string::String,
+    /// The processor, as ELF's `e_machine`; 0 if unknown.
+    #[prost(uint32, tag = "2")]
+    pub machine: u32,
+    /// The newest symbol version of the GNU C library, such as \[2, 36\]; empty if unknown.
+    #[prost(uint32, repeated, tag = "3")]
+    pub glibc: ::prost::alloc::vec::Vec<u32>,
+    /// Whether the task manager drains itself on SIGTERM.
+    #[prost(bool, tag = "4")]
+    pub drains_on_stop: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaveRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub task_manager_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaveResponse {
+    /// Whether no job is left on the task manager.
+    #[prost(bool, tag = "1")]
+    pub is_drained: bool,
+    /// Slots that the other task managers lack for its tasks.
+    #[prost(uint32, tag = "2")]
+    pub missing_slots: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExecutorReport {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "2")]
+    pub process_id: u32,
+    /// The executor's attempt number. A job has one executor per active attempt number on this task manager.
+    #[prost(uint32, tag = "3")]
+    pub attempt: u32,
+}
+/// This incarnation's complete state, with running attempts and unacknowledged terminal states.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Report {
+    #[prost(message, repeated, tag = "1")]
+    pub attempts: ::prost::alloc::vec::Vec<AttemptReport>,
+    #[prost(message, repeated, tag = "2")]
+    pub executors: ::prost::alloc::vec::Vec<ExecutorReport>,
+    /// Finalizations whose outcome is not yet acknowledged.
+    #[prost(message, repeated, tag = "3")]
+    pub finalized: ::prost::alloc::vec::Vec<JobFinalized>,
+    /// All jobs with resources on this task manager, even just a folder. The leader releases the obsolete jobs.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub hosted: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Acknowledged checkpoints whose outcome the leader has not yet announced.
+    #[prost(message, repeated, tag = "5")]
+    pub checkpoints: ::prost::alloc::vec::Vec<CheckpointReport>,
+}
+/// The response to ReportJob: the task manager's complete state for one job.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JobReport {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub report: ::core::option::Option<Report>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JobProgress {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub records_in: u64,
+    #[prost(uint64, tag = "3")]
+    pub records_out: u64,
+    /// The error of a source or sink that waits for another system.
+    #[prost(string, optional, tag = "4")]
+    pub outage: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "5")]
+    pub watermarks: ::prost::alloc::vec::Vec<InputWatermark>,
+    /// Empty if the earlier figures still hold.
+    #[prost(message, repeated, tag = "6")]
+    pub figures: ::prost::alloc::vec::Vec<ExecutorFigures>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Heartbeat {
+    #[prost(uint64, tag = "1")]
+    pub sequence: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub progress: ::prost::alloc::vec::Vec<JobProgress>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobFinalized {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job: ::prost::bytes::Bytes,
+    #[prost(enumeration = "Finalization", tag = "2")]
+    pub action: i32,
+    #[prost(message, optional, tag = "3")]
+    pub failure: ::core::option::Option<Failure>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TaskManagerMessage {
+    #[prost(oneof = "task_manager_message::Message", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    pub message: ::core::option::Option<task_manager_message::Message>,
+}
+/// Nested message and enum types in `TaskManagerMessage`.
+pub mod task_manager_message {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Message {
+        #[prost(message, tag = "1")]
+        Hello(super::Hello),
+        #[prost(message, tag = "2")]
+        Report(super::Report),
+        #[prost(message, tag = "3")]
+        Heartbeat(super::Heartbeat),
+        #[prost(message, tag = "4")]
+        Attempt(super::AttemptReport),
+        #[prost(message, tag = "5")]
+        Finalized(super::JobFinalized),
+        #[prost(message, tag = "6")]
+        Executor(super::ExecutorReport),
+        #[prost(message, tag = "7")]
+        Checkpoint(super::CheckpointReport),
+        #[prost(message, tag = "8")]
+        JobReport(super::JobReport),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Welcome {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub heartbeat_interval_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub heartbeat_timeout_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeartbeatAnswer {
+    #[prost(uint64, tag = "1")]
+    pub sequence: u64,
+    /// Reason why a job uses this task manager only as a last resort; absent if no job avoids it.
+    #[prost(string, optional, tag = "2")]
+    pub avoided: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Includes the spec, so that the task manager need not request it before starting an executor.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Deploy {
+    #[prost(message, optional, tag = "1")]
+    pub spec: ::core::option::Option<JobSpec>,
+    #[prost(message, optional, tag = "2")]
+    pub deployment: ::core::option::Option<JobDeployment>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CancelTasks {
+    #[prost(message, repeated, tag = "1")]
+    pub attempts: ::prost::alloc::vec::Vec<ExecutionAttemptId>,
+}
+/// The leader has applied these attempts' terminal states, so the task manager may discard them.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AcknowledgeTerminal {
+    #[prost(message, repeated, tag = "1")]
+    pub attempts: ::prost::alloc::vec::Vec<ExecutionAttemptId>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FinalizeJob {
+    #[prost(message, optional, tag = "1")]
+    pub spec: ::core::option::Option<JobSpec>,
+    #[prost(enumeration = "Finalization", tag = "2")]
+    pub action: i32,
+    /// The attempts whose output is published, one per subtask.
+    #[prost(message, repeated, tag = "4")]
+    pub attempts: ::prost::alloc::vec::Vec<StagedAttempt>,
+    /// The job's final checkpoint for a commit, or its newest completed checkpoint for an abort, if any.
+    #[prost(message, optional, tag = "5")]
+    pub checkpoint: ::core::option::Option<RestoreFrom>,
+    /// Whether an abort retains staged output.
+    #[prost(bool, tag = "6")]
+    pub keeps_staged: bool,
+}
+/// Stops an ended job's executors and releases its resources.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseJob {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job: ::prost::bytes::Bytes,
+}
+/// Requests a job's report for a restarted job master. Sent only if Hello set reports_jobs.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportJob {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CoordinatorMessage {
+    /// The sending leader's epoch. A task manager refuses epochs below its fence.
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    /// The addressed incarnation. Any other incarnation refuses the message.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub task_manager_id: ::prost::bytes::Bytes,
+    #[prost(
+        oneof = "coordinator_message::Message",
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11"
+    )]
+    pub message: ::core::option::Option<coordinator_message::Message>,
+}
+/// Nested message and enum types in `CoordinatorMessage`.
+pub mod coordinator_message {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Message {
+        #[prost(message, tag = "3")]
+        Welcome(super::Welcome),
+        #[prost(message, tag = "4")]
+        Heartbeat(super::HeartbeatAnswer),
+        #[prost(message, tag = "5")]
+        Deploy(super::Deploy),
+        #[prost(message, tag = "6")]
+        Cancel(super::CancelTasks),
+        #[prost(message, tag = "7")]
+        Acknowledge(super::AcknowledgeTerminal),
+        #[prost(message, tag = "8")]
+        Finalize(super::FinalizeJob),
+        #[prost(message, tag = "9")]
+        Release(super::ReleaseJob),
+        #[prost(message, tag = "10")]
+        Checkpoint(super::CheckpointCommand),
+        #[prost(message, tag = "11")]
+        ReportJob(super::ReportJob),
+    }
+}
+/// The task manager first sends its id, then one answer per question, in order.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogMessage {
+    #[prost(oneof = "log_message::Message", tags = "1, 2")]
+    pub message: ::core::option::Option<log_message::Message>,
+}
+/// Nested message and enum types in `LogMessage`.
+pub mod log_message {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Message {
+        #[prost(bytes, tag = "1")]
+        TaskManagerId(::prost::bytes::Bytes),
+        #[prost(message, tag = "2")]
+        Answer(super::LogAnswer),
+    }
+}
+/// Generated client implementations.
+pub mod task_manager_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Served by the leader on the client port; a follower refuses with an ErrorDetail that names the leader.
+    #[derive(Debug, Clone)]
+    pub struct TaskManagerClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl TaskManagerClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> TaskManagerClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TaskManagerClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            TaskManagerClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        pub async fn session(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::TaskManagerMessage,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::CoordinatorMessage>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidemill.v1.TaskManager/Session",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tidemill.v1.TaskManager", "Session"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Relays clients' log requests for the duration of a session. A separate stream keeps logs from delaying heartbeats,
+        /// and leaves releases without this call unaffected.
+        pub async fn serve_logs(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::LogMessage>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::LogQuestion>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidemill.v1.TaskManager/ServeLogs",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tidemill.v1.TaskManager", "ServeLogs"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Drains the calling task manager, which repeats the call until it is empty.
+        pub async fn leave(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LeaveRequest>,
+        ) -> std::result::Result<tonic::Response<super::LeaveResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidemill.v1.TaskManager/Leave",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tidemill.v1.TaskManager", "Leave"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+#[cfg(feature = "server")]
+pub mod task_manager_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with TaskManagerServer.
+    #[async_trait]
+    pub trait TaskManager: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Session method.
+        type SessionStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::CoordinatorMessage, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        async fn session(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::TaskManagerMessage>>,
+        ) -> std::result::Result<tonic::Response<Self::SessionStream>, tonic::Status>;
+        /// Server streaming response type for the ServeLogs method.
+        type ServeLogsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::LogQuestion, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Relays clients' log requests for the duration of a session. A separate stream keeps logs from delaying heartbeats,
+        /// and leaves releases without this call unaffected.
+        async fn serve_logs(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::LogMessage>>,
+        ) -> std::result::Result<tonic::Response<Self::ServeLogsStream>, tonic::Status>;
+        /// Drains the calling task manager, which repeats the call until it is empty.
+        async fn leave(
+            &self,
+            request: tonic::Request<super::LeaveRequest>,
+        ) -> std::result::Result<tonic::Response<super::LeaveResponse>, tonic::Status>;
+    }
+    /// Served by the leader on the client port; a follower refuses with an ErrorDetail that names the leader.
+    #[derive(Debug)]
+    pub struct TaskManagerServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> TaskManagerServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for TaskManagerServer<T>
+    where
+        T: TaskManager,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/tidemill.v1.TaskManager/Session" => {
+                    #[allow(non_camel_case_types)]
+                    struct SessionSvc<T: TaskManager>(pub Arc<T>);
+                    impl<
+                        T: TaskManager,
+                    > tonic::server::StreamingService<super::TaskManagerMessage>
+                    for SessionSvc<T> {
+                        type Response = super::CoordinatorMessage;
+                        type ResponseStream = T::SessionStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::TaskManagerMessage>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TaskManager>::session(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SessionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidemill.v1.TaskManager/ServeLogs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ServeLogsSvc<T: TaskManager>(pub Arc<T>);
+                    impl<
+                        T: TaskManager,
+                    > tonic::server::StreamingService<super::LogMessage>
+                    for ServeLogsSvc<T> {
+                        type Response = super::LogQuestion;
+                        type ResponseStream = T::ServeLogsStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::LogMessage>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TaskManager>::serve_logs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ServeLogsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidemill.v1.TaskManager/Leave" => {
+                    #[allow(non_camel_case_types)]
+                    struct LeaveSvc<T: TaskManager>(pub Arc<T>);
+                    impl<T: TaskManager> tonic::server::UnaryService<super::LeaveRequest>
+                    for LeaveSvc<T> {
+                        type Response = super::LeaveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LeaveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TaskManager>::leave(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LeaveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for TaskManagerServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "tidemill.v1.TaskManager";
+    impl<T> tonic::server::NamedService for TaskManagerServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// Carried in the details of a gRPC status.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ErrorDetail {
@@ -1028,6 +1765,42 @@ pub struct SubmitJobResponse {
     /// Log index of the submission.
     #[prost(uint64, tag = "2")]
     pub log_index: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SubmitKeyedJobRequest {
+    #[prost(message, optional, tag = "1")]
+    pub spec: ::core::option::Option<JobSpec>,
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// SHA-256 of the program and its arguments. A key that is known with another digest is refused.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub digest: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SubmitKeyedJobResponse {
+    /// The key's job: the submitted one, or an earlier one.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub job_id: ::prost::bytes::Bytes,
+    /// Name of the job's final status; absent until the job has ended.
+    #[prost(string, optional, tag = "2")]
+    pub ended: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListProcessesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListProcessesResponse {
+    /// The releases of the members that answer right now, by name. Empty for a release that does not tell.
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub coordinators: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The task managers that are connected to the answering coordinator, by name.
+    #[prost(btree_map = "string, message", tag = "2")]
+    pub task_managers: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        Installation,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobId {
@@ -1896,6 +2669,31 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "SubmitJob"));
             self.inner.unary(req, path, codec).await
         }
+        /// Submits a job unless its key has one. It is a call of its own, so that earlier releases refuse it.
+        pub async fn submit_keyed_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SubmitKeyedJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SubmitKeyedJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidemill.v1.Client/SubmitKeyedJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tidemill.v1.Client", "SubmitKeyedJob"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Answered by any coordinator. A follower asks the leader for unreplicated details: attempt states, record counts and
         /// processes. It omits them for a stale read, or if the leader does not respond.
         pub async fn get_job(
@@ -2195,6 +2993,31 @@ pub mod client_client {
                 .insert(GrpcMethod::new("tidemill.v1.Client", "ClusterStatus"));
             self.inner.unary(req, path, codec).await
         }
+        /// Answered by any coordinator. Only the leader knows the task managers.
+        pub async fn list_processes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListProcessesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListProcessesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidemill.v1.Client/ListProcesses",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tidemill.v1.Client", "ListProcesses"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Creates the cluster. Repeating the call on the same coordinators returns the same cluster id.
         pub async fn init_cluster(
             &mut self,
@@ -2402,6 +3225,14 @@ pub mod client_server {
             tonic::Response<super::SubmitJobResponse>,
             tonic::Status,
         >;
+        /// Submits a job unless its key has one. It is a call of its own, so that earlier releases refuse it.
+        async fn submit_keyed_job(
+            &self,
+            request: tonic::Request<super::SubmitKeyedJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SubmitKeyedJobResponse>,
+            tonic::Status,
+        >;
         /// Answered by any coordinator. A follower asks the leader for unreplicated details: attempt states, record counts and
         /// processes. It omits them for a stale read, or if the leader does not respond.
         async fn get_job(
@@ -2493,6 +3324,14 @@ pub mod client_server {
             request: tonic::Request<super::ClusterStatusRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ClusterStatusResponse>,
+            tonic::Status,
+        >;
+        /// Answered by any coordinator. Only the leader knows the task managers.
+        async fn list_processes(
+            &self,
+            request: tonic::Request<super::ListProcessesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListProcessesResponse>,
             tonic::Status,
         >;
         /// Creates the cluster. Repeating the call on the same coordinators returns the same cluster id.
@@ -2658,6 +3497,51 @@ pub mod client_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SubmitJobSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidemill.v1.Client/SubmitKeyedJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct SubmitKeyedJobSvc<T: Client>(pub Arc<T>);
+                    impl<
+                        T: Client,
+                    > tonic::server::UnaryService<super::SubmitKeyedJobRequest>
+                    for SubmitKeyedJobSvc<T> {
+                        type Response = super::SubmitKeyedJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SubmitKeyedJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Client>::submit_keyed_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SubmitKeyedJobSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3203,6 +4087,51 @@ pub mod client_server {
                     };
                     Box::pin(fut)
                 }
+                "/tidemill.v1.Client/ListProcesses" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListProcessesSvc<T: Client>(pub Arc<T>);
+                    impl<
+                        T: Client,
+                    > tonic::server::UnaryService<super::ListProcessesRequest>
+                    for ListProcessesSvc<T> {
+                        type Response = super::ListProcessesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListProcessesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Client>::list_processes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListProcessesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/tidemill.v1.Client/InitCluster" => {
                     #[allow(non_camel_case_types)]
                     struct InitClusterSvc<T: Client>(pub Arc<T>);
@@ -3594,641 +4523,6 @@ pub mod client_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// First message of a session. The task manager raises its fence on Welcome, and only then sends its Report.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Hello {
-    /// Empty if not yet known; the task manager then adopts the leader's cluster id.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub cluster_id: ::prost::bytes::Bytes,
-    #[prost(bytes = "bytes", tag = "2")]
-    pub task_manager_id: ::prost::bytes::Bytes,
-    #[prost(string, tag = "3")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(string, tag = "4")]
-    pub data_address: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "5")]
-    pub slots: u32,
-    #[prost(uint64, tag = "6")]
-    pub slot_memory_bytes: u64,
-    #[prost(uint32, tag = "7")]
-    pub process_id: u32,
-    /// The highest epoch this incarnation has seen.
-    #[prost(uint64, tag = "8")]
-    pub fence: u64,
-    /// A leader refuses a task manager whose protocol is newer than its own.
-    #[prost(uint32, tag = "9")]
-    pub protocol_version: u32,
-    /// Whether the task manager supports ReportJob. If not, the leader closes the stream to obtain a new report.
-    #[prost(bool, tag = "10")]
-    pub reports_jobs: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ExecutorReport {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub job: ::prost::bytes::Bytes,
-    #[prost(uint32, tag = "2")]
-    pub process_id: u32,
-    /// The executor's attempt number. A job has one executor per active attempt number on this task manager.
-    #[prost(uint32, tag = "3")]
-    pub attempt: u32,
-}
-/// This incarnation's complete state, with running attempts and unacknowledged terminal states.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Report {
-    #[prost(message, repeated, tag = "1")]
-    pub attempts: ::prost::alloc::vec::Vec<AttemptReport>,
-    #[prost(message, repeated, tag = "2")]
-    pub executors: ::prost::alloc::vec::Vec<ExecutorReport>,
-    /// Finalizations whose outcome is not yet acknowledged.
-    #[prost(message, repeated, tag = "3")]
-    pub finalized: ::prost::alloc::vec::Vec<JobFinalized>,
-    /// All jobs with resources on this task manager, even just a folder. The leader releases the obsolete jobs.
-    #[prost(bytes = "bytes", repeated, tag = "4")]
-    pub hosted: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Acknowledged checkpoints whose outcome the leader has not yet announced.
-    #[prost(message, repeated, tag = "5")]
-    pub checkpoints: ::prost::alloc::vec::Vec<CheckpointReport>,
-}
-/// The response to ReportJob: the task manager's complete state for one job.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct JobReport {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub job: ::prost::bytes::Bytes,
-    #[prost(message, optional, tag = "2")]
-    pub report: ::core::option::Option<Report>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct JobProgress {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub job: ::prost::bytes::Bytes,
-    #[prost(uint64, tag = "2")]
-    pub records_in: u64,
-    #[prost(uint64, tag = "3")]
-    pub records_out: u64,
-    /// The error of a source or sink that waits for another system.
-    #[prost(string, optional, tag = "4")]
-    pub outage: ::core::option::Option<::prost::alloc::string::String>,
-    #[prost(message, repeated, tag = "5")]
-    pub watermarks: ::prost::alloc::vec::Vec<InputWatermark>,
-    /// Empty if the earlier figures still hold.
-    #[prost(message, repeated, tag = "6")]
-    pub figures: ::prost::alloc::vec::Vec<ExecutorFigures>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Heartbeat {
-    #[prost(uint64, tag = "1")]
-    pub sequence: u64,
-    #[prost(message, repeated, tag = "2")]
-    pub progress: ::prost::alloc::vec::Vec<JobProgress>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JobFinalized {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub job: ::prost::bytes::Bytes,
-    #[prost(enumeration = "Finalization", tag = "2")]
-    pub action: i32,
-    #[prost(message, optional, tag = "3")]
-    pub failure: ::core::option::Option<Failure>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TaskManagerMessage {
-    #[prost(oneof = "task_manager_message::Message", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
-    pub message: ::core::option::Option<task_manager_message::Message>,
-}
-/// Nested message and enum types in `TaskManagerMessage`.
-pub mod task_manager_message {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Message {
-        #[prost(message, tag = "1")]
-        Hello(super::Hello),
-        #[prost(message, tag = "2")]
-        Report(super::Report),
-        #[prost(message, tag = "3")]
-        Heartbeat(super::Heartbeat),
-        #[prost(message, tag = "4")]
-        Attempt(super::AttemptReport),
-        #[prost(message, tag = "5")]
-        Finalized(super::JobFinalized),
-        #[prost(message, tag = "6")]
-        Executor(super::ExecutorReport),
-        #[prost(message, tag = "7")]
-        Checkpoint(super::CheckpointReport),
-        #[prost(message, tag = "8")]
-        JobReport(super::JobReport),
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Welcome {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub cluster_id: ::prost::bytes::Bytes,
-    #[prost(uint64, tag = "2")]
-    pub heartbeat_interval_ms: u64,
-    #[prost(uint64, tag = "3")]
-    pub heartbeat_timeout_ms: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HeartbeatAnswer {
-    #[prost(uint64, tag = "1")]
-    pub sequence: u64,
-    /// Reason why a job uses this task manager only as a last resort; absent if no job avoids it.
-    #[prost(string, optional, tag = "2")]
-    pub avoided: ::core::option::Option<::prost::alloc::string::String>,
-}
-/// Includes the spec, so that the task manager need not request it before starting an executor.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Deploy {
-    #[prost(message, optional, tag = "1")]
-    pub spec: ::core::option::Option<JobSpec>,
-    #[prost(message, optional, tag = "2")]
-    pub deployment: ::core::option::Option<JobDeployment>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CancelTasks {
-    #[prost(message, repeated, tag = "1")]
-    pub attempts: ::prost::alloc::vec::Vec<ExecutionAttemptId>,
-}
-/// The leader has applied these attempts' terminal states, so the task manager may discard them.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct AcknowledgeTerminal {
-    #[prost(message, repeated, tag = "1")]
-    pub attempts: ::prost::alloc::vec::Vec<ExecutionAttemptId>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FinalizeJob {
-    #[prost(message, optional, tag = "1")]
-    pub spec: ::core::option::Option<JobSpec>,
-    #[prost(enumeration = "Finalization", tag = "2")]
-    pub action: i32,
-    /// The attempts whose output is published, one per subtask.
-    #[prost(message, repeated, tag = "4")]
-    pub attempts: ::prost::alloc::vec::Vec<StagedAttempt>,
-    /// The job's final checkpoint for a commit, or its newest completed checkpoint for an abort, if any.
-    #[prost(message, optional, tag = "5")]
-    pub checkpoint: ::core::option::Option<RestoreFrom>,
-    /// Whether an abort retains staged output.
-    #[prost(bool, tag = "6")]
-    pub keeps_staged: bool,
-}
-/// Stops an ended job's executors and releases its resources.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReleaseJob {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub job: ::prost::bytes::Bytes,
-}
-/// Requests a job's report for a restarted job master. Sent only if Hello set reports_jobs.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReportJob {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub job: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CoordinatorMessage {
-    /// The sending leader's epoch. A task manager refuses epochs below its fence.
-    #[prost(uint64, tag = "1")]
-    pub epoch: u64,
-    /// The addressed incarnation. Any other incarnation refuses the message.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub task_manager_id: ::prost::bytes::Bytes,
-    #[prost(
-        oneof = "coordinator_message::Message",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11"
-    )]
-    pub message: ::core::option::Option<coordinator_message::Message>,
-}
-/// Nested message and enum types in `CoordinatorMessage`.
-pub mod coordinator_message {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Message {
-        #[prost(message, tag = "3")]
-        Welcome(super::Welcome),
-        #[prost(message, tag = "4")]
-        Heartbeat(super::HeartbeatAnswer),
-        #[prost(message, tag = "5")]
-        Deploy(super::Deploy),
-        #[prost(message, tag = "6")]
-        Cancel(super::CancelTasks),
-        #[prost(message, tag = "7")]
-        Acknowledge(super::AcknowledgeTerminal),
-        #[prost(message, tag = "8")]
-        Finalize(super::FinalizeJob),
-        #[prost(message, tag = "9")]
-        Release(super::ReleaseJob),
-        #[prost(message, tag = "10")]
-        Checkpoint(super::CheckpointCommand),
-        #[prost(message, tag = "11")]
-        ReportJob(super::ReportJob),
-    }
-}
-/// The task manager first sends its id, then one answer per question, in order.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct LogMessage {
-    #[prost(oneof = "log_message::Message", tags = "1, 2")]
-    pub message: ::core::option::Option<log_message::Message>,
-}
-/// Nested message and enum types in `LogMessage`.
-pub mod log_message {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Message {
-        #[prost(bytes, tag = "1")]
-        TaskManagerId(::prost::bytes::Bytes),
-        #[prost(message, tag = "2")]
-        Answer(super::LogAnswer),
-    }
-}
-/// Generated client implementations.
-pub mod task_manager_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Served by the leader on the client port; a follower refuses with an ErrorDetail that names the leader.
-    #[derive(Debug, Clone)]
-    pub struct TaskManagerClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl TaskManagerClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> TaskManagerClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> TaskManagerClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            TaskManagerClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        pub async fn session(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<
-                Message = super::TaskManagerMessage,
-            >,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::CoordinatorMessage>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tidemill.v1.TaskManager/Session",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tidemill.v1.TaskManager", "Session"));
-            self.inner.streaming(req, path, codec).await
-        }
-        /// Relays clients' log requests for the duration of a session. A separate stream keeps logs from delaying heartbeats,
-        /// and leaves releases without this call unaffected.
-        pub async fn serve_logs(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::LogMessage>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::LogQuestion>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tidemill.v1.TaskManager/ServeLogs",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tidemill.v1.TaskManager", "ServeLogs"));
-            self.inner.streaming(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-#[cfg(feature = "server")]
-pub mod task_manager_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with TaskManagerServer.
-    #[async_trait]
-    pub trait TaskManager: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Session method.
-        type SessionStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::CoordinatorMessage, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        async fn session(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::TaskManagerMessage>>,
-        ) -> std::result::Result<tonic::Response<Self::SessionStream>, tonic::Status>;
-        /// Server streaming response type for the ServeLogs method.
-        type ServeLogsStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::LogQuestion, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Relays clients' log requests for the duration of a session. A separate stream keeps logs from delaying heartbeats,
-        /// and leaves releases without this call unaffected.
-        async fn serve_logs(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::LogMessage>>,
-        ) -> std::result::Result<tonic::Response<Self::ServeLogsStream>, tonic::Status>;
-    }
-    /// Served by the leader on the client port; a follower refuses with an ErrorDetail that names the leader.
-    #[derive(Debug)]
-    pub struct TaskManagerServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> TaskManagerServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for TaskManagerServer<T>
-    where
-        T: TaskManager,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/tidemill.v1.TaskManager/Session" => {
-                    #[allow(non_camel_case_types)]
-                    struct SessionSvc<T: TaskManager>(pub Arc<T>);
-                    impl<
-                        T: TaskManager,
-                    > tonic::server::StreamingService<super::TaskManagerMessage>
-                    for SessionSvc<T> {
-                        type Response = super::CoordinatorMessage;
-                        type ResponseStream = T::SessionStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::TaskManagerMessage>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TaskManager>::session(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SessionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tidemill.v1.TaskManager/ServeLogs" => {
-                    #[allow(non_camel_case_types)]
-                    struct ServeLogsSvc<T: TaskManager>(pub Arc<T>);
-                    impl<
-                        T: TaskManager,
-                    > tonic::server::StreamingService<super::LogMessage>
-                    for ServeLogsSvc<T> {
-                        type Response = super::LogQuestion;
-                        type ResponseStream = T::ServeLogsStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<tonic::Streaming<super::LogMessage>>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TaskManager>::serve_logs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ServeLogsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for TaskManagerServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "tidemill.v1.TaskManager";
-    impl<T> tonic::server::NamedService for TaskManagerServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
 /// The first frame, written before the process is started.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExecutorStart {
@@ -4526,6 +4820,9 @@ pub struct IdentifyResponse {
     /// Connections that closing the cluster would end.
     #[prost(string, repeated, tag = "17")]
     pub plain_uses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Empty in earlier releases.
+    #[prost(string, tag = "18")]
+    pub release: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FailedCheckpoints {

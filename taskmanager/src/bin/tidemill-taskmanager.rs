@@ -70,8 +70,14 @@ async fn serve(configuration: &Configuration, insecure: bool) -> anyhow::Result<
     )
     .and_then(|()| stdout.flush())
     .context("cannot write the ready line")?;
+    let drain = task_manager.drain();
     let shutdown = async move {
         tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => return,
+        }
+        tokio::select! {
+            () = drain => {}
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }

@@ -11,6 +11,7 @@ mod control_groups;
 mod coordinators;
 mod data_port;
 mod directory;
+mod drain;
 mod enrolment;
 mod event_observer;
 mod executor;

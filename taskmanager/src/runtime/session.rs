@@ -62,6 +62,7 @@ pub(crate) struct Sessions {
     pub(crate) coordinators: Arc<Coordinators>,
     /// Template for `Hello`. Each session fills in the fence and the cluster.
     pub(crate) hello: TaskManagerHello,
+    pub(crate) installation: pb::Installation,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) inbox: mpsc::Sender<Input>,
     pub(crate) metrics: Arc<Metrics>,
@@ -209,8 +210,11 @@ impl Sessions {
         let mut client = self.coordinators.session(&address, is_forwarded).map_err(refused)?;
         let (outbound, queue) = mpsc::channel(self.hello.slots.session_capacity());
         let status = self.status.borrow().clone();
-        let hello =
-            convert::hello_to_pb(TaskManagerHello { fence: status.fence, ..self.hello.clone() }, status.cluster);
+        let hello = convert::hello_to_pb(
+            TaskManagerHello { fence: status.fence, ..self.hello.clone() },
+            self.installation.clone(),
+            status.cluster,
+        );
         FailPoint::TaskManagerRegisterPre.check().map_err(|error| connect(error.to_string()))?;
         outbound.send(hello).await.map_err(|_| broken("the stream closed at once"))?;
         let mut request = tonic::Request::new(ReceiverStream::new(queue));

@@ -2,25 +2,30 @@
 
 use std::future::Future;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tidemill_event_log::EventLog;
 use tidemill_model::backoff::Backoff;
 use tidemill_model::config::{
     Configuration, EVENTS_DIR, EXECUTION_STATE_RECOVERY_FROM_LOCAL, TASK_CANCELLATION_TIMEOUT,
     TASKMANAGER_ARTIFACTS_MAX_SIZE, TASKMANAGER_BIND_HOST, TASKMANAGER_DATA_PORT, TASKMANAGER_DIR,
-    TASKMANAGER_EXECUTOR_MAX_THREADS, TASKMANAGER_EXECUTOR_START_TIMEOUT, TASKMANAGER_EXECUTOR_USER, TASKMANAGER_HOST,
-    TASKMANAGER_HTTP_PORT, TASKMANAGER_MEMORY_MANAGED_SIZE, TASKMANAGER_MEMORY_PROCESS_SIZE,
-    TASKMANAGER_NUMBER_OF_TASK_SLOTS, TASKMANAGER_ORPHAN_TIMEOUT, TASKMANAGER_RESOURCE_ID, bare_host, with_port,
+    TASKMANAGER_DRAIN_TIMEOUT, TASKMANAGER_EXECUTOR_MAX_THREADS, TASKMANAGER_EXECUTOR_START_TIMEOUT,
+    TASKMANAGER_EXECUTOR_USER, TASKMANAGER_HOST, TASKMANAGER_HTTP_PORT, TASKMANAGER_MEMORY_MANAGED_SIZE,
+    TASKMANAGER_MEMORY_PROCESS_SIZE, TASKMANAGER_NUMBER_OF_TASK_SLOTS, TASKMANAGER_ORPHAN_TIMEOUT,
+    TASKMANAGER_RESOURCE_ID, bare_host, with_port,
 };
 use tidemill_model::event::EventRole;
 use tidemill_model::execution::TaskManagerLocation;
 use tidemill_model::id::{LeaderEpoch, TaskManagerId, TaskManagerName};
 use tidemill_model::protocol::TaskManagerHello;
 use tidemill_model::slot::SlotOffer;
+use tidemill_proto::pb;
+use tidemill_proto::version::RELEASE;
 use tidemill_security::Guard;
+use tidemill_startup::{Platform, advertised_host};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use uuid::Uuid;
@@ -37,7 +42,7 @@ use super::metrics::Metrics;
 use super::process::{ExecutorSettings, Spawner};
 use super::session::Sessions;
 use super::spawn::{TaskKind, failure, spawn};
-use super::{clock, data_port, http, machine};
+use super::{clock, data_port, drain, http, machine};
 use crate::engine::{Agent, Settings};
 
 /// Capacity of the agent's inbox. A full inbox applies backpressure to socket readers.
@@ -99,6 +104,7 @@ pub struct TaskManager {
     enrolment: Enrolment,
     executors: ExecutorSettings,
     metrics_by_subtask: bool,
+    drain_timeout: Duration,
 }
 
 /// Returns the memory limit for all executors together. Defaults to three quarters of the machine's memory.
@@ -126,10 +132,8 @@ impl TaskManager {
         let bound = data_listener.local_addr()?;
         let http_port = configuration.get(&TASKMANAGER_HTTP_PORT);
         let http_listener = listen(configuration, http_port, TASKMANAGER_HTTP_PORT.key()).await?;
-        let host = configuration.get(&TASKMANAGER_HOST).unwrap_or_else(|| bind_host.clone());
-        if bare_host(&host).parse().is_ok_and(|address: IpAddr| address.is_unspecified()) {
-            return Err(Error::Unspecified { host });
-        }
+        let host = advertised_host(configuration.get(&TASKMANAGER_HOST), &bind_host);
+        let host = host.ok_or_else(|| Error::Unspecified { host: bind_host.clone() })?;
         let data_address = with_port(&host, bound.port());
         let slots = configuration.get(&TASKMANAGER_NUMBER_OF_TASK_SLOTS);
         let memory_bytes = configuration.get(&TASKMANAGER_MEMORY_MANAGED_SIZE) / u64::from(slots.max(1));
@@ -164,6 +168,7 @@ impl TaskManager {
         let threads_max = threads_max.or_else(|| Some(machine::threads()? / 2));
         Ok(Self {
             metrics_by_subtask: configuration.get(&tidemill_model::config::METRICS_SUBTASKS),
+            drain_timeout: configuration.get(&TASKMANAGER_DRAIN_TIMEOUT),
             enrolment,
             executors: ExecutorSettings { user: executor_user, threads_max, delegated: DelegatedGroup::enter().await },
             settings,
@@ -219,9 +224,21 @@ impl TaskManager {
         }
     }
 
+    fn installation(&self) -> pb::Installation {
+        let Platform { machine, glibc } = Platform::of_machine();
+        let drains_on_stop = !self.drain_timeout.is_zero();
+        pb::Installation { release: RELEASE.to_owned(), machine: machine.into(), glibc, drains_on_stop }
+    }
+
+    /// Returns a future that moves the tasks to other task managers, for at most `taskmanager.drain-timeout`.
+    pub fn drain(&self) -> impl Future<Output = ()> + use<> {
+        drain::run(self.id(), Arc::clone(&self.coordinators), self.drain_timeout)
+    }
+
     /// Serves until `shutdown`, then kills all executors.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<(), Error> {
         let hello = self.hello();
+        let installation = self.installation();
         let (sender, inbox) = mpsc::channel(INBOX_CAPACITY);
         let (status_sender, status) = watch::channel(Status::default());
         let metrics = Arc::new(Metrics::new(
@@ -249,6 +266,7 @@ impl TaskManager {
             unauthenticated: self.enrolment.trigger(),
             coordinators: self.coordinators,
             hello,
+            installation,
             status: status.clone(),
             inbox: sender.clone(),
             metrics: Arc::clone(&metrics),

@@ -132,6 +132,10 @@ impl TaskManager for Services {
     }
 
     /// Behaves like a leader whose release has no log service.
+    async fn leave(&self, _: Request<pb::LeaveRequest>) -> Answer<pb::LeaveResponse> {
+        unused()
+    }
+
     async fn serve_logs(&self, _: Request<Streaming<pb::LogMessage>>) -> Answer<Self::ServeLogsStream> {
         unused()
     }
@@ -192,6 +196,14 @@ impl Client for Services {
     async fn list_logs(&self, _: Request<pb::ListLogsRequest>) -> Answer<pb::ListLogsResponse> {
         unused()
     }
+    async fn submit_keyed_job(&self, _: Request<pb::SubmitKeyedJobRequest>) -> Answer<pb::SubmitKeyedJobResponse> {
+        unused()
+    }
+
+    async fn list_processes(&self, _: Request<pb::ListProcessesRequest>) -> Answer<pb::ListProcessesResponse> {
+        unused()
+    }
+
     async fn rest(&self, _: Request<pb::RestRequest>) -> Answer<pb::RestResponse> {
         unused()
     }

@@ -42,7 +42,7 @@ const CRATES: &[Crate] = &[
     Crate { name: "tidemill-metrics", contents: "the servers' Prometheus page", may_use: "" },
     Crate {
         name: "tidemill-startup",
-        contents: "the configuration file, and the servers' async runtime",
+        contents: "the configuration file, the machine's name and platform, and the servers' async runtime",
         may_use: "model",
     },
     Crate { name: "tidemill-derive", contents: "the derive macro for keys", may_use: "" },

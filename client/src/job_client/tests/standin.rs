@@ -340,6 +340,14 @@ impl Client for Standin {
         Ok(Response::new(pb::ListLogsResponse { task_managers }))
     }
 
+    async fn submit_keyed_job(&self, _: Request<pb::SubmitKeyedJobRequest>) -> Answer<pb::SubmitKeyedJobResponse> {
+        unreachable!("the cluster tests make this call")
+    }
+
+    async fn list_processes(&self, _: Request<pb::ListProcessesRequest>) -> Answer<pb::ListProcessesResponse> {
+        unreachable!("the cluster tests make this call")
+    }
+
     async fn rest(&self, _: Request<pb::RestRequest>) -> Answer<pb::RestResponse> {
         unreachable!("only coordinators make this call")
     }

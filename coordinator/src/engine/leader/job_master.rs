@@ -307,6 +307,7 @@ impl JobMaster {
             | CommandBody::LeaderStarted { .. }
             | CommandBody::RegisterBlob { .. }
             | CommandBody::SubmitJob { .. }
+            | CommandBody::SubmitKeyedJob { .. }
             | CommandBody::SetDraining { .. }
             | CommandBody::Security(_)
             | CommandBody::Operation(_)

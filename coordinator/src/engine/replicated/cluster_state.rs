@@ -14,6 +14,7 @@ use tidemill_model::time::Timestamp;
 
 use super::chaos::ChaosState;
 use super::command::{Command, CommandBody, Response};
+use super::job_keys::{JobKey, JobKeys};
 use super::job_state::JobState;
 use super::operations::Operations;
 use super::security::{SecurityCommand, SecurityState};
@@ -79,9 +80,12 @@ pub struct ClusterState {
     /// `None` until the cluster is secured. The codec stores it after the other fields, as format version 2.
     #[serde(skip)]
     pub security: Option<SecurityState>,
-    /// The codec stores them last, as format version 4, if there are any.
+    /// The codec stores them next, as format version 4, if there are any.
     #[serde(skip)]
     pub operations: Operations,
+    /// The codec stores them last, as format version 5, if there are any.
+    #[serde(skip)]
+    pub job_keys: JobKeys,
 }
 
 impl ClusterState {
@@ -122,6 +126,7 @@ impl ClusterState {
                 Response::Done
             }
             CommandBody::SubmitJob { spec } => self.submit(spec),
+            CommandBody::SubmitKeyedJob { spec, key } => self.submit_keyed(spec, key),
             CommandBody::Operation(command) => self.operations.apply(command, &self.jobs, self.now),
             CommandBody::Chaos(command) => Response::Chaos(self.chaos.apply(command)),
             CommandBody::SetDraining { task_manager, draining } => self.set_draining(*task_manager, *draining),
@@ -166,6 +171,20 @@ impl ClusterState {
         Response::Submitted { created: true }
     }
 
+    /// Answers `Done` if the key has a job already.
+    fn submit_keyed(&mut self, spec: &JobSpec, key: &JobKey) -> Response {
+        let response = match self.job_keys.find(key) {
+            Err(reason) => Response::Rejected(reason),
+            Ok(Some(_)) => Response::Done,
+            Ok(None) if self.jobs.contains_key(&spec.id) => Response::Conflict,
+            Ok(None) => self.submit(spec),
+        };
+        if matches!(response, Response::Submitted { .. }) {
+            self.job_keys.add(key, spec.id);
+        }
+        response
+    }
+
     fn apply_to_job(&mut self, job: JobId, body: &CommandBody) -> Response {
         let now = self.now;
         self.jobs.get_mut(&job).map_or(Response::UnknownJob, |state| state.apply(body, now))
@@ -201,6 +220,7 @@ impl ClusterState {
         let response = self.apply_to_job(job, body);
         if response == Response::Done && !was_terminal {
             self.ended.push_back(job);
+            self.job_keys.end(job, self.jobs[&job].status.name());
             self.forget_beyond(history_size);
         }
         response

@@ -16,6 +16,7 @@ use tidemill_model::time::Timestamp;
 
 use super::chaos::{ChaosAnswer, ChaosCommand};
 use super::checkpoints::Garbage;
+use super::job_keys::JobKey;
 use super::operations::OperationCommand;
 use super::security::{Origin, SecurityCommand};
 
@@ -166,6 +167,11 @@ pub enum CommandBody {
     },
     /// Begins or ends a background operation. Format version 4.
     Operation(OperationCommand),
+    /// Submits a job unless its key has one. Format version 5.
+    SubmitKeyedJob {
+        spec: Box<JobSpec>,
+        key: JobKey,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -198,7 +204,7 @@ impl CommandBody {
             Self::Security(_) => ("Security", Scope::Cluster),
             Self::Called { body, .. } => body.describe(),
             Self::SetDraining { .. } => ("SetDraining", Scope::TaskManager),
-            Self::SubmitJob { spec } => ("SubmitJob", Scope::NewJob(spec.id)),
+            Self::SubmitJob { spec } | Self::SubmitKeyedJob { spec, .. } => ("SubmitJob", Scope::NewJob(spec.id)),
             Self::CancelJob { job } => ("CancelJob", Scope::JobStatus(*job)),
             Self::RecordSchedule { job, .. } => ("RecordSchedule", Scope::JobStatus(*job)),
             Self::FailOver { job, .. } => ("FailOver", Scope::JobStatus(*job)),
@@ -298,7 +304,7 @@ pub enum Response {
     MadeAhead {
         by: Duration,
     },
-    /// A security command had no effect, for this reason.
+    /// The command had no effect, for this reason.
     Rejected(String),
 }
 

@@ -129,6 +129,7 @@ impl JobState {
             CommandBody::LeaderStarted { .. }
             | CommandBody::RegisterBlob { .. }
             | CommandBody::SubmitJob { .. }
+            | CommandBody::SubmitKeyedJob { .. }
             | CommandBody::SetDraining { .. }
             | CommandBody::Security(_)
             | CommandBody::Operation(_)

@@ -367,6 +367,23 @@ fn operations_have_version_4() {
 }
 
 #[test]
+fn a_key_admits_one_job_and_has_version_5() {
+    let submit = |id: u64, digest: u8| {
+        let key = super::JobKey { name: "k".to_owned(), digest: tidemill_model::security::Digest([digest; 32]) };
+        CommandBody::SubmitKeyedJob { spec: Box::new(spec(id)), key }
+    };
+    let mut log = Log::led();
+    assert_eq!(log.apply(submit(5, 1)), Response::Submitted { created: true });
+    assert_eq!(log.apply(submit(6, 1)), Response::Done);
+    assert!(matches!(log.apply(submit(7, 2)), Response::Rejected(_)));
+    assert_eq!(log.state.jobs.len(), 1);
+    assert_eq!(codec::encode_entry(&submit(5, 1), Some(&submit(5, 1)))[..2], [5, 24]);
+    let bytes = codec::encode_state(&log.state);
+    expect![""].assert_eq(&format!("{} {:016x}", bytes[0], codec::checksum(&log.state)));
+    assert_eq!(codec::decode_state("state", &bytes).expect("decodes"), log.state);
+}
+
+#[test]
 fn damaged_durable_bytes_are_refused_by_name() {
     let bytes = codec::encode(&Log::led().state);
     let error = |bytes: &[u8]| codec::decode::<ClusterState>("snapshot", bytes).expect_err("damaged").to_string();

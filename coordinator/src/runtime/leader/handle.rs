@@ -21,7 +21,7 @@ use crate::engine::leader::{
     TaskManagerObservation,
 };
 use crate::engine::replicated::{
-    ChaosAnswer, ChaosCommand, ClusterState, CommandBody, OperationCommand, Origin, Response, SecurityCommand,
+    ChaosAnswer, ChaosCommand, ClusterState, CommandBody, JobKey, OperationCommand, Origin, Response, SecurityCommand,
 };
 use crate::runtime::spawn::spawn;
 
@@ -133,8 +133,13 @@ impl LeaderHandle {
         self.context.epoch
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
     pub async fn submit(&self, spec: JobSpec) -> Result<AcceptedJob, Error> {
+        self.submit_with_key(spec, None).await
+    }
+
+    /// Creates no job if the key has one already.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other responses belong to other commands")]
+    pub async fn submit_with_key(&self, spec: JobSpec, key: Option<JobKey>) -> Result<AcceptedJob, Error> {
         let id = spec.id;
         spec.graph
             .validate()
@@ -146,11 +151,16 @@ impl LeaderHandle {
             let refused = |reason| Error::Refused { message: format!("cannot submit job {id}: {reason}") };
             storage::check(&settings.directory).await.map_err(refused)?;
         }
-        let ProposalResult { response, log_index, .. } =
-            self.propose(CommandBody::SubmitJob { spec: Box::new(spec) }).await?;
+        let body = match key {
+            Some(key) => CommandBody::SubmitKeyedJob { spec: Box::new(spec), key },
+            None => CommandBody::SubmitJob { spec: Box::new(spec) },
+        };
+        let ProposalResult { response, log_index, .. } = self.propose(body).await?;
         let refused = |reason: String| Err(Error::Refused { message: format!("cannot submit job {id}: {reason}") });
         match response {
             Response::Submitted { created } => Ok(AcceptedJob { created, log_index }),
+            Response::Done => Ok(AcceptedJob { created: false, log_index }),
+            Response::Rejected(reason) => refused(reason),
             Response::Conflict => refused("the id belongs to a job with different content; use a new id".to_owned()),
             Response::Expired => refused("the id is older than the retained history; use a new id".to_owned()),
             Response::MadeAhead { by } => refused(format!(
@@ -322,12 +332,12 @@ impl LeaderHandle {
         let handle = self.clone();
         let proposal = spawn("propose", async move {
             let decided = handle.context.propose(handle.with_origin(body.clone())).await?;
-            if matches!(body, CommandBody::SubmitJob { .. }) {
+            if matches!(body, CommandBody::SubmitJob { .. } | CommandBody::SubmitKeyedJob { .. }) {
                 FailPoint::JobSubmitPostPropose.hit();
             }
-            if let (CommandBody::SubmitJob { spec }, Response::Submitted { .. }) = (&body, &decided.response) {
+            if let (Some(job), Response::Submitted { .. }) = (body.job(), &decided.response) {
                 // The job is durable: if this leadership has ended meanwhile, the next one starts it.
-                let _ = handle.dispatcher.tell(dispatcher::JobSubmitted(spec.id)).await;
+                let _ = handle.dispatcher.tell(dispatcher::JobSubmitted(job)).await;
             }
             Ok(decided)
         });

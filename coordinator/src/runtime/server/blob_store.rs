@@ -178,7 +178,7 @@ impl BlobStore {
         self.checksums.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn file(&self, blob: BlobId) -> PathBuf {
+    pub(super) fn file(&self, blob: BlobId) -> PathBuf {
         self.path.join(blob.to_string())
     }
 

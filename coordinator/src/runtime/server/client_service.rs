@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use tidemill_model::id::{BlobId, CheckpointId, JobId};
-use tidemill_model::job::{JobSpec, StopMode};
+use tidemill_model::job::StopMode;
 use tidemill_proto::{convert, pb};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -20,10 +20,10 @@ use super::node::Node;
 use super::reads::ReadView;
 use super::security::Call;
 use super::status::{Figures, summary};
-use super::{chaos, draining, logs, refusal, rest};
+use super::{chaos, draining, logs, refusal, rest, submission};
 use crate::engine::leader::SavepointLease;
-use crate::runtime::codec;
 use crate::runtime::leader::LeaderHandle;
+use crate::runtime::raft::identify_all;
 use crate::runtime::replicated_log::ReplicatedLog;
 use crate::runtime::spawn::spawn;
 
@@ -32,9 +32,6 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Number of job updates buffered for a slow reader.
 const WATCH_QUEUE: usize = 4;
-
-/// Maximum size of a job spec, which becomes one log entry and is sent with each deployment.
-const SPEC_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone)]
 pub(super) struct ClientService {
@@ -102,20 +99,32 @@ impl pb::client_server::Client for ClientService {
         &self,
         request: Request<pb::SubmitJobRequest>,
     ) -> Result<Response<pb::SubmitJobResponse>, Status> {
-        let (_, handle) = self.node.leading_for(&request)?;
-        let spec = request.into_inner().spec.ok_or(convert::Error::Missing { field: "SubmitJobRequest.spec" })?;
-        let spec = JobSpec::try_from(spec)?;
-        let size = codec::encode(&spec).len();
-        if size > SPEC_BYTES_MAX {
-            let message = format!(
-                "cannot submit job {}: its graph, arguments and environment have {size} bytes, at most \
-                 {SPEC_BYTES_MAX} are allowed; pass large values by file",
-                spec.id
-            );
-            return Err(refusal::user(message));
-        }
+        let (replica, handle) = self.node.leading_for(&request)?;
+        let spec = submission::checked_spec(&self.node, &replica, request.into_inner().spec).await?;
         let accepted = handle.submit(spec).await.map_err(|error| self.node.refused_by_leader(&error))?;
         Ok(Response::new(pb::SubmitJobResponse { created: accepted.created, log_index: accepted.log_index }))
+    }
+
+    async fn submit_keyed_job(
+        &self,
+        request: Request<pb::SubmitKeyedJobRequest>,
+    ) -> Result<Response<pb::SubmitKeyedJobResponse>, Status> {
+        let (replica, handle) = self.node.leading_for(&request)?;
+        Ok(Response::new(submission::submit_keyed(&self.node, &replica, &handle, request.into_inner()).await?))
+    }
+
+    async fn list_processes(
+        &self,
+        _: Request<pb::ListProcessesRequest>,
+    ) -> Result<Response<pb::ListProcessesResponse>, Status> {
+        let replica = self.node.initialized()?;
+        let members: Vec<_> = replica.log.members().into_values().collect();
+        let answers = identify_all(members, replica.log.channels()).await.into_iter();
+        // A coordinator that has lost its folder answers too, but not as a member.
+        let coordinators =
+            answers.filter_map(|(name, answer)| Some((name, answer.filter(|it| it.initialized)?.release)));
+        let task_managers = self.node.installations.list().into_iter().collect();
+        Ok(Response::new(pb::ListProcessesResponse { coordinators: coordinators.collect(), task_managers }))
     }
 
     async fn get_job(&self, request: Request<pb::ReadJobRequest>) -> Result<Response<pb::JobDetails>, Status> {

@@ -7,6 +7,7 @@ use tonic::Status;
 
 use super::node::{Node, Replica};
 use super::refusal;
+use super::security::Call;
 use crate::runtime::leader::LeaderHandle;
 use crate::runtime::replicated_log::ReplicatedLog;
 
@@ -24,6 +25,25 @@ pub(super) async fn set_draining(
     };
     let log_index = handle.set_draining(id, draining).await.map_err(|error| node.refused_by_leader(&error))?;
     Ok(pb::DrainingSet { id: convert::uuid_bytes(id.0), name: name.0, log_index })
+}
+
+/// Drains a task manager at its own request, and reports the progress.
+pub(super) async fn leave(
+    node: &Node,
+    handle: &LeaderHandle,
+    call: &Call,
+    id: TaskManagerId,
+) -> Result<pb::LeaveResponse, Status> {
+    let (own, others): (Vec<_>, Vec<_>) =
+        handle.task_managers().await.into_iter().partition(|one| one.location.id == id);
+    let own = own.first().ok_or_else(|| refusal::user("the task manager is not registered with the leader"))?;
+    node.check_task_manager(call, &own.location.name.0)?;
+    if !own.draining {
+        handle.set_draining(id, true).await.map_err(|error| node.refused_by_leader(&error))?;
+    }
+    let free: u32 = others.iter().filter(|other| !other.draining).map(|other| other.free_slots).sum();
+    let used = own.slots.count.saturating_sub(own.free_slots);
+    Ok(pb::LeaveResponse { is_drained: own.draining && own.jobs.is_empty(), missing_slots: used.saturating_sub(free) })
 }
 
 /// Finds a registered task manager by id or name.

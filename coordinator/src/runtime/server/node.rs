@@ -10,6 +10,7 @@ use tokio::sync::{Mutex, watch};
 
 use super::blob_store::BlobStore;
 use super::data_directory::{self, DataDirectory, Identity};
+use super::installations::Installations;
 use super::log_readers::LogReaders;
 use super::security::{KeyStore, RecentRequests, Reports};
 use super::settings::CoordinatorSettings;
@@ -72,6 +73,7 @@ pub struct Node {
     /// Channels to the other coordinators.
     channels: Channels,
     log_readers: LogReaders,
+    pub(super) installations: Installations,
     clock: Clock,
     keys: KeyStore,
     audit: AuditTrail,
@@ -111,6 +113,7 @@ impl Node {
             reports: Reports::default(),
             notes: RecentRequests::default(),
             log_readers: LogReaders::default(),
+            installations: Installations::default(),
             clock: Clock::default(),
         };
         match identity.member {

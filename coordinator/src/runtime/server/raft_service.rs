@@ -117,6 +117,7 @@ impl pb::raft_server::Raft for RaftService {
             keys_version: keyring.as_ref().map_or(0, |keyring| keyring.keys.version),
             key_generation: keyring.as_ref().map_or(0, |keyring| keyring.keys.generation),
             plain_uses: store.guard.plain_uses(),
+            release: tidemill_proto::version::RELEASE.to_owned(),
         }))
     }
 

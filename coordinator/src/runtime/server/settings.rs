@@ -1,10 +1,9 @@
 //! A coordinator's start-up settings.
 
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tidemill_model::config::{self, Configuration, bare_host};
+use tidemill_model::config::{self, Configuration};
 
 use crate::engine::leader::SlotPlacement;
 use crate::runtime::leader::LeaderSettings;
@@ -14,7 +13,7 @@ use crate::runtime::raft::RaftSettings;
 pub enum Error {
     #[error(transparent)]
     Security(#[from] tidemill_security::Error),
-    /// The bind address is a wildcard, and no advertised host is set.
+    /// The bind address is a wildcard, and the machine has no name.
     #[error(
         "cannot advertise {host}: a wildcard address cannot be dialled; set coordinator.host to the name or address \
          under which others reach this coordinator"
@@ -75,13 +74,8 @@ impl CoordinatorSettings {
     /// Reads the settings from a validated configuration. `insecure` admits callers without proof.
     pub fn new(configuration: &Configuration, insecure: bool) -> Result<Self, Error> {
         let bind_host = configuration.get(&config::COORDINATOR_BIND_HOST);
-        let host = configuration.get(&config::COORDINATOR_HOST);
-        let unspecified = bare_host(&bind_host).parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
-        let host = match host {
-            Some(host) => host,
-            None if unspecified => return Err(Error::Unspecified { host: bind_host }),
-            None => bind_host.clone(),
-        };
+        let host = tidemill_startup::advertised_host(configuration.get(&config::COORDINATOR_HOST), &bind_host);
+        let host = host.ok_or_else(|| Error::Unspecified { host: bind_host.clone() })?;
         Ok(Self {
             security: tidemill_security::Settings::new(configuration, insecure, &bind_host, &host)?,
             certificate_lifetime: configuration.get(&config::SECURITY_CERTIFICATE_LIFETIME),
@@ -151,7 +145,7 @@ mod tests {
 
     #[test]
     fn wildcard_address_cannot_be_advertised() {
-        assert!(matches!(settings(&["coordinator.bind-host=0.0.0.0"], true), Err(Error::Unspecified { .. })));
+        assert!(matches!(settings(&["coordinator.host=0.0.0.0"], true), Err(Error::Unspecified { .. })));
         let named = settings(&["coordinator.bind-host=0.0.0.0", "coordinator.host=c1"], true).expect("named");
         assert_eq!((named.bind_host.as_str(), named.host.as_str()), ("0.0.0.0", "c1"));
     }

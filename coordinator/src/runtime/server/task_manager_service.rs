@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::node::{Node, Replica};
 use super::security::Call;
-use super::{logs, refusal};
+use super::{draining, logs, refusal};
 use crate::runtime::leader::{LeaderHandle, SessionInbox};
 use crate::runtime::spawn::spawn;
 
@@ -93,6 +93,7 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
         check_version(hello.protocol_version, || format!("task manager {}", hello.name))?;
         let name = hello.name.clone();
         self.node.check_task_manager(&call, &name)?;
+        let installation = hello.installation.clone().unwrap_or_default();
         let (cluster, hello) = convert::hello_from_pb(hello)?;
         if let Some(expected) = cluster.filter(|cluster| *cluster != replica.cluster) {
             let message = format!(
@@ -105,12 +106,14 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
         let (outbound, commands) = mpsc::channel(hello.slots.session_capacity());
         let opened = handle.open_session(hello, outbound).await;
         let inbox = opened.map_err(|error| self.node.refused_by_leader(&error))?;
+        let listed = self.node.installations.add(name.clone(), installation);
         let (end, ended) = oneshot::channel();
         let service = self.clone();
         let cluster = replica.cluster;
         let settings = self.node.settings().leader;
         let pump = async move {
             let status = service.pump(replica, handle, inbox, (call, name), inbound).await;
+            drop(listed);
             // The stream may have ended already.
             let _ = end.send(status);
         };
@@ -119,6 +122,12 @@ impl pb::task_manager_server::TaskManager for TaskManagerService {
         let commands = outgoing(commands, ended, node);
         let welcome = convert::welcome_to_pb(cluster, settings.heartbeat_interval, settings.heartbeat_timeout);
         Ok(Response::new(commands.map(move |sent| sent.map(|sent| convert::command_to_pb(sent, &welcome))).boxed()))
+    }
+
+    async fn leave(&self, request: Request<pb::LeaveRequest>) -> Result<Response<pb::LeaveResponse>, Status> {
+        let (_, handle) = self.node.leading_for(&request)?;
+        let id = convert::task_manager_id(&request.get_ref().task_manager_id, "LeaveRequest.task_manager_id")?;
+        Ok(Response::new(draining::leave(&self.node, &handle, &Call::of(&request)?, id).await?))
     }
 
     async fn serve_logs(

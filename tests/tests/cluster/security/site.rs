@@ -8,9 +8,11 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use anyhow::{Context, Result, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tidemill::cli::local_cluster::Programs;
 use tidemill::job_client::{JobClient, JobDetails, Token};
+use tidemill_model::execution::FailureKind;
 use tidemill_model::id::JobId;
 use tidemill_test_servers::{KillOnDrop, RELAXED_TIMERS, poll};
 use tidemill_tests::cluster::sorted_lines;
@@ -52,7 +54,17 @@ impl Site {
 
     /// Forms a closed cluster from prepared keys, which only tokens can use. `admin` is logged in.
     pub(crate) async fn secured(coordinators: usize, workers: usize, options: &[&str]) -> Result<Self> {
+        Self::secured_with(Programs::find()?, coordinators, workers, options).await
+    }
+
+    pub(crate) async fn secured_with(
+        programs: Programs,
+        coordinators: usize,
+        workers: usize,
+        options: &[&str],
+    ) -> Result<Self> {
         let mut site = Self::new()?;
+        site.programs = programs;
         site.run("admin", "security prepare keys")?;
         site.start("c1", &[&[REMOTE, "-Dsecurity.join-file=keys"], options].concat()).await?;
         let first = format!("--coordinators {}", site.address("c1", "client"));
@@ -127,6 +139,15 @@ impl Site {
         self.running.remove(name);
     }
 
+    /// Sends SIGTERM, and waits for a clean exit.
+    pub(crate) async fn stop(&mut self, name: &str) -> Result<()> {
+        let mut process = self.running.remove(name).context("a running server")?;
+        kill_process(Pid::from_child(&process.0), Signal::TERM)?;
+        let status = poll("the server exits", async || process.0.try_wait().ok()?).await?;
+        ensure!(status.success(), "{name} ended with {status}");
+        Ok(())
+    }
+
     pub(crate) fn address(&self, name: &str, port: &str) -> String {
         format!("{}:{}", self.hosts[name], self.ports[&(name.to_owned(), port.to_owned())])
     }
@@ -155,7 +176,7 @@ impl Site {
     /// Expects exit code 1 with `reason`.
     pub(crate) fn refused(&self, user: &str, words: &str, reason: &str) -> Result<()> {
         let output = self.command(user, words).output()?;
-        let said = String::from_utf8_lossy(&output.stderr);
+        let said = String::from_utf8_lossy(&output.stderr) + String::from_utf8_lossy(&output.stdout);
         ensure!(output.status.code() == Some(1) && said.contains(reason), "{user}: tidemill {words}: {output:?}");
         Ok(())
     }
@@ -262,6 +283,27 @@ impl Drop for Site {
             troubles[troubles.len().saturating_sub(4)..].iter().for_each(|line| println!("{name}: {line:.350}"));
         }
     }
+}
+
+/// Unpacks a release's programs. Reports a skipped check and returns `None` without the archives.
+pub(crate) fn release(commit: &str) -> Result<Option<(TempDir, Programs)>> {
+    let Some(releases) = std::env::var_os("TIDEMILL_RELEASES_DIR") else {
+        tidemill_tests::skip::skip("TIDEMILL_RELEASES_DIR is not set");
+        return Ok(None);
+    };
+    let dir = tempfile::tempdir()?;
+    let archive = Path::new(&releases).join(commit).join("bin.tar.xz");
+    succeeded(
+        Command::new("tar").args(["--strip-components=1", "-xf"]).arg(archive).arg("-C").arg(dir.path()).output()?,
+    )?;
+    let [coordinator, task_manager] =
+        ["tidemill-coordinator", "tidemill-taskmanager"].map(|name| dir.path().join(name));
+    Ok(Some((dir, Programs { coordinator, task_manager })))
+}
+
+/// Lists the kinds of failure in a job's history.
+pub(crate) fn causes(job: &JobDetails) -> Vec<FailureKind> {
+    job.history.iter().filter_map(|entry| Some(entry.cause.as_ref()?.kind)).collect()
 }
 
 pub(crate) fn succeeded(output: Output) -> Result<String> {

@@ -140,12 +140,15 @@ async fn worker_certificate_has_limited_rights_and_can_be_revoked() -> Result<()
             admitted.extend(path.rsplit('/').next());
         }
     }
-    assert_eq!(admitted, ["PutBlob", "HasBlob", "GetBlob", "OpenSecrets", "Session", "ServeLogs"]);
+    assert_eq!(admitted, ["PutBlob", "HasBlob", "GetBlob", "OpenSecrets", "Session", "ServeLogs", "Leave"]);
     let keys = pb::GetKeysRequest { join_secret: Token::read(&site.path("taskmanager"))?.secret.into() };
     assert_eq!(worker.call(&site, "c1", "/tidemill.v1.Join/GetKeys", keys).await?, Code::PermissionDenied);
     let hello = pb::Hello { protocol_version: 1, name: "w1".into(), ..Default::default() };
     let hello = pb::TaskManagerMessage { message: Some(pb::task_manager_message::Message::Hello(hello)) };
     assert_eq!(worker.call(&site, "c1", "/tidemill.v1.TaskManager/Session", hello).await?, Code::PermissionDenied);
+    let task_manager_id = tidemill_proto::convert::uuid_bytes(site.client().task_managers().await?[0].id.0);
+    let leave = worker.call(&site, "c1", "/tidemill.v1.TaskManager/Leave", pb::LeaveRequest { task_manager_id });
+    assert_eq!(leave.await?, Code::PermissionDenied, "a worker drains only itself");
     assert!(worker.enroll(&site, "w1", &[]).await.is_err());
     let posing = Probe::user(&site.token("admin")?).exchange("c1", &site.address("w1", "http"), b"").await;
     assert!(posing.is_err_and(|error| error.to_string().contains("is taskmanager:w1")), "a client sends it no token");

@@ -1,18 +1,11 @@
 //! Securing a running cluster, one process at a time.
 
-use std::path::PathBuf;
-
 use anyhow::Result;
-use tidemill::cli::local_cluster::Programs;
 use tidemill_model::execution::FailureKind;
 use tidemill_test_servers::poll;
-use tidemill_tests::skip::skip;
 
 use super::probes::Probe;
-use super::site::{REMOTE, Site};
-
-/// Names a folder with the servers and the test job of release 840c7fd.
-const RELEASED: &str = "TIDEMILL_RELEASED_BIN_DIR";
+use super::site::{REMOTE, Site, causes, release};
 
 const OPEN: [&str; 2] = ["--insecure", REMOTE];
 
@@ -33,16 +26,9 @@ async fn start_open(site: &mut Site, options: &[&str]) -> Result<String> {
 
 #[tokio::test]
 async fn first_release_upgrades_and_secures_during_a_job() -> Result<()> {
-    let Some(released) = std::env::var_os(RELEASED).map(PathBuf::from) else {
-        skip(&format!("{RELEASED} is not set"));
-        return Ok(());
-    };
-    let old = Programs {
-        coordinator: released.join("tidemill-coordinator"),
-        task_manager: released.join("tidemill-taskmanager"),
-    };
+    let Some((released, old)) = release("840c7fd")? else { return Ok(()) };
     let mut site = Site::new()?;
-    std::os::unix::fs::symlink(released.join("tidemill-test-job"), site.path("old-job"))?;
+    std::os::unix::fs::symlink(released.path().join("tidemill-test-job"), site.path("old-job"))?;
     let new = std::mem::replace(&mut site.programs, old.clone());
     let addresses = start_open(&mut site, &["--insecure"]).await?;
     let job = site.start_orders("admin", "old-job", "").await?;
@@ -80,9 +66,7 @@ async fn first_release_upgrades_and_secures_during_a_job() -> Result<()> {
     site.start("c1", &OPEN).await?;
     site.refused("stranger", "list", "tidemill login")?;
 
-    let history = site.finish_orders(job).await?.history;
-    let causes: Vec<FailureKind> = history.iter().filter_map(|entry| Some(entry.cause.as_ref()?.kind)).collect();
-    assert_eq!(causes, [FailureKind::Drained; 2]);
+    assert_eq!(causes(&site.finish_orders(job).await?), [FailureKind::Drained; 2]);
     assert_eq!(site.run("admin", "run -p 4 old-job -- sequence 1000 100000 sums")?, "numbers=1000\n");
     Ok(())
 }

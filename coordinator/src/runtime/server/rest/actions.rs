@@ -189,8 +189,7 @@ async fn begin(context: &Context<'_>, id: Uuid, kind: OperationKind, status: u32
             old.join(", ")
         )));
     }
-    let begun =
-        context.handle.change_operation("cannot begin the operation", OperationCommand::Begin { id, kind }).await;
+    let begun = context.handle.change_operation("begin the operation", OperationCommand::Begin { id, kind }).await;
     begun.map_err(|error| context.node.refused_by_leader(&error))?;
     Ok(with_status(status, &json!({ "request-id": id.simple().to_string() })))
 }

@@ -1,0 +1,145 @@
+//! `tidemill cluster may-stop`: tells whether the quorum and the jobs survive the stop of a process or a host.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use futures::{StreamExt, TryStreamExt, stream};
+use serde_json::json;
+use tidemill_model::config::bare_host;
+use tidemill_model::execution::ExecutionState;
+
+use super::connect::{CALL_TIMEOUT, target_client};
+use super::error::Error;
+use super::output::print;
+use super::roster::Roster;
+use super::shared_arguments::TargetArguments;
+use super::text::visible_lines;
+use crate::clock;
+use crate::job_client::{self, JobClient, JobDetails, MemberStatus, TaskManagerStatus};
+
+const POLL: Duration = Duration::from_millis(500);
+
+/// A follower counts towards the quorum within these limits.
+const LAG_MAX: u64 = 100;
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+A coordinator may stop if the other voters form a quorum that answers and has caught up. A task manager may stop if it \
+is empty. With taskmanager.drain-timeout, it may also stop if its jobs have a checkpoint and free slots elsewhere.
+
+Exit code 0 means yes, 1 no, and 3 that the cluster has no leader. The answer reserves nothing: stop one process at a time.
+
+Example:
+  tidemill cluster may-stop c2 --wait && ssh c2 systemctl restart tidemill-coordinator")]
+pub(super) struct MayStopCommand {
+    #[command(flatten)]
+    target: TargetArguments,
+    /// A coordinator or task manager by name or id, or a host with all its processes.
+    name: String,
+    /// Wait until the answer is yes.
+    #[arg(long)]
+    wait: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) async fn run(before_command: Option<Vec<String>>, command: MayStopCommand) -> Result<ExitCode, Error> {
+    let MayStopCommand { target, name, wait, json } = command;
+    let client = target_client(target, before_command)?.with_timeout(CALL_TIMEOUT);
+    let mut waited = clock::now();
+    let mut told = Vec::new();
+    let reasons = loop {
+        let reasons = match obstacles(&client, &name).await {
+            Ok(reasons) if reasons.is_empty() || !wait => break reasons,
+            Ok(reasons) => Some(reasons),
+            Err(error) if wait && error.retryable() => Some(vec![error.to_string()]),
+            // A new leader does not know the task managers at once.
+            Err(job_client::Error::NotFound(_)) if wait && clock::now() < waited + CALL_TIMEOUT => None,
+            Err(error) => return Err(error.into()),
+        };
+        if let Some(reasons) = reasons {
+            let new = reasons.iter().filter(|reason| !told.contains(*reason));
+            new.for_each(|reason| eprintln!("waiting: {}", visible_lines(reason)));
+            told = reasons;
+            waited = clock::now();
+        }
+        tokio::time::sleep(POLL).await;
+    };
+    print(&match (json, reasons.is_empty()) {
+        (true, may_stop) => format!("{}\n", json!({ "may_stop": may_stop, "reasons": reasons })),
+        (false, true) => format!("{name} may stop\n"),
+        (false, false) => format!("{name} must not stop:\n  {}\n", reasons.join("\n  ")),
+    })?;
+    Ok(if reasons.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn obstacles(client: &JobClient, name: &str) -> Result<Vec<String>, job_client::Error> {
+    let active = client.list_jobs().await?.into_iter().filter(|job| !job.status.is_terminal());
+    let jobs: Vec<JobDetails> =
+        stream::iter(active).map(|job| client.get_job(job.id)).buffered(16).try_collect().await?;
+    let roster = Roster::read(client).await?;
+    let is_named = |names: [String; 2], address: &str| {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| bare_host(host));
+        names.iter().any(|own| own == name) || address == name || host.eq_ignore_ascii_case(bare_host(name))
+    };
+    let (members, other_members): (Vec<_>, Vec<_>) = roster
+        .members
+        .iter()
+        .partition(|MemberStatus { node, .. }| is_named([node.name.clone(), node.id.to_string()], &node.raft_address));
+    let (workers, other_workers): (Vec<_>, Vec<_>) = roster
+        .task_managers
+        .iter()
+        .partition(|one| is_named([one.name.0.clone(), one.id.to_string()], &one.data_address));
+
+    let mut reasons: Vec<String> = jobs.iter().filter_map(|job| unregistered_host(&roster, job)).collect();
+    if members.is_empty() && workers.is_empty() && reasons.is_empty() {
+        let unknown = format!("cannot find {name:?}: no member or host has this name; see `tidemill cluster members`");
+        return Err(job_client::Error::NotFound(unknown));
+    }
+    if members.iter().any(|member| member.node.voter) {
+        reasons.extend(lost_quorum(&roster, &other_members));
+    }
+    reasons.extend(workers.iter().flat_map(|worker| lost_work(&roster, worker, &jobs)));
+    let used: u32 = workers.iter().map(|worker| worker.slots.saturating_sub(worker.free_slots)).sum();
+    let free: u32 = other_workers.iter().filter(|other| !other.draining).map(|other| other.free_slots).sum();
+    if used > free {
+        reasons.push(format!("its jobs need {used} slots, and {free} are free elsewhere; add a task manager"));
+    }
+    Ok(reasons)
+}
+
+/// Finds tasks on a task manager that the leader does not list yet. The name in question could stand for it.
+fn unregistered_host(roster: &Roster, job: &JobDetails) -> Option<String> {
+    let live = job.attempts.iter().filter(|attempt| !matches!(attempt.report.state, ExecutionState::Terminal(_)));
+    let mut hosts = live.filter_map(|attempt| attempt.task_manager.as_ref());
+    let host = hosts.find(|host| roster.task_managers.iter().all(|known| known.name != **host))?;
+    Some(format!("job {} has tasks on {host}, which has not reported to the leader", job.id))
+}
+
+fn lost_quorum(roster: &Roster, staying: &[&MemberStatus]) -> Option<String> {
+    let is_ready = |member: &MemberStatus| {
+        roster.member_release(member).is_some()
+            && member.lag.is_some_and(|lag| lag <= LAG_MAX)
+            && (member.node.leader || member.node.answered.is_some_and(|ago| ago < SILENCE_MAX))
+    };
+    let (ready, others): (Vec<&MemberStatus>, Vec<_>) =
+        staying.iter().filter(|member| member.node.voter).partition(|member| is_ready(member));
+    let quorum = roster.members.iter().filter(|member| member.node.voter).count() / 2 + 1;
+    let causes: String = others.iter().map(|member| format!("; {} is down or behind", member.node.name)).collect();
+    (ready.len() < quorum).then(|| format!("the quorum is {quorum}, and {} would remain{causes}", ready.len()))
+}
+
+fn lost_work(roster: &Roster, worker: &TaskManagerStatus, jobs: &[JobDetails]) -> Vec<String> {
+    let has_checkpoint = |id| jobs.iter().any(|job| job.id == id && job.latest_checkpoint.is_some());
+    let unsaved = worker.jobs.iter().filter(|job| !has_checkpoint(**job));
+    let mut reasons: Vec<String> =
+        unsaved.map(|job| format!("job {job} has no checkpoint, and would start over")).collect();
+    if !worker.jobs.is_empty() && !roster.installation(worker).is_some_and(|it| it.drains_on_stop) {
+        let name = &worker.name;
+        reasons.push(format!("the tasks on {name} would fail; run `tidemill taskmanager drain {name} --wait`"));
+    }
+    reasons
+}

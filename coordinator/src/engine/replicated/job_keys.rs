@@ -1,0 +1,84 @@
+//! The keys under which jobs run at most once. A key outlives its job's place in the history.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde::{Deserialize, Serialize};
+use tidemill_model::id::JobId;
+use tidemill_model::security::Digest;
+
+const ENDED_KEPT: usize = 10_000;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobKey {
+    pub name: String,
+    /// Identifies the program and its arguments.
+    pub digest: Digest,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyedJob {
+    pub job: JobId,
+    digest: Digest,
+    /// Name of the final status; `None` until the job has ended.
+    pub ended: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct JobKeys {
+    by_name: BTreeMap<String, KeyedJob>,
+    /// The keys of ended jobs, oldest first.
+    ended: VecDeque<String>,
+}
+
+impl JobKeys {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.by_name.is_empty()
+    }
+
+    /// Returns the key's job, or `None` for an unused key. An error is the reason for the caller.
+    pub fn find(&self, key: &JobKey) -> Result<Option<&KeyedJob>, String> {
+        match self.by_name.get(&key.name) {
+            Some(known) if known.digest != key.digest => Err(format!(
+                "the key {:?} belongs to job {}, which has another program, arguments or options; {}use a new key",
+                key.name,
+                known.job,
+                if known.ended.is_none() { "stop that job, then " } else { "" }
+            )),
+            known => Ok(known),
+        }
+    }
+
+    pub(super) fn add(&mut self, key: &JobKey, job: JobId) {
+        self.by_name.insert(key.name.clone(), KeyedJob { job, digest: key.digest, ended: None });
+    }
+
+    pub(super) fn end(&mut self, job: JobId, status: &str) {
+        let Some((name, known)) = self.by_name.iter_mut().find(|(_, known)| known.job == job) else { return };
+        known.ended = Some(status.to_owned());
+        self.ended.push_back(name.clone());
+        if self.ended.len() > ENDED_KEPT
+            && let Some(oldest) = self.ended.pop_front()
+        {
+            self.by_name.remove(&oldest);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::fixture::job_id;
+
+    #[test]
+    fn only_the_oldest_ended_key_is_forgotten() {
+        let key = |number: u64| JobKey { name: format!("{:05}", 99_999 - number), digest: Digest([0; 32]) };
+        let mut keys = JobKeys::default();
+        keys.add(&key(0), job_id(0));
+        for number in (1..).take(ENDED_KEPT + 1) {
+            keys.add(&key(number), job_id(number));
+            keys.end(job_id(number), "FINISHED");
+        }
+        assert_eq!([0, 1, 2].map(|number| keys.find(&key(number)).unwrap().is_some()), [true, false, true]);
+    }
+}

@@ -1,0 +1,28 @@
+//! The releases and machines of the connected task managers.
+
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use tidemill_proto::pb;
+
+/// A task manager's name and installation.
+type Entry = (String, pb::Installation);
+
+#[derive(Default)]
+pub(super) struct Installations(Mutex<Vec<Weak<Entry>>>);
+
+impl Installations {
+    /// Lists a task manager for as long as its session holds the result.
+    pub(super) fn add(&self, name: String, installation: pb::Installation) -> Arc<Entry> {
+        let entry = Arc::new((name, installation));
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        entries.retain(|entry| entry.strong_count() > 0);
+        entries.push(Arc::downgrade(&entry));
+        entry
+    }
+
+    /// Returns the oldest session first.
+    pub(super) fn list(&self) -> Vec<Entry> {
+        let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        entries.iter().filter_map(Weak::upgrade).map(Arc::unwrap_or_clone).collect()
+    }
+}

@@ -1,0 +1,83 @@
+//! Checks a submission before the leader proposes it.
+
+use std::collections::BTreeSet;
+
+use tidemill_model::id::BlobId;
+use tidemill_model::job::JobSpec;
+use tidemill_proto::{convert, pb};
+use tidemill_startup::Platform;
+use tonic::Status;
+
+use super::node::{Node, Replica};
+use super::refusal;
+use crate::engine::replicated::JobKey;
+use crate::runtime::codec;
+use crate::runtime::leader::LeaderHandle;
+use crate::runtime::replicated_log::ReplicatedLog;
+
+/// Maximum size of a job spec, which becomes one log entry and is sent with each deployment.
+const SPEC_BYTES_MAX: usize = 1 << 20;
+
+const KEY_BYTES_MAX: usize = 256;
+
+pub(super) async fn checked_spec(node: &Node, replica: &Replica, spec: Option<pb::JobSpec>) -> Result<JobSpec, Status> {
+    let spec = JobSpec::try_from(spec.ok_or(convert::Error::Missing { field: "SubmitJobRequest.spec" })?)?;
+    let refuse = |reason: String| refusal::user(format!("cannot submit job {}: {reason}", spec.id));
+    let size = codec::encode(&spec).len();
+    if size > SPEC_BYTES_MAX {
+        return Err(refuse(format!(
+            "its graph, arguments and environment have {size} bytes, at most {SPEC_BYTES_MAX} are allowed; pass large \
+             values by file"
+        )));
+    }
+    // A retry must succeed like the first submission.
+    if let Some(artifact) = spec.artifact()
+        && !replica.log.state().read(|state| state.jobs.contains_key(&spec.id))
+        && let Some(reason) = platform_mismatch(node, artifact).await
+    {
+        return Err(refuse(reason));
+    }
+    Ok(spec)
+}
+
+/// Explains why no task manager can run a program. `None`: one may, or none is connected.
+async fn platform_mismatch(node: &Node, artifact: BlobId) -> Option<String> {
+    let platform = |it: pb::Installation| Platform { machine: it.machine.try_into().unwrap_or(0), glibc: it.glibc };
+    let machines: BTreeSet<Platform> = node.installations.list().into_iter().map(|(_, it)| platform(it)).collect();
+    machines.first()?;
+    let file = node.blobs().file(artifact);
+    let program = tokio::task::spawn_blocking(move || Platform::of_program(&file)).await.ok()??;
+    let names: Vec<String> = machines.iter().map(Platform::to_string).collect();
+    machines.iter().all(|machine| !machine.runs(&program)).then(|| {
+        format!(
+            "the program is built for {program}, but the task managers have {}; build it on a system like theirs",
+            names.join(" or ")
+        )
+    })
+}
+
+pub(super) async fn submit_keyed(
+    node: &Node,
+    replica: &Replica,
+    handle: &LeaderHandle,
+    request: pb::SubmitKeyedJobRequest,
+) -> Result<pb::SubmitKeyedJobResponse, Status> {
+    let key = JobKey { name: request.key, digest: convert::digest(&request.digest, "SubmitKeyedJobRequest.digest")? };
+    if key.name.trim().is_empty() || key.name.len() > KEY_BYTES_MAX {
+        return Err(refusal::user(format!("cannot submit job: its key must have 1 to {KEY_BYTES_MAX} bytes")));
+    }
+    let known = || {
+        let found = replica.log.state().read(|state| state.job_keys.find(&key).map(Option::<&_>::cloned));
+        found.map_err(|reason| refusal::user(format!("cannot submit job: {reason}")))
+    };
+    if known()?.is_none() {
+        let old = replica.log.members_before(codec::JOB_KEYS).await.join(", ");
+        if !old.is_empty() {
+            return Err(refusal::user(format!("cannot submit a job with a key: {old} must be upgraded first")));
+        }
+        let spec = checked_spec(node, replica, request.spec).await?;
+        handle.submit_with_key(spec, Some(key.clone())).await.map_err(|error| node.refused_by_leader(&error))?;
+    }
+    let known = known()?.ok_or_else(|| refusal::internal("cannot find the key of a submitted job".to_owned()))?;
+    Ok(pb::SubmitKeyedJobResponse { job_id: convert::uuid_bytes(known.job.0), ended: known.ended })
+}

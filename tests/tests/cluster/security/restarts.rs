@@ -1,0 +1,82 @@
+//! Planned restarts: `cluster may-stop`, task managers that drain themselves, and the manual's rolling upgrade.
+
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result};
+use tidemill::cli::local_cluster::Programs;
+use tidemill_model::execution::FailureKind;
+use tidemill_proto::version::RELEASE;
+use tidemill_test_servers::KillOnDrop;
+
+use super::site::{REMOTE, Site, causes, release};
+
+const DRAINS: &str = "-Dtaskmanager.drain-timeout=10 min";
+
+#[tokio::test]
+async fn may_stop_guards_the_quorum_and_the_jobs() -> Result<()> {
+    let mut site = Site::secured(3, 2, &[DRAINS]).await?;
+    site.start("w2", &[REMOTE]).await?;
+    site.until_complete().await?;
+    let job = site.start_orders("admin", "JOB", "").await?;
+    site.refused("admin", "cluster may-stop c9", "no member or host")?;
+    site.refused("admin", "cluster may-stop w2", "taskmanager drain w2")?;
+    site.run("admin", "cluster may-stop --wait c2")?;
+    site.stop("c2").await?;
+    let host = site.host("c3");
+    site.refused("admin", &format!("cluster may-stop {host}"), "c2 is down")?;
+    site.run("admin", "cluster may-stop --wait c2")?;
+
+    site.run("admin", "cluster may-stop --wait w1")?;
+    site.stop("w1").await?;
+    site.until_checkpoint(job).await?;
+    site.refused("admin", "cluster may-stop w2 --json", "need 2 slots, and 0 are free")?;
+    assert_eq!(causes(&site.finish_orders(job).await?), [FailureKind::Drained]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_last_task_manager_stops_without_waiting_for_slots() -> Result<()> {
+    let mut site = Site::secured(1, 1, &[DRAINS]).await?;
+    site.run("admin", "run -d JOB -- sequence 100000 10 out")?;
+    site.run("admin", "run JOB -- collect 1")?;
+    site.refused("admin", "cluster may-stop w1", "would start over")?;
+    site.stop("w1").await?;
+    site.until_logged("w1", "lack 1 slots").await
+}
+
+#[tokio::test]
+async fn the_manuals_commands_upgrade_release_0_2_during_a_job() -> Result<()> {
+    let Some((released, old)) = release("4fdad5b")? else { return Ok(()) };
+    let mut site = Site::secured_with(old, 3, 2, &[]).await?;
+    std::os::unix::fs::symlink(released.path().join("tidemill-test-job"), site.path("old-job"))?;
+    let job = site.start_orders("admin", "old-job", "").await?;
+    assert_eq!(site.run("admin", "cluster members")?.matches("earlier").count(), 3);
+    site.refused("admin", "run --key k JOB -- collect 1", "upgrade the coordinator")?;
+    site.programs = Programs::find()?;
+
+    let section = include_str!("../../../../docs/operating.md").split_once("\n## Upgrades\n").context("the section")?.1;
+    let commands = section.split("```").nth(1).and_then(|block| block.split_once("\n\n")).context("the commands")?.1;
+    // The test gives its own names, and restarts each server in place of ssh and systemd.
+    let prelude = "coordinators='c1 c2 c3' taskmanagers='w1 w2'
+        tidemill() { \"$0\" \"$@\"; }
+        ssh() { echo \"restart $1\"; read -r; }";
+    let tidemill = site.command("admin", "");
+    let mut shell = Command::new("bash");
+    shell.args(["-c", &format!("{prelude}\n{commands}")]).arg(tidemill.get_program());
+    shell.envs(tidemill.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    let mut shell = KillOnDrop(shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
+    for line in BufReader::new(shell.0.stdout.take().context("a pipe")?).lines() {
+        if let Some(name) = line?.strip_prefix("restart ") {
+            site.stop(name).await?;
+            site.start(name, &[REMOTE]).await?;
+            writeln!(shell.0.stdin.as_ref().context("a pipe")?)?;
+        }
+    }
+    assert!(shell.0.wait()?.success());
+    site.until_complete().await?;
+    let members = site.run("admin", "cluster members")?;
+    assert_eq!(members.lines().filter(|line| line.ends_with(RELEASE)).count(), 5, "{members}");
+    assert_eq!(causes(&site.finish_orders(job).await?), [FailureKind::Drained; 2]);
+    Ok(())
+}
