@@ -5,7 +5,7 @@ SHELL := /bin/bash
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
 .PHONY: help chaos chaos-random chaos-mutants demo install uninstall test test-cgroups test-failpoints test-operations pictures matrix verify verify-builds verify-unsafe fix sim sim-soak mutants bench bench-checkpoints bench-control bench-disk \
-  fuzz soak-elections microbench golden setup build-release connectors connectors-slow bench-kafka build build-programs servers advisories
+  package test-install test-chart soak bench-sizing fuzz soak-elections microbench golden setup build-release connectors connectors-slow bench-kafka build build-programs servers advisories
 
 # Build output folder. Set it to share one folder between checkouts.
 override CARGO_TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
@@ -51,6 +51,11 @@ install: ## Install the command line, both servers and the chaos harness into PR
 	cargo build --release $(PROGRAMS) -p tidemill-jepsen
 	scripts/install.sh install $(BIN) "$(CARGO_TARGET_DIR)/release"
 
+package: setup ## Build a Debian package and an archive for other systems into dist/.
+	$(ENVIRONMENT)
+	cargo build --release $(PROGRAMS) -p tidemill-jepsen
+	scripts/package.sh "$(CARGO_TARGET_DIR)/release" dist
+
 uninstall: ## Remove the installed programs.
 	scripts/install.sh uninstall $(BIN)
 
@@ -73,6 +78,14 @@ pictures: build-programs ## Renew the README's picture of the dashboard; FOLDER=
 test-cgroups: build-programs ## Run the tests of executors' control groups in an emulated machine.
 	$(ENVIRONMENT)
 	scripts/test_cgroups.sh $(EVERYTHING)
+
+test-install: build-programs ## Follow docs/install.md with the package, the archive and Compose, in containers; needs root.
+	$(TEST_ENVIRONMENT)
+	scripts/test_install.sh full
+
+test-chart: build-programs ## Install, upgrade and repair the Helm chart under Kubernetes' controllers; needs root.
+	$(TEST_ENVIRONMENT)
+	scripts/test_chart.sh full
 
 fuzz: setup ## Run libFuzzer on each parser; SECONDS=60, FILTER='csv frames' selects a subset.
 	$(ENVIRONMENT)
@@ -168,6 +181,13 @@ bench-control: build-release ## Measure idle load, leader failover, submissions 
 bench-checkpoints: build-release ## Measure checkpoint overhead (W2 and W6) and recovery time; REPETITIONS=5.
 	scripts/bench_checkpoints.sh
 
+soak: build-release ## Kill and restart a cluster's processes for two hours, and check output and resources; MINUTES=120.
+	rm -rf "$(CARGO_TARGET_DIR)/soak"
+	"$(CARGO_TARGET_DIR)/release/tidemill-soak" --minutes $(or $(MINUTES),120) --dir "$(CARGO_TARGET_DIR)/soak"
+
+bench-sizing: build-release ## Measure the memory, CPU time and disk of a job and of a task.
+	"$(CARGO_TARGET_DIR)/release/tidemill-sizing"
+
 soak-elections: build-release ## Count leader changes while executors saturate all cores; SECONDS=600.
 	scripts/bench_control.sh --parts soak --seconds $(or $(SECONDS),600)
 
@@ -195,7 +215,7 @@ build build-programs: setup
 	cargo build $(EVERYTHING) --profile test --lib --bins --examples $(TARGETS)
 
 # Binaries that the benchmarks start. Optimising the matrix and the chaos harness as well would add minutes.
-BENCH_BINARIES := coordinator taskmanager test-job bench bench-control bench-recovery disk failover
+BENCH_BINARIES := coordinator taskmanager test-job bench bench-control bench-recovery disk failover sizing soak
 
 build-release: setup
 	$(ENVIRONMENT)
