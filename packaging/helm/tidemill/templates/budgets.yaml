@@ -1,0 +1,11 @@
+{{- /* Evictions take one pod of each role at a time. */ -}}
+{{- range list "coordinator" "taskmanager" }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+{{ include "tidemill.metadata" (list $ . (print "-" .)) }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "tidemill.selector" (list $ .) | nindent 6 }}
+{{- end }}

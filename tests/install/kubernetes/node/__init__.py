@@ -1,0 +1,1 @@
+"""Stand-ins for the parts of Kubernetes that run on nodes."""

@@ -1,0 +1,65 @@
+"""The base of the tests with running pods, and their view of the release `tidemill`."""
+
+import json
+import os
+import unittest
+
+from support import ROOT, blocks, run, until
+
+from .api import SCRATCH, Object, is_ready
+from .commands import PAGE, attempt, get, shell
+from .control_plane import start_all
+
+# Timers that suit an overloaded machine.
+TIMERS = {
+    "options": {"heartbeat.timeout": "10 s", "heartbeat.grace": "5 s", "coordinator.reconcile-timeout": "20 s"},
+    "coordinator": {
+        "options": {
+            "coordinator.raft.heartbeat-interval": "200 ms",
+            "coordinator.raft.election-timeout-min": "1 s",
+            "coordinator.raft.election-timeout-max": "2 s",
+        }
+    },
+}
+
+
+def follow(heading: str, block: int = 0, page: str = PAGE) -> str:
+    """Runs a block of the manual as printed, except that installations get the timers."""
+    return shell(blocks(page, heading)[block].replace("helm install", "helm install -f timers.json"))
+
+
+def pods(components: str = "coordinator,taskmanager") -> list[Object]:
+    return list(get(f"pods -l 'app.kubernetes.io/component in ({components})'")["items"])
+
+
+def addresses(components: str = "coordinator,taskmanager") -> set[str]:
+    return {pod["status"]["podIP"] for pod in pods(components)}
+
+
+def await_servers(count: int) -> None:
+    until(f"exactly {count} servers run, all ready", lambda: [is_ready(pod) for pod in pods()] == [True] * count)
+
+
+def ask(command: str) -> Object:
+    return dict(json.loads(shell(f"tidemill {command} --json")))
+
+
+def log_in(token: str) -> None:
+    """Logs in at the Service's address, as a client behind a load balancer would."""
+    address = get("service tidemill")["spec"]["clusterIP"]
+    run("tidemill", "login", "--coordinators", f"{address}:6123", stdin=token)
+
+
+class ReleaseTest(unittest.TestCase):
+    def setUp(self) -> None:
+        start_all()
+        (SCRATCH / "timers.json").write_text(json.dumps(TIMERS))
+        run("ln", "-sfn", ROOT / "packaging", SCRATCH)
+        self.addCleanup(self._clear)
+
+    def _clear(self) -> None:
+        if logs := os.environ.get("TIDEMILL_CHART_LOGS"):
+            attempt(f"mkdir -p '{logs}' && cp --parents *.log pods/*/*.log '{logs}'")
+        shell("kubectl delete statefulsets,deployments,jobs --all; kubectl delete pods --all --force")
+        log = (SCRATCH / "node.log").read_text()
+        self.assertFalse("Traceback" in log, log)

@@ -1,0 +1,124 @@
+"""The chart's manifests against the real API server, without running pods."""
+
+import itertools
+import re
+import unittest
+from pathlib import Path
+
+from support import ROOT, blocks, run
+
+from .api import Object, beside, call
+from .commands import CHART, PAGE, enter_namespace, get, refusal, shell
+from .control_plane import start_api_server
+
+NUMBERS = itertools.count(1)
+
+
+def admitted_pods() -> dict[str, Object]:
+    """Submits each workload's pod as its controller would, and returns the pods' specifications by component."""
+    pods = {}
+    for workload in get("statefulsets,deployments,jobs")["items"]:
+        pod, name = workload["spec"]["template"], workload["metadata"]["name"]
+        pod["metadata"]["name"] = f"{name}-0"
+        if workload["kind"] == "StatefulSet":
+            pod["metadata"]["labels"]["controller-revision-hash"] = f"{name}-0123456789"
+            pod["spec"]["volumes"].append({"name": "data", "persistentVolumeClaim": {"claimName": "data"}})
+        admitted = call("POST", beside(workload, "pods", "?dryRun=All"), pod)
+        pods[pod["metadata"]["labels"].get("app.kubernetes.io/component", name)] = admitted["spec"]
+    return pods
+
+
+def install(values: str = "", release: str = "tidemill") -> dict[str, Object]:
+    run("helm", "install", release, CHART, "-f", "-", stdin=values)
+    return admitted_pods()
+
+
+def options(pod: Object) -> dict[str, str]:
+    return dict(word[2:].split("=", 1) for word in pod["containers"][0]["args"] if word.startswith("-D"))
+
+
+class Manifests(unittest.TestCase):
+    def setUp(self) -> None:
+        start_api_server()
+        # Without quotes, YAML would read this name as a number.
+        self.namespace = str(next(NUMBERS))
+        enter_namespace(self.namespace)
+
+    def test_default_pods_are_restricted_and_get_only_their_own_keys(self) -> None:
+        pods = install()
+        [version] = re.findall(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.M)
+        for role in ("coordinator", "taskmanager"):
+            pod = pods[role]
+            self.assertEqual(pod["containers"][0]["image"], f"tidemill:{version}")
+            self.assertEqual([v["secret"]["secretName"] for v in pod["volumes"] if "secret" in v], [f"tidemill-{role}"])
+            self.assertFalse(pod["enableServiceLinks"] or pod["automountServiceAccountToken"])
+            for key in options(pod):
+                self.assertTrue(f"| `{key}` |" in (ROOT / "docs/configuration.md").read_text(), key)
+        self.assertIn("violates PodSecurity", refusal("kubectl create sa default; kubectl run plain --image=tidemill"))
+
+    def test_values_reach_the_pods_unchanged(self) -> None:
+        shell("kubectl create serviceaccount own")
+        pods = install(Path(__file__).with_name("all_values.yaml").read_text())
+        coordinator, worker = pods["coordinator"], pods["taskmanager"]
+        domain = f"tidemill-coordinator.{self.namespace}.svc.east.example"
+        for key, value in {
+            "rpc.max-message-size": "33554432",
+            "restart-strategy.exponential-delay.jitter-factor": "0.25",
+            "events.dir": '/tmp/a: "b" #c',
+            "execution.checkpointing.dir": "/shared/own",
+            "security.trust-own-user": "true",
+            "coordinator.join": ",".join(f"tidemill-coordinator-{n}.{domain}:6124" for n in range(5)),
+        }.items():
+            self.assertEqual(options(coordinator)[key], value)
+        self.assertEqual(coordinator["affinity"].keys(), {"nodeAffinity", "podAntiAffinity"})
+        self.assertEqual(options(worker)["security.trust-own-user"], "false")
+        self.assertEqual(options(worker)["taskmanager.drain-timeout"], "1000000 s")
+        self.assertGreater(worker["terminationGracePeriodSeconds"], 1000000)
+        self.assertEqual(worker["securityContext"]["fsGroup"], 1000680000)
+        self.assertEqual(worker["containers"][0]["image"], "localhost/other:older")
+        self.assertEqual([entry["name"] for entry in worker["containers"][0]["env"][-2:]], ["BOTH", "OWN"])
+        self.assertEqual(pods["setup"]["nodeSelector"], {"disk": "ssd"})
+        self.assertEqual(get("roles,pvc")["items"], [])
+        self.assertEqual(get("podmonitor tidemill")["metadata"]["labels"]["release"], "prometheus")
+
+    def test_the_manuals_values_and_job_are_admitted(self) -> None:
+        shell("kubectl create serviceaccount default")
+        run("kubectl", "apply", "-f", "-", stdin=blocks(PAGE, "Deploy jobs", "yaml")[0])
+        pods = install(blocks(PAGE, "Values", "yaml")[0])
+        self.assertEqual(pods.keys(), {"coordinator", "taskmanager", "setup", "orders-1"})
+
+    def test_long_and_odd_release_names_do_not_collide(self) -> None:
+        for release in ("x" * 52 + "a", "x" * 52 + "b", "1.5"):
+            install("podMonitor: {secret: metrics}", release)
+        self.assertEqual(len(get("statefulsets")["items"]), 3)
+
+    def test_an_upgrade_may_change_the_pods_but_not_the_members(self) -> None:
+        install("shared: {size: 1Gi}")
+        shell(rf"helm upgrade tidemill {CHART} --reuse-values --set 'image.tag=next,options.heartbeat\.timeout=9s'")
+        pods = admitted_pods()
+        self.assertEqual({pod["containers"][0]["image"] for pod in pods.values()}, {"tidemill:next"})
+        self.assertEqual(options(pods["taskmanager"])["heartbeat.timeout"], "9s")
+        for change in ("coordinator.replicas=1", "coordinator.replicas=5", "clusterDomain=other"):
+            self.assertIn("could lose their quorum", refusal(f"helm upgrade tidemill {CHART} --set {change}"))
+        shell("helm uninstall tidemill")
+        self.assertNotIn("deletionTimestamp", get("pvc tidemill-shared")["metadata"])
+
+    def test_rendered_manifests_are_stable_and_keep_their_members(self) -> None:
+        render = f"helm template tidemill {CHART}"
+        self.assertEqual(shell(render), shell(render))
+        for tag in ("one", "two"):
+            shell(f"{render} --set image.tag={tag} | kubectl apply --warnings-as-errors -f -")
+        self.assertIn("Forbidden", refusal(f"{render} --set coordinator.replicas=1 | kubectl apply -f -"))
+        self.assertEqual(get("statefulset tidemill-coordinator")["spec"]["replicas"], 3)
+
+    def test_wrong_values_are_refused_by_name(self) -> None:
+        for values, reason in {
+            "coordinator.replicas=2": "coordinator/replicas",
+            "taskmanager.replica=3": "'replica' not allowed",
+            "options.heartbeat.timeout=9s": "options/heartbeat",
+            r"options.coordinator\.dir=/tmp": "coordinator.dir: the chart sets it",
+            r"coordinator.options.rest\.port=80": "rest.port: the chart sets it",
+            "existingSecrets.admin=a": "some are missing",
+            "shared.size=1Gi,shared.existingClaim=c": "cannot use both",
+        }.items():
+            self.assertIn(reason, refusal(f"helm template {CHART} --set '{values}'"))
