@@ -58,7 +58,7 @@ pub async fn http_get(address: Ipv4Addr, port: u16, path: &str) -> anyhow::Resul
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer).await.context("read")?;
         let answer = String::from_utf8_lossy(&answer).into_owned();
-        let Some((head, body)) = answer.split_once("\r\n\r\n") else { bail!("no HTTP: {answer}") };
+        let Some((head, body)) = answer.split_once("\r\n\r\n") else { bail!("invalid HTTP response: {answer}") };
         let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).context("a status")?;
         Ok((status, body.to_owned()))
     };

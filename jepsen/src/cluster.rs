@@ -227,7 +227,7 @@ impl Cluster {
         let mut program = match host.role {
             Role::Coordinator => self.coordinator(host),
             Role::TaskManager => self.task_manager(host),
-            Role::Client => bail!("start {host}: clients run in the harness"),
+            Role::Client => bail!("cannot start {host}: clients are not separate processes"),
         };
         program.environment.extend(self.preloaded(host));
         self.launch(host, &program)
@@ -235,7 +235,7 @@ impl Cluster {
 
     fn launch(&mut self, host: Host, program: &Program) -> anyhow::Result<()> {
         if self.processes.contains_key(&host) {
-            bail!("start {host}: a process runs there already");
+            bail!("cannot start {host}: its process is already running");
         }
         let process = self.begin(host, program)?;
         self.processes.insert(host, process);
@@ -324,7 +324,7 @@ impl Cluster {
         let address = self.net.listens(host);
         self.until(&format!("{host} is healthy"), |cluster| {
             if let Some(end) = cluster.exited(host)? {
-                bail!("{host} ended ({end}); its log says why");
+                bail!("{host} exited ({end}); see its log");
             }
             let answer = cluster.clients.run(async move { http_get(address, HTTP_PORTS[0], "/health").await })?;
             Ok(answer.is_ok_and(|(status, _)| status == 200).then_some(()))
@@ -343,7 +343,7 @@ impl Cluster {
                 return Ok(found);
             }
             if clock::now() > deadline {
-                bail!("waited {READY_LIMIT:?} until {what}");
+                bail!("timed out after {READY_LIMIT:?} waiting until {what}");
             }
             clock::pause(POLL);
         }

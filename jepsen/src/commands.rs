@@ -262,7 +262,7 @@ pub(crate) fn run_schedule(schedule: &Schedule, placement: &Placement, bug: Opti
 fn network(kind: NetKind, lock: &Lock, schedule: &Schedule) -> anyhow::Result<Box<dyn Net>> {
     let hosts = run::hosts(schedule);
     match (kind, caps::lacks_veth()) {
-        (NetKind::Veth, Some(missing)) => bail!("build the network: {missing}"),
+        (NetKind::Veth, Some(missing)) => bail!("cannot build the veth network: {missing}"),
         (NetKind::Auto | NetKind::Veth, None) => Ok(Box::new(VethNet::build(lock.run(), lock.subnet(), &hosts)?)),
         (NetKind::Auto, Some(missing)) => {
             println!("SKIPPED({missing}): proxies instead of a network of the kernel");

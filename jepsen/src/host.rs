@@ -81,7 +81,7 @@ impl<'de> Deserialize<'de> for Host {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("read host {0:?}: hosts are c1.., t1.. and k1")]
+#[error("cannot parse host {0:?}: expected a name such as c1, t1 or k1")]
 pub struct NoHost(String);
 
 impl std::str::FromStr for Host {

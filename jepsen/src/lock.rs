@@ -37,7 +37,7 @@ impl Lock {
                 return Ok(lock);
             }
         }
-        anyhow::bail!("name the run: every name is taken in {}; run `tidemill-jepsen clean`", folder.display())
+        anyhow::bail!("cannot start run: no run id is free in {}; run `tidemill-jepsen clean`", folder.display())
     }
 
     /// Takes the named run's lock, or returns `None` if the run is alive.

@@ -45,7 +45,7 @@ pub(crate) fn hunt(only: &[String], seed: u64, placement: &Placement) -> anyhow:
     let known = |name: &&String| MATRIX.iter().any(|row| row.bug.to_string() == **name);
     if let Some(unknown) = only.iter().find(|name| !known(name)) {
         let names: Vec<String> = MATRIX.iter().map(|row| row.bug.to_string()).collect();
-        bail!("cannot find mutant {unknown}: there are {}", names.join(", "));
+        bail!("cannot find mutant {unknown}; choose from {}", names.join(", "));
     }
     let mut lines = Vec::new();
     let mut passed = 0;

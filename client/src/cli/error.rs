@@ -42,7 +42,7 @@ pub(super) enum Error {
         jobs: String,
     },
     #[error(
-        "cannot read logs of job {job}: {}; silent processes have no logs, and logs expire after \
+        "cannot read logs of job {job}: {}; a process without output has no log, and logs expire after \
          taskmanager.logs.max-age",
         if *others == 0 { "no log exists".to_owned() } else { format!("none of {others} fits --attempt and --taskmanager") }
     )]

@@ -90,8 +90,8 @@ pub(super) enum Error {
     Source { given: String, reason: String },
     /// The source of the `tidemill` crate is unknown.
     #[error(
-        "cannot find the crate tidemill: this command's source is unknown, and its build folder {} is gone; name a \
-         version, a git repository or a folder with --tidemill",
+        "cannot find the crate tidemill: cargo has no install record of this binary, and its source folder {} is gone; \
+         name a version, a git repository or a folder with --tidemill",
         env!("CARGO_MANIFEST_DIR")
     )]
     Unknown,

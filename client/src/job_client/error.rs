@@ -28,8 +28,8 @@ pub enum Error {
     },
     /// The coordinators are waiting for `cluster init`.
     #[error(
-        "cannot use cluster: the cluster is not initialized; run `tidemill cluster init` once, unless the address \
-         leads to a new member of a running cluster"
+        "cannot use cluster: the cluster is not initialized; run `tidemill cluster init` once, unless this coordinator \
+         is waiting to join an existing cluster"
     )]
     NotInitialized,
     /// The requested resource does not exist.

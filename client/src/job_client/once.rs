@@ -16,7 +16,7 @@ use super::{JobDetails, JobSummary, job_request, read_request};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// The call was never sent or was rejected before processing. It had no effect.
-    #[error("not done: {0}")]
+    #[error("request not executed: {0}")]
     NotDone(String),
     /// The call was processed and refused. It had no effect.
     #[error("refused: {0}")]

@@ -73,7 +73,7 @@ pub enum SavepointError {
         job: JobId,
     },
     /// The job is still waiting for its initial slots.
-    #[error("cannot save or stop job {job} before its start: {reason}; to end it, run `tidemill cancel {job}`")]
+    #[error("cannot take savepoint of job {job} before it starts: {reason}; to end it, run `tidemill cancel {job}`")]
     NotStarted {
         /// The job.
         job: JobId,
@@ -90,8 +90,8 @@ pub enum SavepointError {
     },
     /// The job stopped at its savepoint, but some of its output is only there.
     #[error(
-        "job {job} stopped at the savepoint {path}, but failed: {reason}; the savepoint holds that output, and \
-         `tidemill run -s {path} PROGRAM` writes it"
+        "job {job} stopped at the savepoint {path}, but failed: {reason}; the savepoint holds the uncommitted output, \
+         and `tidemill run -s {path} PROGRAM` writes it"
     )]
     Unpublished {
         /// The job.

@@ -152,7 +152,7 @@ async fn wiped_voter_gets_a_new_node_id() {
 
     let mistyped = pb::ReplaceMember { member: name.clone(), raft_address: cluster.places[leader].raft_address() };
     let refused = cluster.change(Change::Replace(mistyped)).await.expect_err("the cluster would shrink");
-    assert!(refused.message().contains("votes already"), "{refused}");
+    assert!(refused.message().contains("already a voter"), "{refused}");
 
     let raft_address = cluster.places[wiped].raft_address();
     let replace = pb::ReplaceMember { member: name.clone(), raft_address };

@@ -90,13 +90,13 @@ pub(crate) enum Error {
     OtherBackend { state: StateName },
     #[error("cannot encode the subtask's state: the program panicked: {0}")]
     Panicked(String),
-    #[error("cannot keep checkpoints: {0}")]
+    #[error("cannot start the checkpoint writer: {0}")]
     Start(std::io::Error),
-    #[error("cannot read or write a file of the subtask's store: {0}")]
+    #[error("cannot read or write a state backend file: {0}")]
     StoreFile(std::io::Error),
-    #[error("cannot keep the subtask's store: {0}")]
+    #[error("cannot snapshot the state backend: {0}")]
     Store(String),
-    #[error("cannot keep the first {length} bytes of {path}: {source}")]
+    #[error("cannot snapshot the first {length} bytes of {path}: {source}")]
     Text { path: PathBuf, length: u64, source: std::io::Error },
     #[error("cannot read staged records from the local disk: {0}")]
     Piece(std::io::Error),

@@ -43,9 +43,8 @@ pub enum Error {
     },
     /// Two sinks write to the same location through different paths, and at least one is not rolling.
     #[error(
-        "cannot build job graph: sinks {first:?} ({first_path}) and {second:?} ({second_path}) both write to one \
-         place, by a link or another spelling; give one of them another path, or make both rolling(), which can share \
-         a folder"
+        "cannot build job graph: sinks {first:?} ({first_path}) and {second:?} ({second_path}) resolve to the same \
+         path; give one of them another path, or make both rolling(), which can share a folder"
     )]
     SharedPlace {
         /// The name of the first sink.
@@ -59,8 +58,8 @@ pub enum Error {
     },
     /// A source reads a path that is local to the client's process.
     #[error(
-        "cannot submit job: {path} belongs to the process that opens it, and a cluster reads it in another one; write \
-         what it has to a file on a file system that all task managers share, or run the program without a cluster"
+        "cannot submit job: {path} is readable only by this process; copy the data to a file system that all task \
+         managers share, or run the program without a cluster"
     )]
     InputOfClient {
         /// The source's path.
@@ -111,8 +110,8 @@ pub enum Error {
     },
     /// A name or uid is set on a stream that has no operator yet.
     #[error(
-        "cannot build job graph: {call}({given:?}) is called on a stream that begins with an exchange, such as one of \
-         union(), rebalance(), share() or side_output(); call it on the next operator"
+        "cannot build job graph: {call}({given:?}) has no operator to apply to directly after a call such as union(), \
+         rebalance(), share() or side_output(); call it on the next operator"
     )]
     NothingToName {
         /// `name` or `uid`.
@@ -161,8 +160,8 @@ pub enum Error {
     },
     /// Watermark alignment is set on an operator other than a source.
     #[error(
-        "cannot align the watermarks of operator {operator:?} in group {group:?}: only a source can wait; give the \
-         strategy to from_source_with_watermarks"
+        "cannot align the watermarks of operator {operator:?} in group {group:?}: only sources support alignment; give \
+         the strategy to from_source_with_watermarks"
     )]
     AlignedOperator {
         /// The operator's name.
@@ -172,7 +171,8 @@ pub enum Error {
     },
     /// No pair of records can satisfy an interval join's bounds.
     #[error(
-        "invalid bounds of join {operator:?}: no pair is from {lower} ms to {upper} ms apart; lower the first bound"
+        "invalid bounds of join {operator:?}: the interval from {lower} ms to {upper} ms is empty; lower the first \
+         bound"
     )]
     EmptyInterval {
         /// The operator's name.

@@ -26,7 +26,7 @@ pub(super) enum Error {
     #[error("cannot accept frame: the job has no channel {channel} between these task managers in this direction")]
     UnknownChannel { channel: ChannelId },
     /// `Open` was repeated, or was not the first frame.
-    #[error("cannot accept frame: the connection must be opened once, before anything else")]
+    #[error("cannot accept frame: the Open frame must come first and only once")]
     Open,
     /// The connection was replaced or closed.
     #[error("cannot accept frame: the connection was replaced or closed")]

@@ -40,7 +40,7 @@ impl StoreFiles {
 impl Drop for StoreFiles {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.folder) {
-            tracing::warn!(%error, folder = %self.folder.display(), "cannot delete a snapshot's files before the executor ends");
+            tracing::warn!(%error, folder = %self.folder.display(), "cannot delete local snapshot files");
         }
         // Also remove the store's folder if it is now empty.
         if let Some(folder) = self.folder.parent() {

@@ -104,7 +104,7 @@ fn put_back(mutant: Option<Mutant>) -> anyhow::Result<()> {
 fn put_back(mutant: Option<Mutant>) -> anyhow::Result<()> {
     match mutant {
         None => Ok(()),
-        Some(mutant) => anyhow::bail!("put back {mutant}: this program is built without the feature mutants"),
+        Some(mutant) => anyhow::bail!("cannot enable mutant {mutant}: this build lacks the feature `mutants`"),
     }
 }
 

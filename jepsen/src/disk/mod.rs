@@ -78,7 +78,7 @@ impl Disk {
         power::cut(&self.mount).with_context(|| format!("cut the power of {}", self.mount.display()))?;
         self.state = State::Dead;
         if works(&self.mount).is_ok() {
-            bail!("cut the power of {}: it can be written nevertheless", self.mount.display());
+            bail!("cannot simulate power loss on {}: the disk is still writable", self.mount.display());
         }
         Ok(())
     }
@@ -120,7 +120,7 @@ impl Disk {
             Ok(bytes) if bytes.iter().any(|byte| *byte != 1) || bytes.len() < CANARY_BYTES => {
                 format!("has {} of its bytes", bytes.iter().filter(|byte| **byte == 1).count())
             }
-            Ok(_) => bail!("cut the power of {}: what was not synced is there", self.mount.display()),
+            Ok(_) => bail!("cannot simulate power loss on {}: unsynced data survived", self.mount.display()),
         };
         Ok(format!("what was written last and not synced {found}"))
     }
@@ -203,7 +203,7 @@ pub fn remove_all(run_id: &str) -> anyhow::Result<usize> {
     // A loop device detaches automatically shortly after the unmount.
     patiently(|| match left_of(run_id).first() {
         None => Ok(()),
-        Some(left) => bail!("remove {left}: it stays"),
+        Some(left) => bail!("cannot remove {left}: still present after unmounting"),
     })?;
     Ok(own.len())
 }

@@ -46,7 +46,7 @@ impl Nemesis for DiskFault {
     fn start(&mut self, cluster: &mut Cluster, targets: &[Host]) -> anyhow::Result<Vec<String>> {
         for host in targets {
             if let Some(end) = cluster.exited(*host)? {
-                bail!("spoil the disk of {host}: nothing runs there: {end}");
+                bail!("cannot inject a disk fault on {host}: its process has exited: {end}");
             }
             let control = cluster.control(*host)?;
             self.before.push((*host, control.get(self.counter)?));

@@ -43,7 +43,7 @@ impl Nemesis for OldFolder {
             let folder = cluster.data(*host);
             let kept = kept(cluster, *host);
             if !kept.exists() {
-                bail!("put an old folder back on {host}: there is none");
+                bail!("cannot roll back the data directory of {host}: no earlier copy exists");
             }
             empty(&folder)
                 .and_then(|()| copy(&kept, &folder))

@@ -17,7 +17,7 @@ impl Nemesis for PowerLoss {
         for host in targets {
             // A server that is still down from an earlier fault must not count as killed by this fault.
             if let Some(end) = cluster.exited(*host)? {
-                bail!("cut the power of {host}: nothing runs there: {end}");
+                bail!("cannot simulate power loss on {host}: its process has exited: {end}");
             }
         }
         // Cuts all disks before killing any process. In between, servers see I/O errors and must not report success.

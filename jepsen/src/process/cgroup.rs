@@ -28,7 +28,7 @@ impl Cgroup {
         let path = mount.join(format!("tmj-{run}")).join(name);
         fs::create_dir_all(&path).with_context(|| format!("make cgroup {}", path.display()))?;
         if !path.join("cgroup.kill").exists() {
-            bail!("make cgroup {}: this kernel's cgroups have no cgroup.kill", path.display());
+            bail!("cannot create cgroup {}: this kernel lacks cgroup.kill", path.display());
         }
         Ok(Self { path })
     }
@@ -91,5 +91,5 @@ fn remove(path: &Path) -> anyhow::Result<()> {
         }
         clock::pause(Duration::from_millis(10));
     }
-    bail!("remove {}: processes {:?} do not go away", path.display(), members(path))
+    bail!("cannot remove cgroup {}: processes {:?} are still running", path.display(), members(path))
 }

@@ -45,7 +45,7 @@ impl ProcessKey {
             }
             let state = state.with_context(|| format!("process {} has ended", self.id))?;
             if clock::now() > deadline {
-                bail!("process {} stays in state {state}", self.id);
+                bail!("timed out waiting for process {} to leave state {state}", self.id);
             }
             clock::pause(Duration::from_millis(5));
         }

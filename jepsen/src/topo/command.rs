@@ -18,7 +18,7 @@ pub fn run<S: AsRef<OsStr>>(program: &str, arguments: &[S], input: &str) -> anyh
     if !output.status.success() {
         let arguments: Vec<_> = arguments.iter().map(|argument| argument.as_ref().to_string_lossy()).collect();
         let complaint = String::from_utf8_lossy(&output.stderr);
-        bail!("run {program} {}: {}: {}", arguments.join(" "), output.status, complaint.trim());
+        bail!("command `{program} {}` failed: {}: {}", arguments.join(" "), output.status, complaint.trim());
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -43,7 +43,7 @@ pub enum Refusal {
     NoViewer,
     #[error("access denied: the token was sent without TLS; use https, and replace it with `tidemill user reset`")]
     ExposedToken,
-    #[error("access denied: {0}; a member renews it by itself, or joins again with security.join-file")]
+    #[error("access denied: {0}; wait for automatic certificate renewal, or rejoin with security.join-file")]
     Certificate(String),
     #[error("access denied: the request's Host or Origin is another site's; use this server's own address")]
     ForeignSite,

@@ -12,7 +12,7 @@ pub enum Error {
     Content { path: PathBuf, reason: String },
     #[error("invalid token: {0}; copy the whole line that begins with `tidemill1.`")]
     Token(&'static str),
-    #[error("cannot open sealed data: cluster.key does not fit; use the file of one of this cluster's coordinators")]
+    #[error("cannot decrypt data: cluster.key is the wrong key; copy it from one of this cluster's coordinators")]
     WrongKey,
     #[error("cannot create certificate: {0}; check the configured host name")]
     Create(#[from] rcgen::Error),

@@ -41,7 +41,7 @@ impl Guard {
         let guard = Self { settings: Arc::new(settings), ..Self::default() };
         if guard.settings.trusts_own_user && local_user::is_ambiguous(local_user::own()) {
             tracing::warn!(
-                "cannot recognize this process's own user: its id also stands for all users outside its user namespace; \
+                "cannot recognize this process's own user: its uid is the overflow uid, shared by all unmapped users; \
                  run it as another user, or use the tokens of `tidemill security prepare`"
             );
         }

@@ -54,9 +54,12 @@ pub enum Error {
          folder"
     )]
     AmongCheckpoints { folder: String, job: String },
-    #[error("cannot keep {folder} as a savepoint: its state was moved or deleted; use the folder of the earlier stop")]
+    #[error(
+        "cannot turn {folder} into a savepoint: its state was moved or deleted; if `tidemill stop` already ran, use \
+         the savepoint that it printed"
+    )]
     Moved { folder: String },
-    #[error("cannot delete {folder}: a checkpoint shares its files; delete the job's folder above it")]
+    #[error("cannot delete {folder}: checkpoints share files with each other; delete the job's whole folder")]
     Checkpoint { folder: String },
     #[error("storage check failed: {file} was read back with different content")]
     Unfaithful { file: String },

@@ -17,7 +17,7 @@ pub enum Error {
     #[error("cannot decode {field}: {key} occurs twice")]
     Duplicate { field: &'static str, key: String },
     /// A field refers to an entry that the message does not contain.
-    #[error("cannot decode {field}: {key} is not in the message")]
+    #[error("cannot decode {field}: the message refers to {key} but does not define it")]
     Unknown { field: &'static str, key: String },
 }
 

@@ -291,7 +291,7 @@ impl AgentLoop {
                 if let Some(session) = &self.session
                     && let Err(error) = session.outbound.try_send(outbound.into())
                 {
-                    warn!("cannot send to the leader: {error}; the next session's report repeats the message");
+                    warn!("cannot send to the leader: {error}; resending after reconnecting");
                     self.session = None;
                 }
             }
@@ -310,7 +310,7 @@ impl AgentLoop {
                 remove_files(self.directory.executor(job, attempt));
             }
             Action::DropSession { reason } => {
-                warn!("leaving the leader: {reason}");
+                warn!("disconnecting from the leader: {reason}");
                 self.session = None;
             }
             Action::Refuse { reason } => warn!("refused: {reason}"),

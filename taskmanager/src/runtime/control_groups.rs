@@ -40,7 +40,7 @@ impl DelegatedGroup {
             return None;
         }
         if let Err(error) = divide(folder) {
-            warn!("cannot give executors control groups in {folder:?}: {error}; a watcher enforces their limits");
+            warn!("cannot create executor cgroups in {folder:?}: {error}; enforcing limits by polling");
             return None;
         }
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {

@@ -82,7 +82,7 @@ impl ExecutorHandle {
             // The executor is exiting, and its exit will be reported.
             Err(mpsc::error::TrySendError::Closed(_)) => {}
             Err(mpsc::error::TrySendError::Full(_)) => {
-                warn!(%executor, "killing the executor, which has not read {COMMAND_CAPACITY} commands");
+                warn!(%executor, "killing an unresponsive executor: {COMMAND_CAPACITY} commands are unread");
                 self.kill();
             }
         }
@@ -208,7 +208,7 @@ async fn write_commands(
         io::Result::Ok(())
     };
     if let Err(error) = write.await {
-        warn!("cannot write command: {error}; the executor's exit will say more");
+        warn!("cannot send a command to the executor: {error}; see its exit status");
     }
 }
 

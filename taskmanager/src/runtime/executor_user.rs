@@ -30,8 +30,7 @@ pub enum Error {
     )]
     Incapable(String),
     #[error(
-        "cannot run executors as {0:?}: in this user namespace, that id also stands for all users outside it; choose \
-         another"
+        "cannot run executors as {0:?}: its uid is the overflow uid, shared by all unmapped users; choose another user"
     )]
     Ambiguous(String),
 }

@@ -53,7 +53,7 @@ enum Error {
     NoWelcome { address: String, limit: Duration },
     #[error("lost the leader {address}: {reason}")]
     Lost { address: String, reason: String },
-    #[error("refused coordinator {address}: the agent does not accept its leadership")]
+    #[error("cannot register at coordinator {address}: this task manager rejects it as leader")]
     Left { address: String },
 }
 

@@ -69,7 +69,7 @@ impl ActiveRefusals {
     fn log(&mut self, peer: NodeId, reason: &str) {
         if self.logged.get(&peer).is_none_or(|logged| logged != reason) {
             self.logged.insert(peer, reason.to_owned());
-            tracing::warn!(node_id = %peer, reason, "this coordinator and a peer refuse each other");
+            tracing::warn!(node_id = %peer, reason, "a Raft call to or from a peer was rejected");
         }
     }
 }

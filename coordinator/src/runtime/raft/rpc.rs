@@ -186,7 +186,7 @@ impl RaftLog {
         let log = std::sync::Arc::clone(&self);
         let later = inbound.map(move |frame| {
             let message = log.leaders_entries(frame.ok()?);
-            let message = message.inspect_err(|error| tracing::warn!(%error, "end a peer's stream of entries"));
+            let message = message.inspect_err(|error| tracing::warn!(%error, "closing a peer's replication stream"));
             message.map(|(_, rpc)| rpc).ok()
         });
         let later = later.take_while(|rpc| ready(rpc.is_some())).filter_map(ready);

@@ -23,7 +23,7 @@ pub enum RpcError {
     )]
     Removed { from: NodeId, cluster: ClusterId },
     /// The peer's data directory has lost acknowledged writes.
-    #[error("cannot talk to node {peer}: {reason}; empty that directory, then use `tidemill cluster replace`")]
+    #[error("cannot talk to node {peer}: {reason}; empty its data directory, then use `tidemill cluster replace`")]
     Outdated { peer: NodeId, reason: String },
     /// This replica is excluded from elections, because it is not at its registered address.
     #[error("cannot serve Raft call of node {from}: {reason}")]

@@ -222,7 +222,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 tracing::info!(last_log_id = ?self.meta.last_log_id, bytes = snapshot.len(), "wrote a snapshot");
             }
             SnapshotWriteOutcome::Outdated => {
-                tracing::info!(last_log_id = ?self.meta.last_log_id, "a newer snapshot is here")
+                tracing::info!(
+                    last_log_id = ?self.meta.last_log_id, "discarded a Raft snapshot: a newer one is already stored"
+                )
             }
         }
         // Returning an outdated snapshot is safe: openraft keeps the newest one.

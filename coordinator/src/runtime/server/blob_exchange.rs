@@ -273,7 +273,7 @@ impl Node {
                 match self.obtain_blob(&replica, blob).await {
                     Ok(()) => tracing::info!(%blob, "fetched a blob that was missing here"),
                     Err(status) => {
-                        tracing::warn!(%blob, reason = status.message(), "a registered blob is missing here")
+                        tracing::warn!(%blob, reason = status.message(), "cannot fetch a missing blob from peers")
                     }
                 }
             }

@@ -51,7 +51,7 @@ pub enum Error {
     #[error(
         "cannot initialize cluster: {known} coordinators were given, but {own} would form a cluster of {count} \
          (coordinator.join: {join}); set coordinator.join to all Raft addresses on each coordinator, restart them and \
-         retry; for a cluster of {count}, give no others"
+         retry; for a cluster of {count}, list only its members in --coordinators"
     )]
     Fewer {
         /// Number of coordinators that the client knows.
@@ -86,9 +86,9 @@ pub enum Error {
     },
     /// The cluster already exists, and this directory is not a member.
     #[error(
-        "cannot initialize cluster: cluster {cluster} already exists, and this coordinator's empty directory has \
-         forgotten its votes; run `tidemill cluster replace {name} {address}` if it was a member, else `tidemill \
-         cluster add {address}`"
+        "cannot initialize cluster: cluster {cluster} already exists, and this coordinator's data directory has no \
+         Raft state; run `tidemill cluster replace {name} {address}` if it was a member, else `tidemill cluster add \
+         {address}`"
     )]
     NotAMember {
         cluster: ClusterId,
@@ -112,7 +112,7 @@ pub enum UnidentifiedCoordinators {
     #[error("no answer from {address} ({reason}): start it")]
     Silent { address: String, reason: String },
     /// Another service listens at the address, most likely the client port.
-    #[error("{address} answers, but not to coordinators: give its Raft address (coordinator.raft.port)")]
+    #[error("{address} is not a Raft port: give the coordinator's Raft address (coordinator.raft.port)")]
     NotRaft { address: String },
 }
 

@@ -34,7 +34,7 @@ pub enum Error {
     Security(#[from] tidemill_security::Error),
     /// The peers of an unsecured cluster could not reach a coordinator that requires TLS.
     #[error(
-        "cannot listen on {host}: this coordinator has no keys, so it would refuse its peers; start it with \
+        "cannot listen on {host}: this coordinator has no TLS keys, so it would refuse its peers; start it with \
          --insecure and run `tidemill cluster secure`, or give it a security.join-file"
     )]
     Unsecured { host: String },
@@ -44,7 +44,7 @@ pub enum Error {
     #[error("cannot join the cluster: {reason}; see this coordinator's log, restart it, then retry")]
     Interrupted { reason: String },
     /// The request names another directory.
-    #[error("cannot join as {wanted}: this coordinator's directory is {found}; run `tidemill cluster init` again")]
+    #[error("cannot join cluster: the data directory has id {found}, not {wanted}; run `tidemill cluster init` again")]
     OtherDirectory { wanted: DirectoryId, found: DirectoryId },
 }
 

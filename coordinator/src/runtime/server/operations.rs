@@ -214,7 +214,7 @@ impl Worker {
         if target.is_some()
             && let Err(error) = source.delete_moved().await
         {
-            tracing::warn!(job_id = %job, %error, "cannot delete the checkpoints of a saved job");
+            tracing::warn!(job_id = %job, %error, "cannot delete a stopped job's checkpoints after its savepoint");
         }
         Ok(Outcome::Savepoint(taken.id, path))
     }

@@ -49,7 +49,7 @@ pub enum Error {
     /// Restoring would overwrite a member's data.
     #[error("cannot restore into {}: this directory is a member of cluster {cluster} already; name an empty one", dir.display())]
     NotEmpty { dir: PathBuf, cluster: ClusterId },
-    #[error("cannot decide about job {job}: no unfinished job has this id; omit the id to list them")]
+    #[error("cannot recover job {job}: no unfinished job has this id; omit the id to list them")]
     UnknownJob { job: JobId },
     /// The administrator did not enter the confirmation phrase.
     #[error(

@@ -74,7 +74,7 @@ pub enum Error {
         lateness: i64,
     },
     /// The threshold is NaN.
-    #[error("invalid threshold of a delta: {threshold}; use a number")]
+    #[error("invalid delta trigger or evictor threshold: {threshold}; use a number")]
     ThresholdNotANumber {
         /// The threshold.
         threshold: f64,

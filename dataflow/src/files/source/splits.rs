@@ -135,7 +135,7 @@ impl FileEnumerator {
         match list(&self.splits.paths, true, &mut self.uploads) {
             Ok(found) => {
                 if std::mem::take(&mut self.is_away) {
-                    tracing::info!(paths = ?self.splits.paths, "the watched folder is back");
+                    tracing::info!(paths = ?self.splits.paths, "the watched folder is readable again");
                 }
                 Ok(Some(found))
             }

@@ -157,7 +157,7 @@ fn invalid_frames_end_the_connection_with_a_reason() {
     let too_many = reason(&[vec![open.clone()], too_many].concat());
     assert_eq!(too_many, "invalid element on channel e0[0->1]: the sender had no credit");
     let opened_twice = reason(&[open.clone(), open.clone()]);
-    assert_eq!(opened_twice, "cannot accept frame: the connection must be opened once, before anything else");
+    assert_eq!(opened_twice, "cannot accept frame: the Open frame must come first and only once");
     assert_eq!(
         reason(&[open, vec![0xff; 40]]),
         "cannot decode frame: a payload of 4294967267 bytes, at most 67108864 are allowed"

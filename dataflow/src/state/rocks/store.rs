@@ -81,7 +81,7 @@ impl Drop for StoreFolder {
             emptied = Ok(());
         }
         if let Err(error) = emptied {
-            tracing::warn!(%error, folder = %self.0.display(), "cannot delete state before the executor ends");
+            tracing::warn!(%error, folder = %self.0.display(), "cannot delete local state files");
         } else if in_use {
             tracing::debug!(folder = %self.0.display(), "files of a snapshot are still being written");
         }

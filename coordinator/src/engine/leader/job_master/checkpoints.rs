@@ -114,7 +114,7 @@ impl JobMaster {
     fn last_described(&mut self, id: CheckpointId, outcome: Result<(), String>, actions: &mut Vec<JobMasterAction>) {
         let job = self.job.spec.id;
         if let Err(reason) = outcome {
-            tracing::warn!(job_id = %job, checkpoint_id = %id, reason, "cannot write the final checkpoint's description");
+            tracing::warn!(job_id = %job, checkpoint_id = %id, reason, "cannot write the final checkpoint's metadata");
         }
         let wanted = self.job.status == JobStatus::Running && self.job.all_finished() && !self.deciding;
         if let Some(checkpoints) = &mut self.checkpoints {

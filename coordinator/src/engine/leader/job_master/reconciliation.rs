@@ -194,7 +194,9 @@ impl JobMaster {
         let adopted = reconciliation.adopted;
         let restarted = reconciliation.restarted;
         let job = self.job.spec.id;
-        tracing::info!(job_id = %job, tasks_adopted = adopted, tasks_restarted = restarted, "job taken over");
+        tracing::info!(
+            job_id = %job, tasks_adopted = adopted, tasks_restarted = restarted, "new leader took over the job"
+        );
         actions.push(JobMasterAction::Propose(CommandBody::RecordTakeover { job, adopted, restarted }));
     }
 }

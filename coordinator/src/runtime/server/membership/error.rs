@@ -44,8 +44,8 @@ pub enum Error {
     SameName { name: String, node: NodeId },
     /// Most likely a member whose data directory was wiped.
     #[error(
-        "cannot add coordinator: node {node} ({name}) of this cluster has the address {address}, and the empty \
-         directory there has forgotten that member's votes; use `replace {name} {address}`"
+        "cannot add coordinator: node {node} ({name}) of this cluster has the address {address}, and the data \
+         directory there has no Raft state; use `replace {name} {address}`"
     )]
     SameAddress { node: NodeId, name: String, address: String },
     /// Two processes would share a node id.
@@ -62,10 +62,11 @@ pub enum Error {
         copy: String,
     },
     /// The replacement is the member that it should replace.
-    #[error("cannot replace coordinator {member}: the one at {address} is that member itself; give an empty directory")]
+    #[error("cannot replace coordinator {member}: {address} is that same member; use one with an empty data directory")]
     Itself { member: NodeId, address: String },
     #[error(
-        "cannot use {name} as a replacement: {name} votes already; check the address, or run `tidemill cluster remove`"
+        "cannot use {name} as a replacement: {name} is already a voter; check the address, or run `tidemill cluster \
+         remove`"
     )]
     VotesAlready { name: String },
     #[error(transparent)]

@@ -55,8 +55,8 @@ pub(super) async fn catch_up(node: &Node, replica: &Replica, id: NodeId, member:
 pub(super) async fn settle_in(replica: &Replica, id: NodeId, found: &PeerIdentity) {
     match ask_to_sync(replica, id, &found.member).await {
         Ok(missing) if missing.is_empty() => {}
-        Ok(missing) => tracing::warn!(node_id = %id, ?missing, "a new voter lacks blobs"),
-        Err(status) => tracing::warn!(node_id = %id, reason = status.message(), "a new voter lacks blobs"),
+        Ok(missing) => tracing::warn!(node_id = %id, ?missing, "cannot copy all blobs to a new voter"),
+        Err(status) => tracing::warn!(node_id = %id, reason = status.message(), "cannot copy all blobs to a new voter"),
     }
 }
 

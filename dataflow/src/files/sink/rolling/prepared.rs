@@ -99,7 +99,7 @@ impl RollingOutput {
             return Err(Error::OtherFolder { path });
         }
         if !is_here {
-            tracing::warn!(path = %path.display(), "a published part was moved or deleted");
+            tracing::warn!(path = %path.display(), "a committed part file was moved or deleted");
         }
         Ok(())
     }
