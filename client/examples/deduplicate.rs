@@ -25,7 +25,7 @@ fn main() -> Result<(), Error> {
 }
 
 #[test]
-fn a_repeat_passes_only_after_a_day() -> Result<(), Error> {
+fn duplicates_are_dropped_for_one_day() -> Result<(), Error> {
     let event = |text: &str| Event { id: "a7".to_owned(), text: text.to_owned() };
     let mut job = tidemill::testing::TestHarness::new(deduplicate)?;
     job.push(event("first"), None)?;

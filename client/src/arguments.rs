@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn values_may_be_attached_and_a_double_dash_ends_own_arguments() {
+    fn options_accept_equals_signs_and_end_at_a_double_dash() {
         let parsed = parse("--parallelism=2 --other=x --plan -- -p 9 --plan").unwrap();
         assert_eq!((parsed.parallelism, parsed.plan), (Some(2), true));
         assert_eq!(parsed.rest, ["--other=x", "-p", "9", "--plan"]);

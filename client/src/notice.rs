@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn unbounded_job_with_final_only_files_gets_a_warning() {
+    fn unbounded_job_with_a_non_rolling_file_sink_gets_a_warning() {
         let output = |endless| {
             let mut builder = FlowBuilder::new(Counters::default());
             let vertex = builder.add_vertex(1);

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn consumed_record_is_shown_if_it_owns_no_memory() {
+    fn panic_shows_a_moved_record_only_if_small_and_stack_only() {
         fn record_of<T: Clone + Serialize>(record: T) -> Option<String> {
             let operator: OperatorName = OperatorName::new("operator");
             let user_code = |_: T| std::panic::resume_unwind(Box::new("on purpose"));

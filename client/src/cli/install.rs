@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn install_hint_uses_the_clients_own_source() {
+    fn install_hint_uses_the_clients_git_url_or_registry() {
         let text = |text: &str| text.to_owned();
         let git = Source::Git { url: text("https://example.com/t.git"), revision: Some(text("c0ffee")) };
         let expected = [

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_names_a_version_a_repository_or_a_folder() {
+    fn dependency_parses_as_version_git_url_or_path() {
         let git = |url: &str, revision: Option<&str>| {
             Ok(Source::Git { url: url.to_owned(), revision: revision.map(str::to_owned) })
         };

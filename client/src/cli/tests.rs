@@ -223,7 +223,7 @@ fn exit_codes_separate_failure_usage_and_unreachability() {
 }
 
 #[tokio::test]
-async fn the_status_of_a_cluster_includes_a_leader_that_was_not_given() {
+async fn cluster_status_finds_a_leader_outside_the_address_list() {
     let standins = Standins::start(3, Leadership::Leader(2)).await;
     let addresses = standins.addresses();
     let answers = ask(&crate::job_client::JobClient::new(addresses[..2].to_vec())).await;
@@ -380,7 +380,7 @@ fn stale_flag_selects_stale_consistency() {
 }
 
 #[test]
-fn answers_of_several_clusters_are_an_alarm() {
+fn mixed_cluster_ids_raise_an_alarm() {
     let mut answers = answers(Some(1));
     assert!(!text::cluster(&answers, None).contains("ALARM"));
     answers[1].1.as_mut().unwrap().cluster = ClusterId(Uuid::from_u128(9));

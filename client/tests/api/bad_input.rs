@@ -118,7 +118,7 @@ impl IgnoreSink for tidemill::DataSink {}
 impl IgnoreSink for tidemill::FileSink {}
 
 #[test]
-fn panic_shows_a_consumed_record_without_heap_data() {
+fn panic_message_shows_a_moved_stack_only_record() {
     type Program = fn(&Environment);
     let cases: [(&str, Option<&str>, Program); 6] = [
         ("Map", Some("4321"), |env| {

@@ -133,7 +133,7 @@ fn records_of_unread_tags_are_counted() {
 }
 
 #[test]
-fn a_second_stage_gets_the_last_windows_of_an_ordered_file() {
+fn downstream_window_gets_the_final_upstream_window_results() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("rows"), (0..2000).map(|time| format!("{time},1\n")).collect::<String>())
         .unwrap();
@@ -150,7 +150,7 @@ fn a_second_stage_gets_the_last_windows_of_an_ordered_file() {
 }
 
 #[test]
-fn the_whole_input_includes_records_without_event_time() {
+fn whole_input_window_includes_untimestamped_records() {
     for mode in ["batch", "streaming"] {
         let env = environment(mode, 1);
         let untimed = env.generate(0..200, |time| (time.cast_signed(), 1), Some(2000)).without_event_time();

@@ -157,7 +157,7 @@ fn ordered_files_advance_event_time_within_and_across_files() {
 }
 
 #[test]
-fn a_fast_stream_gets_early_watermarks_only_on_request() {
+fn watermarks_between_periodic_ticks_are_opt_in() {
     let default = WatermarkStrategy::monotonous(|time: &i64| *time);
     let early = default.clone().with_early_watermarks();
     for (strategy, expected) in [(early, vec![7_998]), (default, vec![])] {

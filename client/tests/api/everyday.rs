@@ -103,7 +103,7 @@ fn join_once_frees_a_matched_pair() {
 }
 
 #[test]
-fn a_pair_has_the_later_time() {
+fn joined_pair_gets_the_later_timestamp() {
     for times in [[1, 9], [9, 1]] {
         let mut job = TestJob::new().unwrap();
         let ((rides, first), (fares, second)) = (job.input::<u8>(), job.input::<u8>());
@@ -134,7 +134,7 @@ fn unpaired_records_are_counted() {
 }
 
 #[test]
-fn a_version_is_freed_after_its_lifetime() {
+fn temporal_join_drops_expired_versions() {
     let mut job = TestJob::new().unwrap();
     let ((orders, first), (prices, second)) = (job.input::<u8>(), job.input::<u8>());
     let priced = first.key_by(|_| ()).join_as_of(second.key_by(|_| ()), |order, price| (order, price.copied()));

@@ -49,7 +49,7 @@ fn across(stages: &[Stage<'_>], options: &[&str]) -> Vec<Sum> {
 }
 
 #[test]
-fn ended_windows_see_only_replayed_records() {
+fn windows_refired_after_a_watermark_reset_hold_only_replayed_records() {
     let (windows, before) = (|rows| sliding(rows, 60, 20, 0), [At(10, 1), At(30, 10), At(50, 100), Mark(59)]);
     let ignore = ["-Dexecution.state-recovery.ignore-watermarks=true"];
     let quiet = across(&[(&windows, &before), (&windows, &[At(70, 1000)])], &ignore);
@@ -206,7 +206,7 @@ impl BroadcastProcessFunction<Row, String> for PassThrough {
 }
 
 #[test]
-fn inputs_without_files_or_watermarks_hold_nothing_back() {
+fn fileless_subtasks_and_untimed_inputs_do_not_block_watermarks() {
     let (folder, env) = (tempfile::tempdir().unwrap(), environment("streaming", 3));
     let rows = timed(env.read_csv(Files::new(folder.path()).watch(ms(5))));
     let rules = env.from_stream(futures::stream::pending::<String>);
@@ -249,7 +249,7 @@ fn empty_watched_folder_holds_back_the_watermark() {
 }
 
 #[test]
-fn a_history_of_overlapping_files_has_no_late_line() {
+fn backfill_from_overlapping_files_has_no_late_records() {
     let (folders, env) = ([(); 2].map(|()| tempfile::tempdir().unwrap()), environment("streaming", 1));
     ["a", "b", "c"].iter().for_each(|name| put(folders[0].path(), name, 0..100));
     put(folders[1].path(), "d", 100..200);
@@ -306,7 +306,7 @@ fn union_advances_with_subtasks_that_have_no_file() {
 }
 
 #[test]
-fn a_top_cannot_grow_at_a_restore() {
+fn restore_with_a_larger_top_n_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let saved = format!("{}/saved", folder.path().display());
     let run = |count, options: Option<String>| {

@@ -42,7 +42,7 @@ fn windows_at_the_end_of_time_all_fire() {
 }
 
 #[test]
-fn a_continuous_trigger_ignores_a_sessions_gap() {
+fn continuous_trigger_interval_is_independent_of_the_session_gap() {
     let early = |rows: TestStream<Row>| {
         summed!(rows.window_all(Windows::session(ms(3))).trigger(Trigger::continuous_event_time(ms(10))))
     };

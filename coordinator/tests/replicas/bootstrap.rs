@@ -70,7 +70,7 @@ async fn a_second_process_on_the_directory_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wiped_directory_only_waits() {
+async fn wiped_coordinator_does_not_rejoin_by_itself() {
     let (mut cluster, id) = Cluster::start(3).await;
     let wiped = cluster.follower().await;
     cluster.stop(wiped).await;

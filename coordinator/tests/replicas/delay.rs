@@ -48,7 +48,7 @@ async fn carry_late(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, delay: watc
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_decides_although_every_answer_is_late() {
+async fn leader_commits_despite_high_network_latency() {
     let mut cluster = Cluster::of(3);
     // The election timeouts are 600 and 1,200 ms.
     cluster.slowdown = 2;

@@ -41,7 +41,7 @@ async fn rolled_back_coordinator_stops_and_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn coordinator_ahead_of_the_others_loss_stops_alone() {
+async fn coordinator_stops_if_the_majority_lost_entries_that_it_applied() {
     let (mut cluster, _) = Cluster::start(3).await;
     cluster.submit().await;
     cluster.assert_reached_by_all().await;

@@ -34,7 +34,7 @@ async fn register(client: &mut TaskManagerClient<Channel>, name: &str, id: &Byte
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn log_request_names_a_task_manager_that_serves_none() {
+async fn log_request_error_names_a_task_manager_without_log_support() {
     let (cluster, _) = Cluster::start(1).await;
     cluster.leader().await;
     let mut client = TaskManagerClient::new(channel(&cluster.places[0].client_address()));

@@ -197,7 +197,7 @@ async fn removed_member_does_not_disrupt_the_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_whose_loss_would_stop_the_cluster_are_kept() {
+async fn member_removal_that_would_lose_quorum_is_refused() {
     let (mut cluster, _) = Cluster::start(3).await;
     let lost = cluster.follower().await;
     let leader = cluster.leader().await;

@@ -47,7 +47,7 @@ async fn replicas_read_previously_acknowledged_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn follower_serves_the_leaders_observations() {
+async fn follower_read_includes_details_known_only_to_the_leader() {
     let (cluster, _) = Cluster::start(3).await;
     let job = cluster.submit().await;
     let details = eventually("the leader's reason for waiting, told by a follower", async || {
@@ -70,7 +70,7 @@ async fn follower_serves_the_leaders_observations() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_is_watched_to_the_end_of_a_job() {
+async fn watch_on_a_follower_runs_until_the_job_ends() {
     let (cluster, _) = Cluster::start(3).await;
     let job = cluster.submit().await;
     let follower = cluster.follower().await;

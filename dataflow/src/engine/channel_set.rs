@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_found_across_words() {
+    fn search_crosses_64_bit_word_boundaries() {
         let mut set = ChannelSet::all(130);
         (1..129).filter(|channel| *channel != 64).for_each(|channel| set.remove(channel));
         assert_eq!(

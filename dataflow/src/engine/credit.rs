@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn lent_credit_is_repaid() {
+    fn extra_credits_are_temporary() {
         let mut producer = OutboundAccount::new(CHANNEL);
         let mut consumer = InboundAccount::new(CHANNEL);
         for sequence in 0..8 {
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_release_without_an_element_gives_no_credit() {
+    fn release_on_an_empty_channel_returns_no_credit() {
         let mut consumer = InboundAccount::new(CHANNEL);
         assert_eq!([(); 8].map(|()| consumer.release()), [None; 8]);
     }

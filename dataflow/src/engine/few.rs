@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_behaves_and_serializes_like_a_deque() {
+    fn small_deque_behaves_and_serializes_like_vec_deque() {
         let mut random = fastrand::Rng::with_seed(1);
         let mut few = Few::Empty;
         let mut deque = VecDeque::new();

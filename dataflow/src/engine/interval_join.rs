@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_state_of_a_released_checkpoint_is_read() {
+    fn join_state_of_an_earlier_release_is_readable() {
         // Checkpoints store fields by position: left, right, timer.
         let released =
             vec![(vec![(1i64, 'a'), (2, 'b')], vec![(3i64, 7u8)], Some(11i64)), (vec![], vec![(4, 8)], None)];
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_expires_with_its_last_possible_partner() {
+    fn record_expires_once_it_can_no_longer_match() {
         let bounds = Bounds { lower: -3, upper: 5 };
         let mut buffers = Buffers::new();
         buffers.left.insert(10, ());

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hold_stops_watermarks_and_idleness() {
+    fn watermark_hold_caps_watermarks_and_suppresses_idleness() {
         let mut watermark = OutputWatermark { hold: Some(4), ..OutputWatermark::default() };
         assert_eq!(passed(&mut watermark, &[Watermark(2), Watermark(9), Idle, Active]), [Watermark(2), Watermark(3)]);
         watermark.hold = None;

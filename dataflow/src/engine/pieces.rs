@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_task_is_slow_when_its_last_piece_took_long() {
+    fn chunk_size_adapts_to_processing_time() {
         let mut pieces = Pieces::default();
         assert!(pieces.records() < 1024);
         pieces.took(1024, Duration::from_micros(20));

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shares_of_all_subtasks_make_the_range() {
+    fn subtask_ranges_cover_the_sequence_exactly_once() {
         for (start, end) in [(0, 0), (5, 5), (0, 10), (3, 100), (7, 5)] {
             for parallelism in 1..5 {
                 let mut shares: Vec<_> = (0..parallelism).map(|of| Share::new(start..end, of, parallelism)).collect();
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_share_differs_from_an_empty_share() {
+    fn restore_detects_a_missing_subtask_range() {
         let shares: Vec<_> = (0..3).map(|subtask| Share::new(0..100, subtask, 3)).collect();
         assert_eq!(Share::of_former(shares[..2].to_vec(), 100, 0, 1), None);
         assert_eq!(Share::of_former(Vec::new(), 100, 0, 1), None);

@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_table_with_pages_has_the_newer_version() {
+    fn only_paged_state_uses_the_newer_format_version() {
         let mut paged = index();
         paged.states[0].id = paged.states[0].id.pages();
         let bytes = paged.encode().unwrap();
@@ -325,7 +325,7 @@ mod tests {
 
     /// Durable bytes: the part that earlier releases read must come first.
     #[test]
-    fn state_shapes_are_appended_compatibly() {
+    fn state_descriptors_are_appended_backward_compatibly() {
         let time_to_live = StoredTimeToLive { milliseconds: Some(86_400_000), reads_count: true, ended: -1 };
         let windowing =
             Windowing::<()>::new(Assigner::sliding(60, 20, 7).unwrap(), None, 5, PaneSharing::Panes).unwrap();

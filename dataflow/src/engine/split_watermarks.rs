@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_open_split_decides() {
+    fn watermark_is_the_minimum_over_open_splits() {
         let mut watermarks = SplitWatermarks::default();
         assert_eq!(watermarks.open(1), []);
         assert_eq!(watermarks.advance(1, 10), [], "another one is on its way");

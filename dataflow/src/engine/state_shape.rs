@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shape_is_derived_from_old_type_names() {
+    fn state_kind_and_ttl_are_derived_from_old_type_names() {
         let shape = |first: &str| StateShape::of_types(&[first.to_owned(), "u64".to_owned()]);
         assert_eq!(shape("map"), Some(StateShape::of(StateKind::Map)));
         let ending = shape("reducing with time to live").unwrap();

@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_after_a_snapshot_copies_one_run() {
+    fn change_after_a_snapshot_copies_only_the_affected_chunk() {
         let mut timers = TimerQueue::default();
         for time in 0..100_000 {
             timers.set(time, KeyHash(1), "key");

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn departed_member_gets_no_release() {
+    fn source_that_left_its_group_is_not_resumed() {
         let (mut group, fast, slow) = group_of_two();
         assert_eq!(group.advance(fast, 100), []);
         assert_eq!(group.pace(fast, 10), ReadPermission::Pause);

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_output_stays_within_its_budget() {
+    fn output_buffers_stay_within_the_memory_budget() {
         for (width, budget) in
             (1..=256).flat_map(|width| [4 << 20, 64 << 20].map(|budget| (ChannelCount(width), budget)))
         {
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn only_wide_exchanges_pause() {
+    fn only_exchanges_with_many_channels_delay_flushing() {
         let micros = |width| ChannelCount(width).output_pause().map(|pause| pause.as_micros());
         assert_eq!([2, 16, 32, 128, 512].map(micros), [None, None, Some(4096), Some(65_536), Some(100_000)]);
     }

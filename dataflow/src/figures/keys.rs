@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn key_shares_are_weighted_by_records() {
+    fn hot_key_estimate_is_weighted_by_record_count() {
         let (samples, mut stride) = (KeySamples::default(), KeyStride::default());
         samples.pace(400);
         for round in 0..100 {

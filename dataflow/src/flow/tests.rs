@@ -55,7 +55,7 @@ fn sinks_with_linked_equal_paths_are_refused() {
 }
 
 #[test]
-fn final_only_files_of_an_unbounded_job_are_listed() {
+fn non_rolling_file_sinks_of_an_unbounded_job_are_listed() {
     let unseen = |sinks| files(sinks).unwrap().unseen_outputs().map(|(sink, _)| sink.to_owned()).collect::<Vec<_>>();
     assert_eq!(unseen(&[("/a", false), ("/b", true)]), [""; 0]);
     let of_all_sources = unseen(&[("/a", false), ("/b", true), ("/endless", true)]);

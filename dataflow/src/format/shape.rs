@@ -69,7 +69,7 @@ mod tests {
     struct Wrapped(Option<Order>);
 
     #[test]
-    fn shape_is_found_through_wrapper_types() {
+    fn field_names_are_found_through_wrapper_types() {
         let fields = Shape::Fields(&["Item", "what", "count"]);
         assert_eq!((shape::<Order>(), shape::<Wrapped>()), (fields, fields));
         assert_eq!((shape::<Vec<String>>(), shape::<(u8, u8)>()), (Shape::List, Shape::Other));

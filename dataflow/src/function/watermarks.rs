@@ -81,14 +81,14 @@ mod tests {
     }
 
     #[test]
-    fn early_watermarks_need_permission_and_respect_the_bound() {
+    fn record_count_watermarks_are_opt_in_and_respect_out_of_orderness() {
         let times = [10, 20, 15, 30, 25, 25, 40];
         assert_eq!(early(Some(3), &times), [14, 24]);
         assert!(early(None, &times).is_empty());
     }
 
     #[test]
-    fn early_watermarks_stop_at_the_first_record_beyond_the_bound() {
+    fn record_count_watermarks_stop_once_disorder_exceeds_the_bound() {
         assert_eq!(early(Some(2), &[10, 20, 30, 24, 40, 50, 60]), [14]);
         assert!(early(Some(2), &[i64::MAX, i64::MIN + 1, i64::MAX, i64::MAX]).is_empty());
     }

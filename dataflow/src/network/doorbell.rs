@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_full_channel_ends_a_pause() {
+    fn only_a_full_channel_wakes_a_paused_consumer() {
         let bell = Doorbell::new(100);
         let button = bell.button(70);
         let wakes = |rest, is_full| {

@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_release_makes_room_and_resumes_the_sender() {
+    fn sender_resumes_only_when_the_receiver_frees_a_buffer() {
         let (sender, receiver) = channel();
         assert_eq!((fill(&sender), take_early(&receiver), fill(&sender)), (ROOM_MAX, ROOM_MAX, 0));
         assert!(sender.resumed().is_empty());
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn each_half_notices_the_end_of_the_other() {
+    fn sender_and_receiver_detect_each_others_closing() {
         let (sender, receiver) = channel();
         fill(&sender);
         drop(receiver);

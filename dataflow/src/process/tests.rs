@@ -228,7 +228,7 @@ fn an_executor_runs_a_job_from_ready_to_its_finalization() {
 }
 
 #[test]
-fn progress_is_complete_before_the_last_task_ends() {
+fn final_record_counts_are_reported_before_the_last_task_ends() {
     let flow = greatest(1, Some(5_000));
     let (agent, _served) = Agent::with_thread(0, &flow);
     agent.say(Command::Deploy(deployment(flow.graph(), &["127.0.0.1:1".to_owned()], 0).into()));
@@ -250,7 +250,7 @@ fn progress_is_complete_before_the_last_task_ends() {
 }
 
 #[test]
-fn an_executor_without_tasks_finalizes() {
+fn executor_without_tasks_can_abort_output() {
     let flow = greatest(1, Some(1));
     let (agent, _served) = Agent::with_thread(0, &flow);
     let finalized = pb::executor_event::Finalized { action: pb::Finalization::Abort.into(), failure: None };
@@ -307,7 +307,7 @@ fn damaged_control_messages_are_errors() {
 }
 
 #[test]
-fn executor_role_needs_the_magic_and_a_start_message() {
+fn executor_needs_the_magic_bytes_and_a_start_message() {
     let role = |bytes: &[u8]| {
         let (agent, executor) = UnixStream::pair().expect("sockets");
         (&agent).write_all(bytes).expect("room");

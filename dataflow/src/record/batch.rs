@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn lent_records_return_to_their_producer() {
+    fn consumed_records_return_to_the_producer_for_deallocation() {
         let (mut batch, mut spent) = (Batch::new(vec!["a".to_owned()], vec![1]), vec!["old".to_owned()]);
         let own = batch.records[0].as_ptr();
         batch.lend();

@@ -164,7 +164,7 @@ mod tests {
     use crate::function::BoundedOutOfOrderness;
 
     #[test]
-    fn a_split_gets_fewer_early_watermarks_in_a_wider_job() {
+    fn higher_parallelism_emits_fewer_watermarks_per_split() {
         let generator = BoundedOutOfOrderness::new(Duration::ZERO);
         let times = WithTimes::new(
             |time: &Timestamp| *time,

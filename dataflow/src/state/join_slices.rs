@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn run_ends_at_a_late_record_or_a_slice_change() {
+    fn batch_is_split_at_a_late_record_or_time_slice_boundary() {
         let mut slices = filled([0, 64, 128]);
         let mut run = |times: &[Timestamp], watermark| {
             let PartnerSlices { records, earlier, later, .. } = slices.start_run(times, watermark);
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slice_expires_with_the_last_partner_of_its_last_time() {
+    fn time_slice_expires_once_no_record_can_match_it() {
         let mut slices = filled([i64::MAX, -1, 0, 63, 64, i64::MIN + 64]);
         for (watermark, records) in [(8, 5), (9, 4), (72, 4), (73, 2), (i64::MAX - 1, 1), (i64::MAX, 0)] {
             slices.expire(watermark);

@@ -237,7 +237,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn values_round_trip_in_both_forms() {
+    fn values_round_trip_in_both_encodings() {
         for form in FORMS {
             assert_eq!(form.decode::<Vec<Order>>(&form.encode(&orders()).unwrap().1).unwrap(), orders());
             assert_eq!(
@@ -252,7 +252,7 @@ pub(crate) mod tests {
 
     /// Existing checkpoints and savepoints depend on these exact bytes.
     #[test]
-    fn the_forms_of_plain_types_do_not_change() {
+    fn encodings_of_plain_types_are_stable() {
         let orders = &orders()[..2];
         let entries: Vec<(&u64, &Order)> = [3, 7].iter().zip(orders).collect();
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
@@ -283,7 +283,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_type_grows_by_the_rules_of_serde() {
+    fn state_type_evolves_by_serde_rules() {
         #[derive(Debug, PartialEq, Serialize, Deserialize)]
         enum NewStatus {
             Shipped,

@@ -225,7 +225,7 @@ mod tests {
     use crate::state::rocks::tests::TestStore;
 
     #[test]
-    fn rotating_list_is_paged_once_per_round() {
+    fn list_used_as_a_ring_buffer_is_rarely_split_into_pages() {
         for length in [1_000, 1_024] {
             let disk = TestStore::of_groups(1);
             let mut lists = ListTable::<u64, u32>::new(&Tables::OnDisk(&disk, "ring".to_owned()), None);

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_key_of_a_batch_gets_the_guess_of_its_own_table() {
+    fn prefetch_uses_the_table_of_each_key() {
         let hashes: Vec<_> = (0..200u32).map(|key| key.key_hash()).collect();
         let mut tables = [Table::new(), Table::new()];
         hashes.iter().enumerate().for_each(|(index, hash)| tables[index % 3 % 2].put(*hash, index, ()));

@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn dropped_handles_leave_no_cell_behind() {
+    fn dropped_counter_handles_leak_no_memory() {
         let counters = Counters::default();
         let here = attempt(0, 0);
         let handle = on_behalf_of(here, || counters.counter("words"));

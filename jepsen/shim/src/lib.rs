@@ -258,7 +258,7 @@ mod tests {
 
     // A single test, because a process has one control file. The test's own calls are intercepted too.
     #[test]
-    fn calls_follow_the_control_file() {
+    fn control_file_injects_faults_into_libc_calls() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("control");
         let control = File::options().create_new(true).read(true).write(true).open(&path).expect("a file");

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn differences_name_their_stage() {
+    fn output_differences_record_when_they_appeared() {
         let difference =
             |line: &str, expected, found, stage| vec![Difference { line: line.to_owned(), expected, found, stage }];
         let differences = of("ab cdb fx gh");
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn each_mistake_has_its_cause() {
+    fn output_differences_are_classified_by_cause() {
         for (found, cause) in [
             ("abc abcdefgh", Cause::Source),
             ("abcd cdefgh", Cause::Sink),
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn only_later_duplicates_count_as_repeats() {
+    fn only_lines_from_an_earlier_stage_count_as_replayed() {
         assert_eq!(["aab cd", "ab abb", ""].map(|stages| lines(stages).recurring()), [0, 3, 0]);
     }
 

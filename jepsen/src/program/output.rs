@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_header_counts_once() -> anyhow::Result<()> {
+    fn repeated_csv_header_is_not_a_duplicate() -> anyhow::Result<()> {
         assert_eq!(counts(&[("1", b"id\n1\n"), ("2", b"id\n2\n"), ("3", b"")], Tail::Whole)?, ["1 1", "1 2", "1 id"]);
         assert_eq!(counts(&[("1", b"a\n"), ("2", b"a\n")], Tail::Whole)?, ["2 a"]);
         assert_eq!(counts(&[("1", b"a\nb\n"), ("2", b"a\na\n")], Tail::Whole)?, ["3 a", "1 b"]);

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn ten_minutes_have_every_fault() {
+    fn ten_minute_schedule_includes_every_fault() {
         let entries = entries(true);
         for card in all_cards() {
             assert!(entries.iter().any(|entry| (entry.fault, entry.target) == card), "{card:?}");
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn only_secured_clusters_rotate() {
+    fn ca_rotation_is_scheduled_only_for_secured_clusters() {
         assert!(entries(false).iter().all(|entry| entry.during != Some(Fault::RotateCa)));
     }
 }

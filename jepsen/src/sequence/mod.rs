@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_splits_make_the_sequence() {
+    fn splits_cover_the_sequence_exactly_once() {
         let mut ids: Vec<u64> = (0..4).flat_map(|split| (0..25).map(move |offset| id_of(split, offset, 4))).collect();
         assert!(ids.iter().all(|&id| {
             let (split, offset) = place_of(id, 4);

@@ -260,7 +260,7 @@ const OPERATORS: [(&str, &str, Operator); 12] = [
 ];
 
 #[test]
-fn each_way_of_spoiling_a_history_is_found() {
+fn every_injected_history_anomaly_is_detected() {
     for (name, checker, spoil) in OPERATORS {
         let mut applied = 0;
         for seed in 0..SEEDS {

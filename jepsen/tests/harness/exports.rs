@@ -58,7 +58,7 @@ fn a_line_that_was_cut_off_is_ignored() -> anyhow::Result<()> {
 }
 
 #[test]
-fn jepsens_form_is_golden() {
+fn jepsen_export_format_is_stable() {
     expect![[r#"
         {:index 0, :time 10, :process 0, :type :invoke, :f :write, :key "r1", :value 3}
         {:index 1, :time 12, :process 1, :type :invoke, :f :cas, :key "r1", :value [3 4]}
@@ -86,7 +86,7 @@ fn jepsens_form_is_golden() {
 
 /// Parses the export with an EDN reader and checks its events.
 #[test]
-fn jepsens_form_reads_back() {
+fn jepsen_export_round_trips() {
     let history = history();
     let text = edn::write(&history);
     let events: Vec<Vec<(String, Edn)>> = text.lines().map(read_map).collect();

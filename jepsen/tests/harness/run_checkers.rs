@@ -230,7 +230,7 @@ fn a_good_run_passes() {
 }
 
 #[test]
-fn each_way_of_spoiling_a_run_is_found() {
+fn every_injected_anomaly_is_detected() {
     for (name, checker, phase, expected, spoil) in CASES {
         let mut run = good();
         spoil(&mut run);

@@ -200,7 +200,7 @@ fn a_good_run_passes() {
 }
 
 #[test]
-fn a_cancelled_jobs_output_ends_somewhere_in_each_split() {
+fn cancelled_job_may_output_a_prefix_of_each_split() {
     let mut run = good();
     let record = &mut run.sequences[0];
     record.form = ExpectedEnd::Canceled;
@@ -294,7 +294,7 @@ fn of_two_workers_with_one_name_the_newer_one_stays() {
 }
 
 #[test]
-fn each_way_of_spoiling_a_run_is_found() {
+fn every_injected_anomaly_is_detected() {
     for (name, checker, expected, spoil) in EXACTLY_ONCE.into_iter().chain(CHECKPOINTS).chain(LEFTOVERS) {
         let mut run = good();
         spoil(&mut run);

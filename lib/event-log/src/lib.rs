@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_switched_off_log_asks_for_no_event() {
+    fn disabled_log_does_not_construct_events() {
         let log = EventLog::open(None, EventRole::Coordinator, "c1").expect("off");
         assert!(!log.is_on());
         log.write(|| unreachable!("the log is disabled"));

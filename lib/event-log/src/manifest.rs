@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn manifest_covers_every_state_part() {
+    fn manifest_hash_covers_every_state_handle() {
         let file = |path: &str, offset| StateHandle::File { path: path.to_owned(), offset, length: 2, checksum: 3 };
         let states = [
             SubtaskState::default(),
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_needed_up_to_its_last_range() {
+    fn required_file_size_is_the_end_of_its_last_range() {
         let range =
             |path: &str, offset, length| StateHandle::File { path: path.to_owned(), offset, length, checksum: 0 };
         let first = SubtaskState(vec![range("7/a", 10, 5), StateHandle::Inline(vec![1]), range("6/b", 0, 3)]);

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn open_server_ignores_proxy_credentials_but_not_wrong_tokens() {
+    fn insecure_server_ignores_proxy_credentials_but_not_wrong_tokens() {
         let guard = Guard::new(Settings { insecure: true, ..Settings::default() });
         assert_eq!(caller(&guard, false, "Bearer other"), Ok("anonymous".to_owned()));
         assert_eq!(caller(&guard, true, &format!("Bearer {}", token("bob"))), Err(Refusal::UnknownToken));

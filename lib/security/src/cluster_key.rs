@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sealed_bytes_open_only_unchanged_with_their_key_and_purpose() {
+    fn decryption_needs_intact_data_and_the_same_key_and_purpose() {
         let key = ClusterKey::generate();
         let sealed = key.seal("ann/database", b"hunter2");
         assert_eq!(key.open("ann/database", &sealed).unwrap(), b"hunter2");

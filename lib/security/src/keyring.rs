@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn first_ca_signs_five_successors_but_not_the_reverse() {
+    fn original_ca_verifies_new_certificates_for_five_rotations() {
         let first = keyring();
         let mut current = first.clone();
         for rotations in 1..=6 {

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_lookups_identify_only_an_open_connections_user() {
+    fn peer_uid_is_found_only_for_open_connections() {
         for host in ["127.0.0.1:0", "[::1]:0"] {
             let Ok(listener) = TcpListener::bind(host) else {
                 assert_eq!(host, "[::1]:0", "only IPv6 may be missing");

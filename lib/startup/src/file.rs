@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replaced_value_is_reported() {
+    fn duplicate_key_with_another_value_is_reported() {
         let mut repeated = Vec::new();
         super::parse("a: 1\nb: 2\na: 3\nb: 2\n", true, &mut repeated).unwrap();
         assert_eq!(repeated, ["a"]);

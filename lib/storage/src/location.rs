@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn no_spelling_hides_a_checkpoint_folder() {
+    fn checkpoint_folder_is_detected_through_symlinks_and_dot_segments() {
         let folder = tempfile::tempdir().unwrap();
         let (root, job) = (folder.path().to_str().unwrap(), JobId(Uuid::from_u128(7)));
         std::fs::create_dir(format!("{root}/c")).unwrap();

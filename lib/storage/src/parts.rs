@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_object_of_growing_parts_is_whole() {
+    async fn multipart_upload_with_growing_part_sizes_round_trips() {
         let store = InMemory::new();
         let path = Path::from("a");
         let all: Vec<u8> = (0..=250).cycle().take(10_000).collect();

@@ -59,7 +59,7 @@ fn overrides_win_over_the_file_and_later_ones_over_earlier_ones() {
 }
 
 #[test]
-fn a_configuration_prints_the_options_of_its_scope() {
+fn configuration_prints_only_its_components_options() {
     let job = parse(Scope::Job, &[], &["parallelism.default=4", "coordinator.addresses=a:1,b:2"]).expect("good");
     expect!["coordinator.addresses=a:1,b:2, client.timeout=1 min, parallelism.default=4, execution.runtime-mode=automatic, execution.checkpointing.mode=exactly-once, execution.checkpointing.aligned-checkpoint-timeout=1 s, execution.checkpointing.min-pause=0 ms, execution.checkpointing.timeout=10 min, execution.checkpointing.max-concurrent-checkpoints=1, execution.checkpointing.tolerable-failed-checkpoints=0, execution.checkpointing.num-retained=1, execution.checkpointing.externalized-checkpoint-retention=delete-on-cancellation, execution.state-recovery.ignore-unclaimed-state=false, execution.state-recovery.ignore-watermarks=false, state.backend.type=heap, restart-strategy.type=exponential-delay, restart-strategy.exponential-delay.initial-backoff=100 ms, restart-strategy.exponential-delay.max-backoff=1 min, restart-strategy.exponential-delay.backoff-multiplier=1.5, restart-strategy.exponential-delay.reset-backoff-threshold=1 h, restart-strategy.exponential-delay.jitter-factor=0.1, restart-strategy.failure-rate.max-failures-per-interval=1, restart-strategy.failure-rate.failure-rate-interval=1 min, restart-strategy.failure-rate.delay=1 s, restart-strategy.fixed-delay.attempts=3, restart-strategy.fixed-delay.delay=200 ms"]
     .assert_eq(&job.to_string());
@@ -105,14 +105,14 @@ fn invalid_value_errors_give_the_allowed_form() {
 }
 
 #[test]
-fn required_option_applies_only_to_its_scope() {
+fn task_manager_requires_its_directory_option() {
     let missing = parse(Scope::TaskManager, &[], &[]).expect_err("taskmanager.dir is missing");
     assert!(matches!(missing, Error::Required { key: "taskmanager.dir" }), "{missing}");
     assert!(parse(Scope::TaskManager, &[("taskmanager.dir", "/t")], &[]).is_ok());
 }
 
 #[test]
-fn conflicts_matter_only_in_their_own_scope() {
+fn job_config_ignores_conflicts_between_server_options() {
     assert!(parse(Scope::Job, &[], &["heartbeat.timeout=1 ms", "coordinator.raft.port=6123"]).is_ok());
 }
 
@@ -200,7 +200,7 @@ fn each_option_without_effect_gets_one_warning() {
 }
 
 #[test]
-fn coordinator_job_options_are_defaults_except_the_savepoint() {
+fn jobs_inherit_coordinator_options_except_the_savepoint_path() {
     let file = [("coordinator.dir", "/c"), ("state.backend", "ROCKSDB"), ("execution.savepoint.path", "/s")];
     assert_eq!(parse(Scope::Coordinator, &file, &[]).unwrap().job_options(), ["state.backend.type=rocksdb"]);
 }

@@ -57,7 +57,7 @@ fn a_graph_prints_as_its_plan() {
 }
 
 #[test]
-fn the_fingerprint_sees_every_part() {
+fn any_graph_change_alters_the_fingerprint() {
     let base = graph().fingerprint();
     let change = |edit: fn(&mut JobGraph)| {
         let mut changed = graph();
@@ -173,7 +173,7 @@ fn a_graph_that_would_expand_to_millions_of_subtasks_is_refused() {
 }
 
 #[test]
-fn the_longest_chain_is_checked_edge_by_edge() {
+fn cycle_detection_handles_the_largest_graph() {
     let last = u32::try_from(MAX_VERTICES).unwrap() - 1;
     let mut chain = JobGraph {
         vertices: (0..=last).map(|id| vertex(id, "Map", 1)).collect(),

@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_status_has_no_detail() {
+    fn non_tidemill_grpc_status_has_no_error_detail() {
         assert_eq!(error_detail(&Status::unavailable("connection refused")), None);
         let garbage = Status::with_details(Code::Internal, "x", Bytes::from_static(&[0xff; 9]));
         assert_eq!(error_detail(&garbage), None);

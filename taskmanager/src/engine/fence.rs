@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_fence_only_rises() {
+    fn fencing_epoch_never_decreases() {
         let mut fence = Fence::default();
         assert_eq!(fence.admit(LeaderEpoch(4)), FenceOutcome::Current);
         assert_eq!(fence.admit(LeaderEpoch(4)), FenceOutcome::Current);

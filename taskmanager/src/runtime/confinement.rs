@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_closed_lifeline_kills_the_child() {
+    fn closing_the_parents_pipe_kills_the_child() {
         let (reader, writer) = io::pipe().unwrap();
         let reader = OwnedFd::from(reader);
         let mut command = Command::new("sleep");

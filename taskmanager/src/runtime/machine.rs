@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_of_units_slices_and_containers_count() {
+    fn lowest_limit_in_the_cgroup_hierarchy_applies() {
         let root = tempfile::tempdir().expect("a folder");
         for (file, value) in [("a/b/new", "max"), ("a/new", "700"), ("new", "900"), ("memory/c/old", "500")] {
             let path = root.path().join(file);

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_this_folders_leftovers_are_ended() {
+    fn only_this_task_managers_leftover_processes_are_killed() {
         let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let [mut own, mut other] = folders.each_ref().map(|folder| {
             let mut shell = std::process::Command::new("sh");

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_a_connections_panic_spares_the_process() {
+    async fn panics_are_fatal_except_in_connection_tasks() {
         assert!(spawn(TaskKind::Connection, "peer", async { panic!("a defect") }).await.is_err());
         let aborted = spawn(TaskKind::Service, "session", std::future::pending::<()>());
         aborted.abort();

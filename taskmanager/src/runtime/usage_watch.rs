@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn children_and_shared_memory_count_and_a_fresh_fork_does_not() {
+    fn memory_usage_includes_children_and_shmem_but_not_fresh_forks() {
         let status = |process, parent, size, shared| {
             format!(
                 "Pid:\t{process}\nPPid:\t{parent}\nVmSize:\t{size} kB\nVmData:\t 9 kB\nRssAnon:\t1 kB\nRssShmem:\t{shared} kB\nThreads:\t2\n"

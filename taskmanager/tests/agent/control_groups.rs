@@ -54,7 +54,7 @@ async fn start(folder: &Path, script: &str, options: &[&str]) -> (Coordinator, A
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_executors_group_ends_with_it() {
+async fn executors_cgroup_is_removed_on_exit() {
     let Some(folder) = delegated("release") else { return };
     let (_leader, agent, session) = start(&folder, "cat /proc/self/cgroup", &[]).await;
     assert!(first_line(&agent).await.contains("/release/executor-"));
@@ -91,7 +91,7 @@ async fn a_restart_ends_a_killed_agents_daemons() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_groups_are_left_alone() {
+async fn shared_or_undelegated_cgroups_are_not_modified() {
     let (Some(foreign), Some(shared)) = (group("foreign"), delegated("shared")) else { return };
     let mut neighbour = std::process::Command::new("sleep").arg("1000").spawn().expect("a process");
     fs::write(shared.join("cgroup.procs"), neighbour.id().to_string()).expect("moved");

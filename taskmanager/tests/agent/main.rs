@@ -123,7 +123,7 @@ fn finalize(spec: pb::JobSpec, action: pb::Finalization) -> FromLeader {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_fence_comes_first_and_the_report_second() {
+async fn leader_epoch_is_checked_before_tasks_are_reported() {
     let mut leader = Coordinator::leader().await;
     let _agent = Agent::start(&[&leader.address], &[]);
     {
@@ -176,7 +176,7 @@ async fn agent_follows_leader_hints_and_skips_dead_coordinators() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_manager_is_not_ready_while_the_leader_avoids_it() {
+async fn blocklisted_task_manager_is_not_ready() {
     let mut leader = Coordinator::leader().await;
     let agent = Agent::start(&[&leader.address], &[]);
     let mut session = leader.session().await;

@@ -112,7 +112,7 @@ async fn a_running_jobs_orphans_are_reaped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_executors_end_spares_a_daemon() {
+async fn jobs_daemon_survives_another_executors_exit() {
     let (_leader, agent, mut session, spec, _) = running("sh env -i setsid sh -c 'echo $$; exec sleep 1000' &").await;
     let daemon: u32 = first_line(&agent).await.parse().expect("a process number");
     let other = rustix::process::Pid::from_raw(run(&mut session, &spec, 1).await.cast_signed()).expect("a number");

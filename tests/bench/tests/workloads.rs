@@ -21,12 +21,12 @@ fn compare(is_chosen: fn(&&str) -> bool, events: u64) -> anyhow::Result<()> {
 }
 
 #[test]
-fn workloads_agree_with_their_peers() {
+fn workloads_match_their_reference_implementations() {
     compare(|name| name.starts_with('w') && !["w1", "w6"].contains(name), 210_000).unwrap();
 }
 
 #[test]
-fn orders_agree_with_plain_loops() {
+fn file_format_workloads_match_plain_loops() {
     compare(|name| ["json", "csv", "parquet"].contains(name), 50_000).unwrap();
 }
 

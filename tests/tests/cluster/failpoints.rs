@@ -197,7 +197,7 @@ async fn a_leader_whose_disk_hangs_is_replaced() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_deleted_folder_acknowledges_no_write() -> Result<()> {
+async fn coordinator_with_a_deleted_raft_folder_acknowledges_no_write() -> Result<()> {
     let cluster = TestCluster::start(1, 1, 1, &[]).await?;
     let (leader, status) = (ProcessName::Coordinator(1), cluster.leader_status().await?);
     std::fs::remove_dir_all(cluster.processes.process_dir(leader).join("raft"))?;

@@ -21,7 +21,7 @@ fn guarantees_are_defined_where_they_are_cited() {
 }
 
 #[test]
-fn the_map_names_files_that_exist() {
+fn architecture_page_names_only_existing_files() {
     let map = fs::read_to_string(root().join("ARCHITECTURE.md")).expect("the map");
     report(&missing_files(&map, |file| root().join(file).exists()));
 }

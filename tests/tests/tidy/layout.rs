@@ -42,7 +42,7 @@ const CIRCLE_MAX: usize = 8;
 const SIMULATION: (&str, usize) = ("tests/src/", 17);
 
 #[test]
-fn folders_of_the_data_flow_import_from_those_above_them() {
+fn dataflow_imports_follow_the_layer_order() {
     let imports = imports_below(CRATE, &sources());
     report(&unplaced(&imports));
     report(&upward(&imports));

@@ -69,7 +69,7 @@ fn text_shows_retained_pending_and_failed_checkpoints() {
 }
 
 #[test]
-fn text_without_checkpoints_blames_no_single_setting() {
+fn disabled_checkpoints_text_lists_each_possible_cause() {
     expect![[r#"
         job 01900000000070008000000000000001 takes no checkpoints: the job has no execution.checkpointing.interval, or runs in batch mode without execution.runtime-mode=streaming
     "#]]

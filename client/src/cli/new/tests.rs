@@ -55,7 +55,7 @@ fn new_manifest_pins_this_release() {
 }
 
 #[test]
-fn each_source_has_its_form_in_the_manifest() {
+fn manifest_supports_git_registry_and_path_dependencies() {
     let line = |source| dependencies(&source).lines().last().unwrap_or_default().to_owned();
     let text = |text: &str| text.to_owned();
     let git = Source::Git { url: text("file:///t"), revision: None };

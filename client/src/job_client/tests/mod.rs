@@ -128,7 +128,7 @@ async fn uninitialized_cluster_error_suggests_init_immediately() {
 }
 
 #[tokio::test]
-async fn an_unknown_job_is_an_error_of_its_own() {
+async fn unknown_job_returns_not_found() {
     let standins = Standins::start(3, Leadership::Leader(1)).await;
     let client = client(&standins);
     assert!(matches!(client.get_job(job()).await, Err(Error::NotFound(_))));

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn periods_follow_the_clock() {
+    fn calendar_windows_follow_the_time_zone() {
         assert_eq!(hours(&Windows::days_in(Europe::Berlin), "2026-03-29T00:00:00+01:00"), [23]);
         assert_eq!(hours(&Windows::days_in(Europe::Berlin), "2026-10-25T23:59:59+01:00"), [25]);
         assert_eq!(hours(&Windows::days_in(America::Sao_Paulo), "2018-11-04T01:00:00-02:00"), [23], "no midnight");
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn growing_windows_end_with_their_period() {
+    fn cumulating_windows_end_with_their_period() {
         let hour = Duration::from_secs(3600);
         assert_eq!(hours(&Windows::cumulating(24 * hour, 10 * hour), "1969-12-31T10:00:00Z"), [20, 24]);
     }

@@ -64,7 +64,7 @@ fn restored_window_within_lateness_keeps_accumulating() {
 }
 
 #[test]
-fn joins_go_on_from_the_watermark_of_both_inputs() {
+fn restored_interval_join_keeps_its_watermark() {
     for places in places() {
         let join = |sales: TestStream<Sale>| {
             let sales = sales.share();

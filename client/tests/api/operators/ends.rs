@@ -50,7 +50,7 @@ fn records_of_an_idle_input_are_not_late_because_another_has_ended() -> Result<(
 }
 
 #[test]
-fn results_of_a_batch_are_not_late_in_the_windows_behind_them() -> Result<(), Error> {
+fn batch_aggregates_are_not_late_in_downstream_windows() -> Result<(), Error> {
     for mode in [RuntimeMode::Batch, RuntimeMode::Streaming] {
         let mut job = TestJob::new()?.with_runtime_mode(mode);
         let (input, stream) = job.input::<(u64, i64)>();

@@ -9,7 +9,7 @@ use tidemill::{
 use super::{silent_end, untimed};
 
 #[test]
-fn a_map_keeps_order_times_and_control() {
+fn map_preserves_order_timestamps_and_watermarks() {
     let mut harness = TestHarness::new(|numbers: TestStream<u64>| numbers.map(|number| number * 2)).unwrap();
     harness.push(1, 10).unwrap();
     harness.watermark(10).unwrap();

@@ -98,7 +98,7 @@ fn failed_write_is_retried_but_a_committed_one_is_not() {
 }
 
 #[test]
-fn restored_pieces_with_reused_buffers_repeat_nothing() {
+fn restore_with_reused_buffers_writes_no_duplicates() {
     let ledger = Ledger::new(Destination { faults: (7, 12), ..Destination::default() });
     assert_eq!(Ledger { record_bytes: 200_000, ..ledger }.run(), [84, 16].repeat(10));
 }
@@ -111,13 +111,13 @@ fn staged_records_survive_in_incremental_checkpoints() {
 }
 
 #[test]
-fn old_staged_records_are_written_even_if_few() {
+fn staged_records_are_flushed_by_age() {
     let gathering = Gathering { bytes: usize::MAX, age: Duration::from_millis(1) };
     assert!(Ledger { gathering, ..Ledger::new(Destination::default()) }.run().len() > 2);
 }
 
 #[test]
-fn batch_job_stages_beyond_memory_and_writes_at_its_end() {
+fn batch_job_spills_to_disk_and_writes_at_its_end() {
     let ledger = Ledger { record_bytes: 128 * 1024, ..Ledger::new(Destination::default()) };
     let env = without_checkpoints();
     env.generate_sequence(0..COUNT, None).sink_with_marks(ledger.clone());

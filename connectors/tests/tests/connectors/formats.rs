@@ -55,7 +55,7 @@ fn encode(mut format: impl Encode<Old>) -> Result<Vec<u8>, UserError> {
 }
 
 #[test]
-fn bare_messages_have_the_bytes_of_the_specifications() {
+fn avro_and_protobuf_encodings_match_their_specifications() {
     let mut avro = Avro::new(OLD).unwrap();
     assert_eq!(encode(avro.clone()).unwrap(), b"\x02\x02x");
     assert_eq!(avro.decode(b"\x02\x02x").unwrap(), Some(old()));

@@ -64,7 +64,7 @@ fn an_unreachable_partition_is_not_idle_and_shows_in_the_status() {
 }
 
 #[test]
-fn marks_need_as_many_replicas_as_the_output() {
+fn commit_marker_topic_needs_the_outputs_replication_factor() {
     let brokers = Broker::cluster(2, "");
     placed(&brokers[0], "one", &[&[1]]);
     placed(&brokers[0], "two", &[&[1, 2]]);

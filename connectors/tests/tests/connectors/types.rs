@@ -150,7 +150,7 @@ fn damaged_json_with_long_numbers_never_panics() {
 }
 
 #[test]
-fn branches_are_told_apart_by_full_names() {
+fn avro_union_branches_match_by_full_name() {
     #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
     enum Twin {
         #[serde(rename = "shop.Deposit")]
@@ -174,7 +174,7 @@ fn branches_are_told_apart_by_full_names() {
 }
 
 #[test]
-fn columns_never_take_an_alias_as_their_name() {
+fn serde_aliases_are_not_used_as_column_names() {
     #[derive(Clone, Serialize, Deserialize)]
     struct Place {
         #[serde(alias = "postcode")]
@@ -206,7 +206,7 @@ fn decimals_dates_and_uuids_are_read() {
 }
 
 #[test]
-fn columns_and_branches_match_by_name() {
+fn columns_and_union_branches_match_by_name() {
     assert_eq!(theirs::<Option<f64>>("wide.parquet").unwrap(), [Some(7.0)]);
     assert_fails(theirs::<Option<i64>>("other.parquet"), &["none of"]);
     assert_eq!(theirs::<Option<Event>>("union.avro").unwrap(), [Some(Event::Deposit(Amount { cents: 500 }))]);
@@ -312,7 +312,7 @@ print(*duckdb.sql("FROM 'parquet/*.parquet'").types, sep=", ")"#;
 }
 
 #[test]
-fn a_variant_is_written_to_the_branch_of_its_name() {
+fn enum_variant_selects_the_avro_union_branch_by_name() {
     let branch =
         |name| format!(r#"{{"type": "record", "name": "{name}", "fields": [{{"name": "cents", "type": "long"}}]}}"#);
     let (schema, mut bytes) = (format!("[{}, {}]", branch("Withdrawal"), branch("Deposit")), Vec::new());

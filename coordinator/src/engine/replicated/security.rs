@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_secured_state_is_stored_in_version_2() {
+    fn state_uses_format_version_2_only_with_security_enabled() {
         assert_eq!(codec::encode_state(&ClusterState::default())[0], 1);
         let state = ClusterState { security: Some(used()), ..ClusterState::default() };
         let bytes = codec::encode_state(&state);

@@ -133,7 +133,7 @@ fn a_job_whose_artifact_no_majority_holds_is_refused() {
 }
 
 #[test]
-fn finished_follows_only_committing_and_nothing_follows_finished() {
+fn job_finishes_only_after_committing_and_stays_finished() {
     let mut log = Log::led();
     let spec = spec(5);
     log.run(&spec);
@@ -240,7 +240,7 @@ fn ended_job_with_pending_cleanup_holds_no_slots() {
 }
 
 #[test]
-fn ids_older_than_the_history_are_refused() {
+fn job_ids_older_than_the_retained_history_are_refused() {
     let mut log = Log::led();
     for ms in [5, 6] {
         let spec = spec(ms);
@@ -351,7 +351,7 @@ fn durable_bytes_of_commands_and_state_never_change() {
 }
 
 #[test]
-fn operations_have_version_4() {
+fn savepoint_operations_are_encoded_in_format_version_4() {
     use super::{OperationCommand, OperationKind};
     let kind = OperationKind::Savepoint(spec(5).id, "s".to_owned());
     let body = CommandBody::Operation(OperationCommand::Begin { id: uuid::Uuid::from_u128(7), kind });

@@ -96,14 +96,14 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_by_a_replaced_member_is_not_listed() {
+    fn rpc_rejection_by_a_former_member_is_not_reported() {
         let refusals = Refusals::default();
         refusals.refused_by(OURS, "its directory is empty");
         assert_eq!(peers(&refusals, &[]), []);
     }
 
     #[test]
-    fn a_refused_caller_is_listed_under_any_other_leader() {
+    fn rejected_peer_is_reported_until_it_is_accepted_as_leader() {
         let refusals = Refusals::default();
         refusals.refused(STRANGER, "it means another cluster");
         refusals.follows(OURS);

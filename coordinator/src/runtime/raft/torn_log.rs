@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checksum_is_the_published_one() {
+    fn checksum_matches_the_crc32c_test_vector() {
         assert_eq!(checksum(b"123456789"), 0xe306_9283);
     }
 

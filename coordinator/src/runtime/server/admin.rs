@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_is_bounded_and_a_wrong_one_is_refused_by_name() {
+    fn log_query_limit_is_capped_and_invalid_parameters_are_named() {
         assert_eq!(Range::parse("").expect("the default"), Range { from: 0, limit: ENTRIES });
         let range = Range::parse("from=7&limit=99999999").expect("sound");
         assert_eq!(range, Range { from: 7, limit: ENTRIES_MAX });

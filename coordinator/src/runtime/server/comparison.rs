@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn diverged_replica_stops_only_against_a_majority() {
+    fn replica_stops_only_if_a_majority_agrees_on_another_state() {
         let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
         assert_eq!(judged(&[(2, 7), (3, 7)], 3), ComparisonResult::Agrees);
         assert_eq!(judged(&[], 3), ComparisonResult::Agrees);

@@ -6,7 +6,7 @@ use super::*;
 use crate::engine::state_shape::StateKind;
 
 #[test]
-fn each_subtask_value_has_one_owner_at_any_parallelism() {
+fn operator_state_is_restored_exactly_once_at_any_parallelism() {
     let folder = tempfile::tempdir().unwrap();
     let storage = CheckpointStorage::open(&folder.path().display().to_string()).unwrap();
     let storage = storage.job("0190f3a1b2c37d4e8f00112233445566".parse().unwrap());

@@ -141,7 +141,7 @@ fn staged(path: &std::path::Path, length: u64) -> Vec<StatePart> {
 }
 
 #[test]
-fn final_file_copy_delays_no_checkpoint() {
+fn periodic_checkpoints_do_not_copy_a_finished_sinks_files() {
     let subtask = Subtask::new();
     let attempt = subtask.attempt;
     let trigger = |id, kind| Message::Trigger { checkpoint: CheckpointId(id), kind, attempts: vec![attempt] };

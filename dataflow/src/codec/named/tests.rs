@@ -35,7 +35,7 @@ fn orders() -> Vec<Order> {
 
 /// These bytes are persisted, so their meaning must never change.
 #[test]
-fn the_named_form_does_not_change() {
+fn self_describing_encoding_is_stable() {
     let bytes = encode(&orders(), Vec::new()).unwrap();
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     expect!["0d0e0106616d6f756e7408ab0201067374617475730f01044f70656e01056c696e65730e010161090000c03f0001046b6579730e020d070706010b02c3a900000e0307ac0204100104506169640e010563656e7473070500060e07090000c03f00080e020d070706010b02c3a900000e0307000410010453656e740403060e07090000c03f00080e020d070706010b02c3a9000001"].assert_eq(&hex);
@@ -52,7 +52,7 @@ fn self_describing_types_decode_as_from_json() {
 }
 
 #[test]
-fn named_form_follows_serde_evolution_rules() {
+fn self_describing_encoding_follows_serde_evolution_rules() {
     #[derive(Debug, PartialEq, Deserialize)]
     struct NewOrder {
         #[serde(default)]

@@ -46,7 +46,7 @@ fn one_unserializable_value_does_not_affect_others() {
 }
 
 #[test]
-fn value_dependent_error_appears_at_the_snapshot() {
+fn undecodable_state_value_fails_the_snapshot() {
     check::<Wide>().unwrap();
     let error = encode(&vec![Wide::Number(1)]).unwrap_err();
     assert!(matches!(error, Error::Encode { .. }), "{error}");

@@ -13,7 +13,7 @@ fn the_gate_ends_with_its_last_channel() {
 }
 
 #[test]
-fn the_least_watermark_counts_and_only_grows() {
+fn merged_watermark_is_the_minimum_and_monotonic() {
     let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Watermark(5)), vec![]);
     assert_eq!(alignment.step(1, Watermark(3)), vec![Watermark(3)]);
@@ -99,7 +99,7 @@ fn a_gate_is_idle_when_all_its_channels_are() {
 }
 
 #[test]
-fn an_input_that_ends_does_not_end_time_for_an_idle_one() {
+fn ended_input_emits_no_final_watermark_while_another_is_idle() {
     let mut alignment = Alignment::new(3, CheckpointingMode::ExactlyOnce);
     assert_eq!(alignment.step(0, Watermark(5)), vec![]);
     assert_eq!(alignment.step(1, Idle), vec![]);
@@ -137,7 +137,7 @@ fn unaligned_snapshot_starts_at_its_deadline() {
 }
 
 #[test]
-fn a_checkpoint_that_is_aligned_in_time_is_not_overtaken() {
+fn checkpoint_aligned_before_its_timeout_stays_aligned() {
     let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
     alignment.expect(1, 100);
     assert_eq!(alignment.step(0, Barrier(1)), vec![]);
@@ -149,7 +149,7 @@ fn a_checkpoint_that_is_aligned_in_time_is_not_overtaken() {
 }
 
 #[test]
-fn first_deadline_of_a_checkpoint_counts() {
+fn repeated_announcement_does_not_extend_the_alignment_timeout() {
     let mut alignment = Alignment::new(1, CheckpointingMode::ExactlyOnce);
     alignment.expect(1, 100);
     alignment.expect(1, 200);
@@ -188,7 +188,7 @@ fn aborted_checkpoint_has_no_in_flight_data() {
 }
 
 #[test]
-fn an_input_that_has_ended_takes_no_early_snapshot() {
+fn ended_input_takes_no_unaligned_snapshot() {
     let mut alignment = Alignment::new(1, CheckpointingMode::ExactlyOnce);
     alignment.expect(1, 0);
     assert_eq!(alignment.step(0, EndOfInput), vec![EndOfInput]);
@@ -319,7 +319,7 @@ fn snapshot_has_each_pre_barrier_record_once_in_any_order() {
 }
 
 #[test]
-fn highest_watermark_precedes_the_end_of_time() {
+fn highest_watermark_is_emitted_before_the_final_one() {
     let end = Watermark(END_OF_TIME);
     for (first, last) in [((0, 100), (1, 50)), ((1, 50), (0, 100))] {
         let mut alignment = Alignment::new(2, CheckpointingMode::ExactlyOnce);
@@ -339,7 +339,7 @@ fn highest_watermark_precedes_the_end_of_time() {
 }
 
 #[test]
-fn a_channel_is_not_idle_until_it_knows_of_new_splits() {
+fn idle_channel_holds_the_watermark_while_new_splits_are_assigned() {
     let round = |number| Control::Round(crate::record::Round { source: 0, number });
     let mut gate = Alignment::new(2, CheckpointingMode::ExactlyOnce);
     for channel in 0..2 {
@@ -362,7 +362,7 @@ fn final_watermark_waits_for_a_bounded_untimed_input() {
 }
 
 #[test]
-fn a_vacant_channel_yields_only_to_its_siblings() {
+fn input_holds_the_watermark_if_none_of_its_channels_has_a_split() {
     let mut gate = Alignment::new(4, CheckpointingMode::ExactlyOnce);
     gate.set_edges([0, 0, 1, 1]);
     let steps = [(1, Control::Vacant), (2, Control::Vacant), (3, Control::Vacant), (0, Watermark(9))];
@@ -372,14 +372,14 @@ fn a_vacant_channel_yields_only_to_its_siblings() {
 }
 
 #[test]
-fn an_idle_channel_is_awaited_while_its_sibling_ends() {
+fn idle_channel_holds_the_watermark_while_its_source_is_finishing() {
     let mut gate = Alignment::new(2, CheckpointingMode::ExactlyOnce);
     let steps = [(0, Watermark(1)), (1, Watermark(1)), (0, Idle), (1, Idle), (1, Control::Ending), (1, Watermark(9))];
     assert_eq!(steps.map(|(channel, control)| gate.step(channel, control)).concat(), [Watermark(1), Idle, Active]);
 }
 
 #[test]
-fn a_skipped_merge_would_have_forwarded_nothing() {
+fn incremental_watermark_merge_matches_a_full_recomputation() {
     for seed in 0..3000 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut alignment = Alignment::new(4, CheckpointingMode::AtLeastOnce);

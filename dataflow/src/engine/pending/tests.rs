@@ -40,7 +40,7 @@ fn unordered_results_do_not_overtake_control_signals() {
 }
 
 #[test]
-fn control_waits_for_the_records_before_it_in_either_order() {
+fn barriers_and_idleness_wait_for_earlier_records_in_both_modes() {
     for order in [Order::Ordered, Order::Unordered] {
         let mut pending = PendingCalls::new(order, 2);
         let ticket = pending.begin(1);
@@ -56,7 +56,7 @@ fn control_waits_for_the_records_before_it_in_either_order() {
 }
 
 #[test]
-fn control_without_records_before_it_comes_out_at_once() {
+fn control_event_is_emitted_at_once_if_no_record_is_pending() {
     let mut pending = PendingCalls::new(Order::Unordered, 1);
     pending.control(Control::Watermark(1));
     assert_eq!(drain(&mut pending), [watermark(1)]);

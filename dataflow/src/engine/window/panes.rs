@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn panes_contain_only_aligned_foreign_windows() {
+    fn old_windows_fit_new_panes_only_if_boundaries_align() {
         let half_minutes = panes(30, 30, 0);
         for (size, slide, offset, contained) in [
             (60, 60, 0, true),

@@ -75,7 +75,7 @@ impl SplitReader for OneSplit {
 }
 
 #[test]
-fn a_trigger_during_a_blocked_send_is_not_lost() {
+fn checkpoint_trigger_during_a_blocked_send_is_not_lost() {
     let folder = tempfile::tempdir().unwrap();
     let (snapshots, taken) = bounded(4 * ROOM_MAX);
     let (hold, release) = bounded(0);

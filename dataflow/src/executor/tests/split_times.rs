@@ -127,7 +127,7 @@ fn wait_for(count: &AtomicU64, enough: u64) {
 }
 
 #[test]
-fn a_checkpoint_makes_no_record_late_whose_split_waits() {
+fn checkpoint_does_not_make_records_of_queued_splits_late() {
     let folder = tempfile::tempdir().unwrap();
     let source = SequentialSource::default();
     let late = LateRecordCollector::default();

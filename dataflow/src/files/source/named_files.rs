@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_restored_job_treats_a_later_file_as_a_copy() {
+    fn file_with_a_new_inode_counts_as_read_only_after_a_restore() {
         let mut seen = NamedFiles::default();
         seen.remember(&[file("a", 1, 10)], 0);
         let mut copy = file("a", 2, 10);

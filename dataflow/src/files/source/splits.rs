@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_fits_only_its_own_input() {
+    fn restore_with_a_different_input_path_is_refused() {
         let manner = LineOptions { encoding: None, bytes_max: 100, quoting: None };
         let seen = FileSplits::once("old".into()).enumerator(1, None, manner).unwrap().state();
         let seen: Vec<FilesSeen> = crate::record::decode(&crate::record::encode(&vec![seen]).unwrap()).unwrap();

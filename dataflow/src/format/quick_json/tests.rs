@@ -59,7 +59,7 @@ fn compare<T: DeserializeOwned + PartialEq + Debug>(json: &str) -> bool {
 }
 
 #[test]
-fn valid_records_are_read_once() {
+fn valid_records_need_no_fallback_to_serde_json() {
     for json in RECORDS {
         let mut reader = Reader { json, at: 0, depth: 0, has_failed: false };
         assert_eq!(Record::deserialize(&mut reader).unwrap(), serde_json::from_str(json).unwrap());
@@ -68,7 +68,7 @@ fn valid_records_are_read_once() {
 }
 
 #[test]
-fn damaged_records_give_the_same_value_or_error() {
+fn mutated_json_parses_as_in_serde_json() {
     let letters: Vec<char> = "\"\\,:{}[] \t\u{1}\u{1f}\u{7f}-+.eE0019nu!#é".chars().collect();
     let mut random = fastrand::Rng::with_seed(1);
     let mut valid = 0;
@@ -87,7 +87,7 @@ fn damaged_records_give_the_same_value_or_error() {
 }
 
 #[test]
-fn swallowed_errors_and_deep_records_are_left_to_serde_json() {
+fn ignored_errors_and_deep_nesting_fall_back_to_serde_json() {
     for lenient in ["300", "\"a\"", "[1]", "1.5", "01", ""] {
         compare::<Record>(&format!(r#"{{"lenient":{lenient},"small":1}}"#));
     }

@@ -79,7 +79,7 @@ fn redial_replaces_only_an_unconfirmed_connection() {
 }
 
 #[test]
-fn a_connection_that_was_given_up_replaces_nothing() {
+fn stale_connection_does_not_replace_the_live_one() {
     let peer = HandMadePeer::new();
     let receiver = peer.receiver();
     let (stale, stale_accepted) = {

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn sides_are_stored_as_in_the_first_release() {
+    fn window_join_state_encoding_is_stable() {
         let released = released::Sides { left: vec!['a'], right: vec![7, 8, 9] };
         for form in FORMS {
             let stored = form.encode_entries(&[(&1u8, &released)]).unwrap();

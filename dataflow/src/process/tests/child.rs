@@ -54,14 +54,14 @@ fn executor_child(spec: JobSpec) -> (Agent, std::process::Child) {
 }
 
 #[test]
-fn a_process_that_no_agent_started_has_no_role() {
+fn directly_started_process_is_not_an_executor() {
     let output = child().output().expect("ran");
     assert!(output.status.success());
     assert!(String::from_utf8_lossy(&output.stdout).contains("no role"));
 }
 
 #[test]
-fn a_started_process_takes_the_role_and_ends_with_its_agent() {
+fn spawned_executor_exits_with_its_task_manager() {
     let flow = greatest(1, Some(100));
     let (agent, mut process) = executor_child(spec(flow.graph()));
     assert!(matches!(agent.hear(), PbEvent::Ready(_)));
@@ -78,7 +78,7 @@ fn a_started_process_takes_the_role_and_ends_with_its_agent() {
 }
 
 #[test]
-fn a_started_process_with_another_graph_refuses() {
+fn executor_exits_on_a_job_graph_mismatch() {
     let (agent, mut process) = executor_child(spec(greatest(3, Some(100)).graph()));
     let PbEvent::Refused(failure) = agent.hear() else { panic!("not refused") };
     assert_eq!(failure.kind(), pb::FailureKind::GraphMismatch);

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn overflow_file_is_reused_only_when_its_pieces_are_gone() {
+    fn spill_file_is_reused_only_when_unreferenced() {
         let folder = tempfile::tempdir().unwrap();
         let mut overflow = Overflow::new(folder.path().to_owned());
         let (first, first_file) = interval(&mut overflow, "first piece");

@@ -156,7 +156,7 @@ fn changes_during_a_snapshot_merge_back_incrementally() {
 }
 
 #[test]
-fn heavy_changes_copy_tables_one_at_a_time() {
+fn writes_during_a_snapshot_copy_tables_one_at_a_time() {
     let mut groups = groups();
     let all = keys().take(20_000).collect::<Vec<_>>();
     all.iter().for_each(|key| put(&mut groups, *key, *key));
@@ -178,7 +178,7 @@ fn heavy_changes_copy_tables_one_at_a_time() {
 }
 
 #[test]
-fn written_snapshot_causes_no_copy() {
+fn write_after_a_finished_snapshot_copies_nothing() {
     let mut groups = groups();
     let key = keys().next().unwrap();
     put(&mut groups, key, 1);
@@ -205,7 +205,7 @@ fn overlapping_snapshot_sees_intermediate_changes() {
 
 #[test]
 #[should_panic(expected = "a key of type u64 has a different hash after")]
-fn foreign_key_is_reported() {
+fn key_outside_the_key_group_range_is_reported() {
     let foreign = (0u64..).find(|key| !range().contains(KeyGroup::of(key.key_hash(), MAX_PARALLELISM))).unwrap();
     groups().table(foreign.key_hash());
 }

@@ -147,7 +147,7 @@ fn a_map_that_outgrows_the_memory_stays_on_disk() {
 }
 
 #[test]
-fn values_that_grow_in_place_leave_the_memory() {
+fn values_that_grow_in_place_are_evicted_to_disk() {
     let disk = TestStore::of_groups(GROUPS);
     let mut pages: Pages<u64, u32, Vec<u64>> = Tables::OnDisk(&disk, "growing".to_owned()).open_pages();
     let hash = 7u64.key_hash();

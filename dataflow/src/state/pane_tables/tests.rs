@@ -109,7 +109,7 @@ fn windows_combine_their_panes_during_snapshots() {
 }
 
 #[test]
-fn a_single_large_pane_is_stored_in_the_general_form() {
+fn large_pane_snapshots_as_ordinary_per_key_window_state() {
     let keys = 0..2 * PaneTables::<u64, u64>::SMALL_KEYS as u64;
     let mut tables = tables(10, 10, 0);
     keys.clone().for_each(|key| add(&mut tables, 13, key, key + 1));
@@ -139,7 +139,7 @@ fn a_key_group_has_another_version_whenever_it_has_changed() {
 }
 
 #[test]
-fn a_table_that_replaces_panes_shares_no_version_with_them() {
+fn pane_and_keyed_tables_never_share_key_group_versions() {
     let empty = tables(10, 10, 0).freeze(-1).groups();
     let mut by_key = crate::state::KeyedTable::<u64, u64>::of(&KeyGroupRange(0..128), 128);
     by_key.put(7u64.key_hash(), &7, 7);

@@ -201,7 +201,7 @@ fn snapshots_ignore_later_changes_regardless_of_the_writing_thread() {
 }
 
 #[test]
-fn a_barrier_writes_nothing_before_its_files_are_requested() {
+fn snapshot_defers_rocksdb_writes_to_its_async_phase() {
     let test = TestStore::with_memory(GROUPS, 16 * 1024 * 1024);
     let mut table = test.table::<u64, u64>("numbers");
     (0..3000u64).for_each(|key| table.put(key.key_hash(), &key, key));

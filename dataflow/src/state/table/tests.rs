@@ -41,7 +41,7 @@ fn table_agrees_with_an_ordered_map() {
 }
 
 #[test]
-fn full_small_tables_survive_churn_copies_and_wrong_guesses() {
+fn full_tables_survive_churn_clones_and_wrong_slot_hints() {
     let mut random = fastrand::Rng::with_seed(3);
     for room in [4, 8, 16, 64] {
         let mut table = Table::with_room(room);

@@ -65,7 +65,7 @@ async fn small_and_large_files_are_written_read_listed_and_deleted_in_a_bucket()
 }
 
 #[tokio::test]
-async fn a_folder_that_a_console_has_marked_is_listed_and_emptied() {
+async fn folder_with_s3_folder_markers_is_listed_and_emptied() {
     let server = Service::s3();
     let storage = job_storage(&server);
     write(&storage, "7/a", b"few bytes").await;

@@ -82,7 +82,7 @@ fn input(source: u32, watermark: i64, unchanged_ms: u64) -> InputFigures {
 }
 
 #[test]
-fn healthy_new_and_unmeasured_jobs_have_no_cause() {
+fn healthy_new_and_unmeasured_jobs_have_no_findings() {
     let mut job = job();
     assert_eq!(diagnose(&job), []);
     edit(&mut job, 2, &[0, 1], |it| it.recent = work(1000, 8000, 0));
@@ -185,7 +185,7 @@ fn back_pressure_without_a_busy_consumer_is_congestion() {
 }
 
 #[test]
-fn only_the_first_stuck_input_is_named() {
+fn stuck_watermark_is_blamed_on_the_most_upstream_input() {
     let mut job = job();
     edit(&mut job, 1, &[1], |it| it.recent.records_out = 0);
     edit(&mut job, 2, &[0, 1], |it| it.inputs = vec![input(0, 9000, 0), input(1, 60, 15_000)]);

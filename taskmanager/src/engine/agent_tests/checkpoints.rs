@@ -44,7 +44,7 @@ fn trigger_reaches_running_attempts_and_declines_unknown_ones() {
 }
 
 #[test]
-fn a_trigger_that_crosses_the_end_of_an_attempt_is_not_declined() {
+fn trigger_racing_with_an_attempts_end_is_not_declined() {
     let mut bench = AgentFixture::running();
     let trigger = CheckpointAction::Trigger(CheckpointKind::Periodic);
     bench.change(ONE, 1, 0, finished());
@@ -61,7 +61,7 @@ fn a_trigger_that_crosses_the_end_of_an_attempt_is_not_declined() {
 }
 
 #[test]
-fn a_trigger_that_crosses_the_end_of_an_executor_is_not_declined() {
+fn trigger_racing_with_an_executors_exit_is_not_declined() {
     let mut bench = AgentFixture::running();
     bench.exit(ONE, ExitStatus::Signal(9));
     let trigger = CheckpointAction::Trigger(CheckpointKind::Periodic);
@@ -114,7 +114,7 @@ fn acknowledgement_is_resent_until_a_leader_confirms_it() {
 }
 
 #[test]
-fn leaderless_acknowledgements_are_in_the_next_report() {
+fn acknowledgements_without_a_leader_are_sent_on_reconnect() {
     let mut bench = AgentFixture::running();
     bench.step(Event::SessionLost);
     check(bench.acknowledged(ONE, id(0, 0), 3), expect![[""]]);
@@ -122,7 +122,7 @@ fn leaderless_acknowledgements_are_in_the_next_report() {
 }
 
 #[test]
-fn executor_reports_only_its_own_attempt_number() {
+fn acknowledgement_from_the_wrong_executor_is_ignored() {
     let mut bench = AgentFixture::running();
     check(bench.acknowledged(ONE, id(0, 1), 3), expect![[""]]);
     check(bench.acknowledged(TWO, id(0, 0), 3), expect![[""]]);

@@ -75,7 +75,7 @@ fn a_deployment_without_a_slot_here_is_refused() {
 }
 
 #[test]
-fn another_graph_fails_the_attempts_and_ends_the_executor() {
+fn graph_mismatch_fails_the_attempts_and_kills_the_executor() {
     let mut bench = AgentFixture::registered();
     bench.deploy(0, &[0]);
     bench.step(Event::ArtifactReady { artifact: ARTIFACT });

@@ -83,7 +83,7 @@ fn the_exit_of_one_executor_fails_the_attempts_of_its_number_only() {
 }
 
 #[test]
-fn acknowledged_generation_ends_once_a_newer_one_exists() {
+fn superseded_executor_is_killed_once_its_results_are_acknowledged() {
     let (mut bench, _) = two_generations();
     bench.change(ONE, 1, 0, canceled());
     check(acknowledge(&mut bench, &[id(1, 0)]), expect![[""]]);
@@ -113,7 +113,7 @@ fn acknowledged_generation_ends_once_a_newer_one_exists() {
 }
 
 #[test]
-fn a_generation_whose_executor_is_gone_already_leaves_no_folder() {
+fn folder_of_an_already_exited_executor_is_removed() {
     let (mut bench, _) = two_generations();
     bench.exit(ONE, ExitStatus::Code(1));
     check(
@@ -125,7 +125,7 @@ fn a_generation_whose_executor_is_gone_already_leaves_no_folder() {
 }
 
 #[test]
-fn acknowledged_attempt_of_a_removed_generation_is_not_rerun() {
+fn ended_attempt_of_a_removed_executor_is_not_rerun() {
     let (mut bench, _) = two_generations();
     bench.change(ONE, 1, 0, canceled());
     bench.change(ONE, 0, 0, finished());
@@ -151,7 +151,7 @@ fn acknowledged_attempt_of_a_removed_generation_is_not_rerun() {
 }
 
 #[test]
-fn a_lower_number_of_another_region_is_deployed_beside_a_higher_one() {
+fn attempt_numbers_are_fenced_per_region() {
     let mut bench = AgentFixture::registered();
     bench.deploy(4, &[0]);
     bench.bring_up(ONE);
@@ -185,7 +185,7 @@ fn a_cancel_reaches_the_executor_of_each_attempts_number() {
 }
 
 #[test]
-fn a_release_ends_all_generations_and_removes_the_folder_once() {
+fn job_cleanup_ends_all_executors_and_removes_the_folder_once() {
     let (mut bench, _) = two_generations();
     check(
         bench.release(),
@@ -205,7 +205,7 @@ fn a_release_ends_all_generations_and_removes_the_folder_once() {
 }
 
 #[test]
-fn a_release_removes_the_folder_of_a_generation_that_is_still_ending() {
+fn job_cleanup_removes_the_folder_of_an_exiting_executor() {
     let (mut bench, _) = two_generations();
     bench.change(ONE, 1, 0, canceled());
     bench.change(ONE, 0, 0, finished());

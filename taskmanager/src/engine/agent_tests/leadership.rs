@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn fence_rises_before_the_report_and_refuses_older_leaders() {
+fn registering_with_a_new_leader_fences_older_leaders() {
     let mut bench = AgentFixture::running();
     check(
         bench.reconnect(9),
@@ -18,7 +18,7 @@ fn fence_rises_before_the_report_and_refuses_older_leaders() {
 }
 
 #[test]
-fn leaderless_events_are_in_the_next_report() {
+fn events_without_a_leader_are_sent_on_reconnect() {
     let mut bench = AgentFixture::running();
     check(bench.step(Event::SessionLost), expect![""]);
     check(bench.change(ONE, 0, 0, finished()), expect![""]);
@@ -87,7 +87,7 @@ fn a_message_for_another_incarnation_is_refused() {
 }
 
 #[test]
-fn a_leader_of_another_cluster_is_left() {
+fn leader_of_another_cluster_is_rejected() {
     let mut bench = AgentFixture::registered();
     let cluster = ClusterId(Uuid::from_u128(99));
     let text = bench.step(Event::Welcomed { epoch: LeaderEpoch(50), task_manager: HERE, cluster });

@@ -14,7 +14,7 @@ use tidemill_tests::skip::is_root_or_skip;
 use super::site::{REMOTE, Site, succeeded};
 
 #[tokio::test]
-async fn removals_name_their_jobs_and_end_streams_and_executors() -> Result<()> {
+async fn revoking_access_lists_affected_jobs_and_ends_streams_and_executors() -> Result<()> {
     let mut site = Site::secured(1, 2, &[]).await?;
     site.add_user("ann", "submitter")?;
     site.add_user("bob", "submitter")?;
@@ -106,7 +106,7 @@ async fn fresh_join_token_replaces_outdated_keys() -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_overflow_user_of_a_namespace_is_no_administrator() -> Result<()> {
+async fn unmapped_uid_in_a_user_namespace_is_no_administrator() -> Result<()> {
     if !is_root_or_skip() {
         return Ok(());
     }

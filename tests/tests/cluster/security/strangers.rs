@@ -93,7 +93,7 @@ fn loopback_port(process: u32) -> Result<String> {
 }
 
 #[tokio::test]
-async fn closed_cluster_relay_and_proxy_refuse_strangers() -> Result<()> {
+async fn secured_cluster_relay_and_proxy_refuse_unauthenticated_callers() -> Result<()> {
     let site = Site::secured(1, 2, &[]).await?;
     let admin = site.token("admin")?;
     for stranger in [

@@ -25,7 +25,7 @@ async fn start_open(site: &mut Site, options: &[&str]) -> Result<String> {
 }
 
 #[tokio::test]
-async fn first_release_upgrades_and_secures_during_a_job() -> Result<()> {
+async fn job_survives_upgrading_the_first_release_and_enabling_tls() -> Result<()> {
     let Some((released, old)) = release("840c7fd")? else { return Ok(()) };
     let mut site = Site::new()?;
     std::os::unix::fs::symlink(released.path().join("tidemill-test-job"), site.path("old-job"))?;
@@ -72,7 +72,7 @@ async fn first_release_upgrades_and_secures_during_a_job() -> Result<()> {
 }
 
 #[tokio::test]
-async fn forced_close_ends_plain_connections_without_losing_records() -> Result<()> {
+async fn enforcing_tls_ends_plain_connections_without_losing_records() -> Result<()> {
     let mut site = Site::new()?;
     start_open(&mut site, &OPEN).await?;
     let job = site.start_orders("admin", "JOB", "").await?;

@@ -152,7 +152,7 @@ async fn executors_of_another_user_cannot_read_the_task_managers_key() -> Result
 }
 
 #[tokio::test]
-async fn a_jobs_names_arguments_and_panic_stay_text_in_every_output() -> Result<()> {
+async fn job_names_arguments_and_panics_are_escaped_in_every_output() -> Result<()> {
     const TEXT: &str = "<b>\"}\\\u{1b}[2J\u{202e}\r\nFORGED 1";
     let site = Site::secured(1, 1, &[]).await?;
     let checkpoints = site.path("checkpoints");

@@ -62,7 +62,7 @@ fn each_file_is_listed_once() {
 }
 
 #[test]
-fn only_committed_files_and_real_objects_are_read() {
+fn uncommitted_files_and_s3_folder_markers_are_skipped() {
     let folder = Folder::default();
     for (name, text) in [("a", "1"), ("b", "2"), ("_spark_metadata/0", "v1\n{\"path\": \"file:///out/b\"}")] {
         put(&folder, name, text);

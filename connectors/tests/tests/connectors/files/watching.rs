@@ -79,7 +79,7 @@ fn renamed_and_restored_files_are_not_read_again() {
 }
 
 #[test]
-fn a_file_that_is_rotated_before_its_turn_is_found() {
+fn file_rotated_before_being_read_is_found() {
     let folder = Folder::default();
     let old = |name, text| File::open(put(&folder, name, text)).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
     old("a", "1");
@@ -104,7 +104,7 @@ fn a_damaged_file_can_be_left_out() {
 }
 
 #[test]
-fn a_pattern_and_the_jobs_own_output_are_refused() {
+fn watching_a_glob_or_the_jobs_own_output_is_refused() {
     let folder = Folder::default();
     assert_fails(Watcher::new(folder.path("*.csv")).look(), &["is a pattern"]);
     write(FolderSink::new(folder.path("out"), Lines::new(Text)), vec![1]).unwrap();

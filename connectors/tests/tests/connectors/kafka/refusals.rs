@@ -119,7 +119,7 @@ fn each_record_chooses_its_topic() {
 }
 
 #[test]
-fn marks_that_expire_or_are_gone_are_refused() {
+fn expiring_or_deleted_commit_marker_topic_is_refused() {
     let (sink, mut cluster) = (new_sink("marked", ("cleanup.policy", "delete")), Cluster::start(1));
     let _ = new_sink("expiring-marks", ("retention.ms", "604800000"));
     assert_fails(write(sink.marks_topic("expiring-marks"), vec![String::new()]), &["its marks expire"]);
@@ -134,7 +134,7 @@ fn marks_that_expire_or_are_gone_are_refused() {
 }
 
 #[test]
-fn a_later_foreign_transaction_delays_no_restore() {
+fn another_producers_open_transaction_delays_no_restore() {
     let mut sink = new_sink("prompt", ("cleanup.policy", "delete")).marks_topic("prompt-marks");
     sink.take_over("writer").unwrap();
     sink.write(&staged(&sink, "1".to_owned()), 3).unwrap();

@@ -24,7 +24,7 @@ fn at_least_once_sink_writes_every_record() {
 }
 
 #[test]
-fn takeover_aborts_the_open_transaction_and_finds_the_mark() {
+fn new_writer_aborts_the_open_transaction_and_finds_the_last_commit() {
     let mut tail = Tail::of_new_topic(&BROKER, "hidden", 1);
     let mut sink =
         KafkaSink::new(&BROKER.address, "hidden", Text).marks_topic("own-marks").transactional_id_prefix("own-");
@@ -76,7 +76,7 @@ fn keys_headers_times_and_tombstones_arrive() {
 }
 
 #[test]
-fn the_staged_form_stays_readable_for_savepoints() {
+fn staged_record_encoding_is_stable() {
     let sink = KafkaSink::new("", "", Text).headers(|_| vec![Header { key: "h".into(), value: Some(vec![]) }]);
     assert_eq!(staged(&sink, 7), b"\x01\0\0\0\0\0\0\0\0\xff\xff\xff\xff\x01\0\0\x007\x09\0\0\0\x01\0\0\0h\0\0\0\0");
 }

@@ -32,7 +32,7 @@ fn failure(reader: &mut impl SplitReader) -> UserError {
 }
 
 #[test]
-fn alterations_fail_a_running_job_and_its_restore() {
+fn schema_changes_fail_a_running_job_and_its_restore() {
     let swap = "CREATE TABLE new (LIKE # INCLUDING ALL); ALTER TABLE new REPLICA IDENTITY FULL; DROP TABLE #;
         ALTER TABLE new RENAME TO #";
     let cases = [
@@ -58,7 +58,7 @@ fn alterations_fail_a_running_job_and_its_restore() {
 }
 
 #[test]
-fn an_accepted_alteration_or_a_missing_column_lets_the_job_go_on() {
+fn job_resumes_after_an_explicitly_accepted_schema_change() {
     let (source, mut reader) = behind_first_row("accepted");
     let split = reader.split();
     SERVER.sql("ALTER TABLE accepted ALTER id TYPE bigint");
@@ -69,7 +69,7 @@ fn an_accepted_alteration_or_a_missing_column_lets_the_job_go_on() {
 }
 
 #[test]
-fn renamed_labels_and_columns_fail_the_job() {
+fn renamed_enum_values_and_columns_fail_the_job() {
     SERVER.sql("CREATE TYPE mood AS ENUM ('new')");
     let cases = [
         ("labelled", "note mood", "ALTER TYPE mood RENAME VALUE 'new' TO 'open'", "an enum or a composite type"),
@@ -86,7 +86,7 @@ fn renamed_labels_and_columns_fail_the_job() {
 }
 
 #[test]
-fn a_new_label_passes_unless_it_was_renamed_since() {
+fn added_enum_value_is_read_but_a_renamed_one_fails() {
     SERVER.sql("CREATE TYPE stage AS ENUM ('a')");
     let source = new_table::<Noted>(&SERVER, "staged", "id int PRIMARY KEY, note stage");
     let mut reader = open(&source);
@@ -111,7 +111,7 @@ fn tables_that_would_lose_rows_are_refused() {
 }
 
 #[test]
-fn the_copy_uses_the_order_of_a_key_outside_the_search_path() {
+fn snapshot_sorts_by_a_key_type_outside_the_search_path() {
     SERVER.sql("CREATE SCHEMA ext; CREATE EXTENSION citext SCHEMA ext");
     let source = new_table::<Value>(&SERVER, "names", "id ext.citext PRIMARY KEY").snapshot_chunk_rows(1);
     SERVER.sql("INSERT INTO names VALUES ('ann'), ('Bob'), ('cy')");
@@ -145,7 +145,7 @@ fn tables_and_partitions_share_a_slot_in_commit_order() {
 }
 
 #[test]
-fn a_second_job_from_a_savepoint_leaves_the_first_alone() {
+fn second_job_cannot_take_a_replication_slot_in_use() {
     let mut source = new_table::<Value>(&SERVER, "twins", "id int PRIMARY KEY");
     source.set_job("original");
     let mut original = open(&source);
@@ -161,7 +161,7 @@ fn a_second_job_from_a_savepoint_leaves_the_first_alone() {
 }
 
 #[test]
-fn wide_rows_are_copied_only_as_fast_as_they_are_taken() {
+fn snapshot_of_wide_rows_obeys_back_pressure() {
     let source = new_table::<Noted>(&SERVER, "heavy", "id int PRIMARY KEY, note text");
     SERVER.sql("INSERT INTO heavy SELECT generate_series(1, 500), repeat('x', 262144)");
     let mut reader = open(&source);

@@ -44,7 +44,7 @@ fn churn(table: &str, key: &str, rounds: u32) -> String {
 }
 
 #[test]
-fn changes_during_the_copy_arrive_exactly_once() {
+fn changes_during_the_snapshot_arrive_exactly_once() {
     // Neither kind of key is ordered like its bytes.
     let texts = "(CASE # % 2 WHEN 0 THEN 'a''' ELSE 'B\\' END || #)";
     for (table, of, key) in [("by_number", "int", "#"), ("by_text", "text COLLATE \"und-x-icu\"", texts)] {
@@ -87,7 +87,7 @@ fn new_attempt_evicts_the_old_and_resumes_mid_transaction() {
 }
 
 #[test]
-fn values_of_many_types_survive_the_sink_the_copy_and_the_stream() {
+fn many_types_round_trip_through_sink_snapshot_and_replication() {
     #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
     enum Mood {
         Calm,

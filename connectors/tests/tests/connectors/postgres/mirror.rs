@@ -57,7 +57,7 @@ fn after(name: &str, columns: &str, rows: &str, changes: Vec<Change<Value>>) -> 
 }
 
 #[test]
-fn a_batch_acts_like_its_records_in_order() {
+fn batched_changes_equal_changes_applied_one_by_one() {
     let (put, delete) = (Change::Insert, |id| Change::Delete(json!({ "id": id })));
     let columns = "id int PRIMARY KEY, parent int REFERENCES tree ON DELETE CASCADE";
     let changes = vec![put(json!({ "id": 2, "parent": null })), delete(1)];
@@ -73,7 +73,7 @@ fn a_batch_acts_like_its_records_in_order() {
 }
 
 #[test]
-fn changes_that_could_overtake_each_other_fail() {
+fn partitioning_that_could_reorder_a_keys_changes_fails() {
     SERVER.sql("CREATE TABLE overtaken (id int PRIMARY KEY)");
     let (row, sink) = (|| json!({ "id": 1 }), || PostgresSink::new(database(&SERVER), "overtaken"));
     let run = |way: &str, last: Change<Value>| {
@@ -116,7 +116,7 @@ fn mirror_needs_an_empty_table_without_cascading_deletes() {
 }
 
 #[test]
-fn changes_that_the_table_cannot_follow_fail() {
+fn changes_that_conflict_with_table_constraints_fail() {
     let (row, update) = (|id, n| json!({ "id": id, "n": n }), |before, after| Change::Update { before, after });
     SERVER.sql(
         "CREATE TABLE shifted (id int PRIMARY KEY, n int GENERATED ALWAYS AS IDENTITY); INSERT INTO shifted VALUES (1), (2)",

@@ -65,7 +65,7 @@ fn rows_that_bypass_the_wal_fail_the_job() {
 }
 
 #[test]
-fn a_truncation_precedes_a_later_partition() {
+fn truncate_is_emitted_before_rows_of_a_later_attached_partition() {
     let statements = "BEGIN; TRUNCATE #; INSERT INTO # VALUES (2); COMMIT; ATTACH; INSERT INTO # VALUES (12)";
     assert_eq!(after("emptied_parts", statements, 3).unwrap(), [Change::Truncate, insert(2), insert(12)]);
 }
@@ -77,7 +77,7 @@ fn truncating_one_partition_spares_a_new_one() {
 }
 
 #[test]
-fn new_files_with_logged_rows_raise_no_alarm() {
+fn truncate_cluster_and_vacuum_full_do_not_fail_the_job() {
     let (_, mut reader) = behind_first_row(&SERVER, "reloaded");
     let statements = format!(
         "BEGIN; {ATTACH}; SAVEPOINT s; INSERT INTO # VALUES (11); COMMIT; TRUNCATE #; INSERT INTO # VALUES (2)"

@@ -124,7 +124,7 @@ fn missing_rights_and_new_columns_need_no_restart() {
 }
 
 #[test]
-fn copy_emits_no_commit_that_a_crash_undoes() {
+fn snapshot_emits_only_durable_commits() {
     let mut server = Postgres::start();
     server.sql("ALTER SYSTEM SET wal_writer_delay = '10s'");
     server.sql("SELECT pg_reload_conf()");

@@ -135,7 +135,7 @@ fn an_upsert_needs_no_value_for_other_required_columns() {
 }
 
 #[test]
-fn tables_that_would_lose_or_spare_rows_are_refused() {
+fn unlogged_tables_and_missing_row_policies_are_refused() {
     SERVER.sql("CREATE UNLOGGED TABLE fleeting (id int)");
     let (sink, row) = (PostgresSink::new(database(&SERVER), "fleeting"), || vec![json!({ "id": 1 })]);
     assert_fails(write(sink.clone(), row()), &["is unlogged"]);

@@ -59,7 +59,7 @@ fn several_groups_may_be_on_one_task_manager() {
 }
 
 #[test]
-fn a_slot_serves_one_group_and_one_index_for_all_sizes() {
+fn each_slot_holds_one_subtask_index_of_one_sharing_group() {
     for (first, second, third) in (1..=4).flat_map(|a| (1..=4).flat_map(move |b| (1..=4).map(move |c| (a, b, c)))) {
         let graph = graph(&[("default", first), ("wide", second), ("default", third)]);
         let schedule = schedule(&graph, 3, 3);

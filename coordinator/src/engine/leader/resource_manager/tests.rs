@@ -113,7 +113,7 @@ fn lost_release_is_repeated_at_the_next_report() {
 }
 
 #[test]
-fn report_racing_with_the_jobs_end_gets_a_release() {
+fn task_manager_registering_as_a_job_ends_is_told_to_clean_up() {
     let mut manager = manager();
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     manager.step(at(0), hello(1, 1));
@@ -226,7 +226,7 @@ fn winner_of_a_duplicate_name_survives_a_leader_change() {
 }
 
 #[test]
-fn broken_stream_means_loss_only_if_the_port_refuses() {
+fn disconnected_task_manager_is_lost_once_its_port_refuses_connections() {
     let mut manager = manager();
     manager.step(at(0), hello(1, 1));
     manager.step(at(0), reported(1, vec![]));
@@ -258,7 +258,7 @@ fn heartbeat_timeout_marks_a_task_manager_lost() {
 }
 
 #[test]
-fn detector_pause_grants_a_full_new_timeout() {
+fn leader_pause_resets_the_heartbeat_timeout() {
     let mut manager = manager();
     manager.step(at(0), hello(1, 1));
     manager.step(at(0), reported(1, vec![]));
@@ -289,7 +289,7 @@ fn slots_of_inherited_jobs_are_not_given_away_after_a_takeover() {
 }
 
 #[test]
-fn restarted_job_master_gets_fresh_reports_alone() {
+fn job_master_restart_requests_task_states_of_its_job_only() {
     let mut manager = manager();
     let job = job_id(5);
     manager.step(at(0), Event::JobStarted { job });
@@ -322,7 +322,7 @@ fn restarted_job_master_gets_fresh_reports_alone() {
 }
 
 #[test]
-fn old_release_reports_to_a_restarted_master_by_reconnecting() {
+fn older_task_manager_reconnects_after_a_job_master_restart() {
     let mut manager = manager();
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     let mut hello_before = hello(1, 1);
@@ -403,7 +403,7 @@ fn restarted_job_master_learns_its_held_slots() {
 }
 
 #[test]
-fn a_stopping_task_counts_without_a_slot() {
+fn job_is_listed_on_a_task_manager_until_its_tasks_stop() {
     let mut manager = manager();
     manager.step(at(0), Event::JobStarted { job: job_id(5) });
     manager.step(at(0), hello(1, 1));

@@ -186,7 +186,7 @@ fn waiting_job_reports_its_missing_slots() {
 }
 
 #[test]
-fn small_later_request_passes_waiting_ones() {
+fn small_slot_request_overtakes_larger_waiting_ones() {
     let mut pool = SlotPool::default();
     pool.offer(tm(1), 1);
     pool.request(job(1), FIRST, slots(2), vec![]);

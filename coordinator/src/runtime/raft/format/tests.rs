@@ -35,24 +35,24 @@ fn membership() -> DurableMembership {
 }
 
 #[test]
-fn the_bytes_of_an_owner_are_golden() {
+fn cluster_and_node_id_encoding_is_stable() {
     let owner = DurableOwner { cluster: ClusterId(Uuid::from_u128(0x1234)), node: NodeId(2) };
     check(&owner, &expect!["69cff0ea01100000000000000000000000000000123402"]);
 }
 
 #[test]
-fn the_bytes_of_standings_are_golden() {
+fn peer_write_count_encoding_is_stable() {
     let standings = BTreeMap::from([(NodeId(2), DurableStanding { run: 300, writes: 9 })]);
     check(&standings, &expect!["767fed1f010102ac0209"]);
 }
 
 #[test]
-fn the_bytes_of_a_vote_are_golden() {
+fn vote_encoding_is_stable() {
     check(&DurableVote { term: 300, node: 2, committed: true }, &expect!["ba4afe6a01ac020201"]);
 }
 
 #[test]
-fn the_bytes_of_a_blank_entry_are_golden() {
+fn blank_entry_encoding_is_stable() {
     check(
         &DurableEntry { id: DurableLogId { term: 1, index: 9 }, payload: DurablePayload::Blank },
         &expect!["49f8690701010900"],
@@ -60,7 +60,7 @@ fn the_bytes_of_a_blank_entry_are_golden() {
 }
 
 #[test]
-fn the_bytes_of_a_command_entry_are_golden() {
+fn command_entry_encoding_is_stable() {
     let command = Command {
         epoch: LeaderEpoch(7),
         stamp: Timestamp(1_700_000_000_000),
@@ -73,7 +73,7 @@ fn the_bytes_of_a_command_entry_are_golden() {
 }
 
 #[test]
-fn the_bytes_of_vertices_and_partitionings_are_golden() {
+fn vertex_and_partitioning_encoding_is_stable() {
     let vertex = |id, group: Option<&str>| JobVertex {
         id: JobVertexId(id),
         operators: vec![OperatorDescriptor { name: "Map".into(), uid: "m".into() }],
@@ -99,7 +99,7 @@ fn the_bytes_of_vertices_and_partitionings_are_golden() {
 }
 
 #[test]
-fn the_bytes_of_a_membership_entry_are_golden() {
+fn membership_entry_encoding_is_stable() {
     let payload = DurablePayload::Membership(membership());
     check(
         &DurableEntry { id: DurableLogId { term: 1, index: 0 }, payload },
@@ -108,7 +108,7 @@ fn the_bytes_of_a_membership_entry_are_golden() {
 }
 
 #[test]
-fn the_bytes_of_a_snapshots_description_are_golden() {
+fn snapshot_metadata_encoding_is_stable() {
     let id = DurableLogId { term: 2, index: 77 };
     let meta = DurableSnapshotMeta { last_log_id: Some(id), membership_log_id: None, membership: membership() };
     check(

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn learner_that_only_keeps_pace_makes_no_progress() {
+    fn learner_that_fetches_no_missing_blobs_counts_as_stalled() {
         let mut progress = Progress::default();
         assert!(progress.goes_on(Some(5), None) && progress.goes_on(Some(900), None));
         assert!(!progress.goes_on(Some(900), None));

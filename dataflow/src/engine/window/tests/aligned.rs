@@ -92,7 +92,7 @@ fn key_has_one_firing_and_one_cleanup_timer() {
 }
 
 #[test]
-fn records_without_time_are_handed_back() {
+fn time_windows_reject_records_without_timestamps() {
     for assigner in [Assigner::tumbling(10, 0).unwrap(), Assigner::session(10).unwrap()] {
         let mut driver = Driver::of(assigner, None, 0);
         assert_eq!(driver.add(7, i64::MIN), AddOutcome::NoTimestamp(7));
@@ -150,7 +150,7 @@ fn fast_path_serves_windows_without_merging() {
 }
 
 #[test]
-fn closures_can_serve_as_a_window_host() {
+fn window_callbacks_can_be_closures() {
     let windowing = Windowing::new(Assigner::sliding(10, 5, 0).unwrap(), None, 0, PaneSharing::Panes).unwrap();
     let mut timers = Effects::default();
     let mut sums = Vec::new();

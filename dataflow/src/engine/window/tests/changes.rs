@@ -36,7 +36,7 @@ fn consist_of(windowing: &Windowing<i64>, others: &Windowing<i64>) -> bool {
 }
 
 #[test]
-fn open_windows_end_inside_new_ones_or_unchanged() {
+fn resizing_merges_open_windows_into_new_ones_or_keeps_them() {
     let shapes =
         [(10, 10, 0), (20, 20, 0), (20, 20, 10), (20, 20, 5), (20, 10, 0), (30, 20, 0), (10, 20, 5), (60, 20, 0)];
     for (one, other) in shapes.into_iter().flat_map(|one| shapes.map(|other| (one, other))) {
@@ -107,7 +107,7 @@ fn windows_with_added_lateness_expire() {
 }
 
 #[test]
-fn misaligned_panes_match_no_known_layout() {
+fn stored_panes_of_another_window_size_are_detected() {
     let mut driver = Driver::new(tumbling_or_sliding(60, 10, 0));
     driver.add(1, 45);
     assert!(tumbling_or_sliding(60, 20, 0).fits(&driver.keys));

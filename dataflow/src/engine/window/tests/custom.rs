@@ -77,7 +77,7 @@ fn custom_trigger_can_delete_timers_and_purge() {
 }
 
 #[test]
-fn a_timer_that_has_passed_comes_with_the_next_advance() {
+fn overdue_timer_fires_at_the_next_watermark() {
     let mut driver = driver(Assigner::tumbling(10, 0).unwrap());
     driver.watermark(7);
     driver.add(1, 1);

@@ -68,7 +68,7 @@ fn a_continuous_trigger_fires_by_the_clock_and_at_the_end() {
 }
 
 #[test]
-fn continuous_processing_trigger_outlasts_an_event_window() {
+fn processing_time_trigger_keeps_firing_an_open_event_time_window() {
     let trigger = AnyTrigger::ContinuousProcessingTime(9);
     let mut driver = Driver::of(Assigner::tumbling(10, 0).unwrap(), Some(trigger), 0);
     driver.processing_time(5);

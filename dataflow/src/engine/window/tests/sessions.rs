@@ -101,7 +101,7 @@ fn a_session_that_has_fired_and_is_kept_fires_again_when_it_grows() {
 }
 
 #[test]
-fn gaps_that_are_not_positive_are_handed_back() {
+fn non_positive_session_gaps_are_rejected() {
     let mut driver = Driver::of(Assigner::dynamic_session(), None, 0);
     for gap in [0, -1, i64::MIN] {
         assert_eq!(driver.add_with_gap(1, 0, gap), AddOutcome::BadGap(1));

@@ -119,7 +119,7 @@ fn purged_count_window_deletes_its_timer() {
 }
 
 #[test]
-fn window_sets_one_timer_and_moves_its_contents() {
+fn window_sets_one_timer_and_its_final_firing_copies_nothing() {
     for (lateness, given) in [(0, 1), (5, 0)] {
         let mut driver = with(tumbling(), AnyTrigger::EventTime, lateness);
         (0..10).for_each(|value| assert_eq!(driver.add(value, value), AddOutcome::Kept));

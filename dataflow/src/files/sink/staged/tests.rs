@@ -62,7 +62,7 @@ fn a_commit_publishes_its_attempt_only_and_may_be_repeated() {
 }
 
 #[test]
-fn overwriting_replaces_files_and_folders_by_either_and_may_be_repeated() {
+fn overwrite_replaces_files_and_folders_idempotently() {
     for (old, new) in [(1, 1), (1, 2), (2, 1), (3, 2)] {
         let folder = tempfile::tempdir().unwrap();
         let output = output(folder.path(), true);

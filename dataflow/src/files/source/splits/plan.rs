@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn files_without_read_ahead_are_planned_immediately() {
+    fn small_files_are_split_without_being_scanned() {
         let folder = tempfile::tempdir().unwrap();
         for name in ["a", "b", "d"] {
             fs::write(folder.path().join(name), "x,y\n").unwrap();

@@ -123,7 +123,7 @@ fn value_expires_after_its_ttl() {
 }
 
 #[test]
-fn a_read_keeps_a_value_alive_only_if_reads_count() {
+fn read_refreshes_the_ttl_only_if_configured() {
     for (time_to_live, alive) in [(ten(), false), (ten().refreshed_by_reads(), true)] {
         let (mut store, clock) = store();
         let table = value_table(&mut store, Some(time_to_live));
@@ -187,7 +187,7 @@ fn list_elements_expire_individually() {
 }
 
 #[test]
-fn a_read_refreshes_a_whole_list_if_reads_count() {
+fn read_refreshes_a_whole_lists_ttl_if_configured() {
     for (mut store, clock) in stores() {
         let table = list_table(&mut store, Some(ten().refreshed_by_reads()));
         let hash = 7u64.key_hash();
@@ -255,7 +255,7 @@ fn maps_agree_with_an_oracle_and_empty_ones_take_no_room() {
 }
 
 #[test]
-fn a_frozen_group_stays_as_it_was() {
+fn key_group_snapshot_ignores_later_writes() {
     for (mut store, _) in stores() {
         let table = value_table(&mut store, None);
         for key in 0..100u64 {
@@ -277,7 +277,7 @@ fn a_frozen_group_stays_as_it_was() {
 }
 
 #[test]
-fn a_group_keeps_its_version_until_it_is_changed() {
+fn key_group_version_changes_only_on_writes() {
     let (mut store, _) = store();
     let table = value_table(&mut store, None);
     for key in 0..100u64 {

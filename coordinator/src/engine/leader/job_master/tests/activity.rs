@@ -43,7 +43,7 @@ fn activity_reports_pending_failed_and_subtask_times() {
 }
 
 #[test]
-fn each_transition_is_noted_before_task_managers_are_notified() {
+fn checkpoint_status_is_recorded_before_task_managers_are_notified() {
     let mut harness = Harness::run(checkpointed());
     ALL.iter().for_each(|&place| drop(harness.acknowledge(place, 0, 1)));
     harness.now += SECOND;

@@ -96,7 +96,7 @@ impl Harness {
 }
 
 #[test]
-fn ids_are_reserved_first_and_completions_announced_after_apply() {
+fn checkpoint_ids_and_completions_are_replicated_before_being_sent() {
     let mut harness = Harness::inherit(super::JobState::new(checkpointed(), Timestamp(1)));
     harness.register(1, vec![]);
     harness.register(2, vec![]);
@@ -205,7 +205,7 @@ fn failover_restores_the_newest_checkpoint_and_aborts_pending() {
 }
 
 #[test]
-fn a_completion_that_comes_after_a_failover_is_refused_at_apply() {
+fn checkpoint_completion_after_a_failover_is_refused() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     let mut replica = harness.master.job().clone();

@@ -93,7 +93,7 @@ fn a_failed_listing_of_an_ended_jobs_folder_is_repeated() {
 }
 
 #[test]
-fn a_newer_checkpoint_that_the_cluster_does_not_know_keeps_all_files() {
+fn cleanup_deletes_nothing_if_it_finds_an_unknown_newer_checkpoint() {
     let mut harness = cancelled_with_retained_checkpoint();
     let there = ["2/_metadata", "2/0-0", "5/0-0", "9/_metadata", "9/0-0"];
     assert_eq!(listed(&mut harness, &there), "");

@@ -30,7 +30,7 @@ fn described(id: u64, outcome: Result<(), &str>) -> JobMasterEvent {
 }
 
 #[test]
-fn checkpoint_completes_after_its_description_is_written() {
+fn checkpoint_completes_after_its_metadata_is_written() {
     let mut harness = Harness::run(checkpointed());
     assert_eq!(harness.acknowledged_by_all(1), ["describe checkpoint 1"]);
     assert_eq!(harness.latest(), None);
@@ -40,7 +40,7 @@ fn checkpoint_completes_after_its_description_is_written() {
 }
 
 #[test]
-fn failed_description_fails_the_checkpoint() {
+fn failed_metadata_write_fails_the_checkpoint() {
     let mut harness = Harness::run(checkpointed());
     harness.acknowledged_by_all(1);
     let failed = harness.step(described(1, Err("the disk is full")));
@@ -51,7 +51,7 @@ fn failed_description_fails_the_checkpoint() {
 }
 
 #[test]
-fn description_is_deleted_with_its_checkpoint() {
+fn metadata_is_deleted_with_its_checkpoint() {
     let mut harness = Harness::run(checkpointed());
     harness.complete_inline(1);
     harness.tick_after(SECOND);
@@ -62,7 +62,7 @@ fn description_is_deleted_with_its_checkpoint() {
 }
 
 #[test]
-fn aborted_checkpoints_description_is_deleted_after_writing() {
+fn aborted_checkpoints_metadata_is_deleted_after_writing() {
     let mut harness = Harness::run(checkpointed());
     harness.complete(1);
     harness.tick_after(SECOND);

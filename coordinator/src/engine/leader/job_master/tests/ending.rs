@@ -156,7 +156,7 @@ fn a_job_cancelled_before_it_had_slots_ends_at_once() {
 }
 
 #[test]
-fn a_job_cancelled_between_two_schedules_waits_for_no_attempt() {
+fn job_cancelled_during_the_restart_delay_waits_for_no_task() {
     let mut harness = Harness::running();
     harness.fail(0, 0, FailureKind::ExecutorLost);
     harness.stopped(0);
@@ -234,7 +234,7 @@ fn cleanup_is_repeated_when_a_lost_task_manager_returns() {
 }
 
 #[test]
-fn output_staged_during_the_ending_is_removed_before_release() {
+fn output_staged_during_cancellation_is_removed_before_cleanup_ends() {
     let mut harness = Harness::running();
     let job = harness.spec.id;
     let body = CommandBody::CancelJob { job };

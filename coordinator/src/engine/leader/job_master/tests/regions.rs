@@ -62,7 +62,7 @@ fn status_shows_the_process_of_each_attempt() {
 }
 
 #[test]
-fn a_region_that_fails_while_another_waits_is_replaced_with_it() {
+fn regions_failing_within_one_restart_delay_restart_together() {
     let mut harness = Harness::run(pipelines());
     harness.fail(0, 1, FailureKind::ExecutorLost);
     harness.fail(1, 0, FailureKind::ExecutorLost);

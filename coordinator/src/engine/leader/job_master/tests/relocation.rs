@@ -49,7 +49,7 @@ fn draining_job_runs_until_slots_are_free_elsewhere() {
 }
 
 #[test]
-fn only_the_regions_that_have_to_leave_are_replaced() {
+fn only_regions_on_the_draining_task_manager_restart() {
     let mut harness = Harness::run(pipelines());
     harness.register(3, vec![]);
     assert_eq!(harness.drain(2, true), "request 1 slots\n");

@@ -134,7 +134,7 @@ fn lost_task_manager_restarts_the_region_in_a_new_slot() {
 }
 
 #[test]
-fn a_grant_on_a_task_manager_that_has_left_is_given_back() {
+fn slot_granted_on_a_lost_task_manager_is_released() {
     let mut harness = Harness::new();
     harness.step(JobMasterEvent::Started);
     harness.register(1, vec![]);
@@ -164,7 +164,7 @@ fn slots_lost_during_scheduling_get_no_deployment() {
 }
 
 #[test]
-fn a_grant_that_answers_an_earlier_request_is_given_back() {
+fn slot_granted_for_an_outdated_request_is_released() {
     let mut harness = Harness::running();
     let lost = |n| JobMasterEvent::TaskManagerLost { task_manager: task_manager(n).id, reason: "gone".into() };
     harness.step(lost(2));

@@ -99,7 +99,7 @@ fn a_new_leader_repeats_the_commit() {
 }
 
 #[test]
-fn undecided_failure_restarts_the_job_after_a_takeover() {
+fn new_leader_restarts_the_job_for_an_unhandled_failure() {
     let mut job = Harness::running_job();
     let failed = TerminalState::Failed(failure(FailureKind::ExecutorLost));
     let ended = [(0, 0), (0, 1), (1, 0), (1, 1)].map(|(v, s)| (attempt(&job.spec, v, s, 0), failed.clone())).into();
@@ -115,7 +115,7 @@ fn undecided_failure_restarts_the_job_after_a_takeover() {
 }
 
 #[test]
-fn undecided_panic_fails_the_job_after_a_takeover() {
+fn new_leader_fails_the_job_for_an_unhandled_panic() {
     let mut job = Harness::running_job();
     let failed = TerminalState::Failed(failure(FailureKind::Panic));
     let ended = vec![(attempt(&job.spec, 1, 0, 0), failed)];
