@@ -54,7 +54,7 @@ stage_files() {
   put "$tree/usr/lib/tmpfiles.d/tidemill.conf" <packaging/systemd/tmpfiles.conf
   put "$tree/etc/needrestart/conf.d/tidemill.conf" <packaging/systemd/needrestart.conf
   put "$tree/etc/tidemill/tidemill.toml" <packaging/tidemill.toml
-  install -D -m 644 -t "$doc" docs/{configuration,operating,security,users}.md
+  install -D -m 644 -t "$doc" docs/{configuration,install,operating,security,users}.md
   gzip -9n <CHANGELOG.md >"$doc/NEWS.gz"
 }
 

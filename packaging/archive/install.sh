@@ -18,7 +18,7 @@ done
 find usr etc -type f | while read -r file; do
   case $file in
     usr/*) target=/usr/local/${file#usr/} ;;
-    *) target=/$file && [ ! -e "$target" ] || continue ;;
+    *) if [ -e "/$file" ]; then continue; else target=/$file; fi ;;
   esac
   case $file in
     usr/bin/*) mode=755 ;;

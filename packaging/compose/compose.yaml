@@ -1,0 +1,113 @@
+# A secured cluster of three coordinators and two task managers on one machine. See docs/install.md.
+name: tidemill
+
+x-container: &container
+  image: ${TIDEMILL_IMAGE:-tidemill:0.3.0}
+  # You build the image yourself. A registry's image of that name is a stranger's.
+  pull_policy: never
+  cap_drop: [ALL]
+  security_opt: [no-new-privileges]
+
+x-health: &health
+  interval: 5s
+  timeout: 5s
+  start_period: 2m
+
+x-coordinator: &coordinator
+  <<: *container
+  command: tidemill-coordinator --config /etc/tidemill/tidemill.toml
+  restart: unless-stopped
+  stop_grace_period: 1m
+  depends_on:
+    keys: { condition: service_completed_successfully }
+  healthcheck:
+    <<: *health
+    test: [CMD, curl, -fsS, "http://127.0.0.1:8081/ready"]
+
+x-taskmanager: &taskmanager
+  <<: *container
+  # Jobs run as the task manager's user.
+  command: tidemill-taskmanager --config /etc/tidemill/tidemill.toml -D security.trust-own-user=false
+  restart: unless-stopped
+  stop_grace_period: 11m
+  depends_on:
+    init: { condition: service_completed_successfully }
+  healthcheck:
+    <<: *health
+    # The certificate does not name the loopback address.
+    test: [CMD, curl, -fsS, --insecure, "https://127.0.0.1:8082/ready"]
+
+x-mounts:
+  - &options ./tidemill.toml:/etc/tidemill/tidemill.toml:ro,z
+  - &shared shared:/srv/tidemill
+  - &all-keys keys:/etc/tidemill/keys:ro
+  - &join-token join-token:/etc/tidemill/keys:ro
+
+services:
+  # Creates the keys once, and gives the task managers only their join token.
+  keys:
+    <<: *container
+    network_mode: none
+    command:
+      - sh
+      - -ec
+      - |
+        tidemill security prepare /etc/tidemill/keys --coordinators c1:6123,c2:6123,c3:6123
+        cp --update /etc/tidemill/keys/taskmanager.join /srv/tidemill
+    volumes: ["keys:/etc/tidemill/keys", "join-token:/srv/tidemill"]
+
+  c1:
+    <<: *coordinator
+    hostname: c1
+    ports: ["127.0.0.1:6123:6123", "127.0.0.1:8081:8081"]
+    volumes: ["c1:/var/lib/tidemill", *options, *shared, *all-keys]
+  c2:
+    <<: *coordinator
+    hostname: c2
+    ports: ["127.0.0.1:6223:6123", "127.0.0.1:8181:8081"]
+    volumes: ["c2:/var/lib/tidemill", *options, *shared, *all-keys]
+  c3:
+    <<: *coordinator
+    hostname: c3
+    ports: ["127.0.0.1:6323:6123", "127.0.0.1:8281:8081"]
+    volumes: ["c3:/var/lib/tidemill", *options, *shared, *all-keys]
+
+  # Forms the cluster once, and logs the client in.
+  init:
+    <<: *container
+    depends_on: [c1, c2, c3]
+    command:
+      - sh
+      - -ec
+      - |
+        if [ -e initialized ]; then exit; fi
+        TIDEMILL_TOKEN=$$(cat /etc/tidemill/keys/admin.token) tidemill cluster init >/dev/null
+        tidemill login /etc/tidemill/keys/admin.token
+        touch initialized
+    volumes: ["client:/var/lib/tidemill", *all-keys]
+
+  w1:
+    <<: *taskmanager
+    hostname: w1
+    volumes: ["w1:/var/lib/tidemill", *options, *shared, *join-token]
+  w2:
+    <<: *taskmanager
+    hostname: w2
+    volumes: ["w2:/var/lib/tidemill", *options, *shared, *join-token]
+
+  # For `docker compose run`: the command line, as the administrator.
+  client:
+    <<: *container
+    profiles: [client]
+    volumes: ["client:/var/lib/tidemill", *shared]
+
+volumes:
+  keys:
+  join-token:
+  c1:
+  c2:
+  c3:
+  w1:
+  w2:
+  client:
+  shared:

@@ -1,0 +1,97 @@
+"""Follows the manual with Docker Compose, on Podman's implementation of Docker's API."""
+
+import os
+import shutil
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+from support import ROOT, run, until
+from walkthrough import SLOW_TIMERS, Walkthrough, manual
+
+SERVERS = [f"tidemill-{name}-1" for name in ["c1", "c2", "c3", "w1", "w2"]]
+
+# Stands in for Docker's command line, and for the terminal in which the reader has set COMPOSE_FILE.
+SHELL = """
+export HOME=$PWD DOCKER_HOST=unix://$PWD/socket PATH=$TIDEMILL_BIN_DIR:$PATH COMPOSE_FILE=packaging/compose/compose.yaml
+unset XDG_CONFIG_HOME DOCKER_CONTEXT DOCKER_CONFIG
+docker() { if [ "$1" = compose ]; then "$TIDEMILL_COMPOSE" "${@:2}"; else podman "$@" --pull=never; fi; }
+"""
+
+
+def run_health_checks(ended: threading.Event) -> None:
+    """Replaces the systemd timers through which Podman runs health checks."""
+    while not ended.wait(5):
+        for server in SERVERS:
+            subprocess.run(["podman", "healthcheck", "run", server], capture_output=True)
+
+
+class Compose(Walkthrough):
+    def shell(self, commands: str) -> str:
+        return run("bash", "-euo", "pipefail", "-c", SHELL + commands, cwd=self.folder)
+
+    def tidemill(self, arguments: str) -> str:
+        return self.shell(f"tidemill {arguments}")
+
+    def setUp(self) -> None:
+        super().setUp()
+        shutil.copytree(ROOT / "packaging", self.folder / "packaging")
+        shutil.copytree(os.environ["TIDEMILL_DIST"], self.folder / "dist")
+        with (self.folder / "packaging/compose/tidemill.toml").open("a") as options:
+            options.write(SLOW_TIMERS)
+        base = run("sed", "-n", "s/^ARG BASE=//p", ROOT / "packaging/Dockerfile").strip()
+        run("podman", "import", os.environ["TIDEMILL_IMAGE_BASE"], base)
+
+        socket = self.folder / "socket"
+        # Compose prints the errors that matter. The others concern the missing systemd.
+        service = ["podman", "--log-level=fatal", "system", "service", "--time=0", f"unix://{socket}"]
+        engine = self.enterContext(subprocess.Popen(service))
+        self.addCleanup(engine.kill)
+        until("Podman listens", socket.exists)
+        ended = threading.Event()
+        checks = threading.Thread(target=run_health_checks, args=[ended])
+        checks.start()
+        self.addCleanup(checks.join)
+        self.addCleanup(ended.set)
+
+    def test_a_job_survives_a_repeated_up_and_a_down(self) -> None:
+        try:
+            self.follow_manual()
+        except Exception:
+            print(self.shell("podman ps --all; docker compose logs --tail 20 2>&1 || true"), file=sys.stderr)
+            raise
+
+    def follow_manual(self) -> None:
+        up, count_words = manual("Start the containers")
+        self.shell(*manual("Build the image"))
+        self.shell(up)
+        self.check_word_count(self.shell(count_words))
+        self.check_rights()
+        self.assertIn("FINISHED", self.shell(*manual("Connect from the host")))
+        self.shell("tidemill security ca > ca.pem")
+        self.shell("for port in 8081 8181 8281; do curl -fsS --cacert ca.pem https://localhost:$port/ready; done")
+        self.tidemill("run -d -p 3 ./my-job -- counting 200 /srv/tidemill/my-job")
+        self.await_checkpoint()
+
+        starts = ["podman", "inspect", "--format={{.State.StartedAt}}", *SERVERS]
+        before = run(*starts)
+        self.shell(up)
+        self.assertEqual(run(*starts), before)
+        self.assertEqual(self.restarts(), 0)
+
+        self.shell(*manual("Stop the containers"))
+        self.assertEqual(run("podman", "ps", "--all", "--quiet"), "")
+        self.shell(up)
+        self.await_checkpoint()
+        self.await_task_managers(2)
+        shared = run("podman", "volume", "inspect", "--format={{.Mountpoint}}", "tidemill_shared").strip()
+        self.check_exactly_once(Path(shared) / "my-job")
+
+    def check_rights(self) -> None:
+        for server in SERVERS:
+            self.assertEqual(run("podman", "exec", server, "stat", "-c", "%u:%g", "/proc/1"), "9999:9999\n")
+        for worker in SERVERS[3:]:
+            self.assertEqual(run("podman", "exec", worker, "ls", "-A", "/etc/tidemill/keys"), "taskmanager.join\n")
+        with self.assertRaisesRegex(AssertionError, "access denied"):
+            self.tidemill("list --coordinators 127.0.0.1:6123")
