@@ -39,7 +39,12 @@ fi
 { has python3 && has ip && has openssl; } || install_packages python3 iproute2 openssl
 
 scratch=$(mktemp -d)
-trap 'rm -rf "$scratch"' EXIT
+# After a signal, the pods still write to their volumes until the namespaces have ended.
+clean_up() {
+  jobs -rp | xargs -r kill -KILL
+  for _ in {1..30}; do rm -rf "$scratch" && break; sleep 1; done
+}
+trap clean_up EXIT
 if [ "$mode" != quick ]; then
   { has bwrap && has curl; } || install_packages bubblewrap curl
   PATH=$(realpath "${TIDEMILL_BIN_DIR:?set it to the folder of the built programs}"):$PATH

@@ -72,9 +72,12 @@ class Operation(ReleaseTest):
         status = self.progress()
         return [status["restarts"], status["restored_checkpoint"], [each["attempt"] for each in status["attempts"]]]
 
-    def assert_never_failed(self) -> None:
+    def failures(self) -> list[Object]:
+        """Returns the causes of the job's restarts, except for moves from a draining task manager."""
         status = self.progress()
-        self.assertEqual(status["restarts"], 0, status["history"])
+        print(f"({status['restarts']} restarts so far)", end=" ", file=sys.stderr)
+        causes = [entry["cause"] for entry in status["history"] if entry["cause"]]
+        return [cause for cause in causes if cause["kind"] != "drained"]
 
     def install(self) -> None:
         [example, *_] = [*programs().glob("word_count"), *programs().glob("examples/word_count")]
@@ -87,7 +90,7 @@ class Operation(ReleaseTest):
         (SCRATCH / "ca.pem").write_text(self.admin["ca.pem"])
         with subprocess.Popen(blocks(INSTALL_PAGE, "Kubernetes")[1].split(), stdout=subprocess.DEVNULL) as forwarder:
             try:
-                curl = "curl -fsS --cacert ca.pem https://localhost:8081"
+                curl = "curl -fsSL --cacert ca.pem https://localhost:8081"
                 until("the dashboard answers", lambda: "<html" in attempt(curl).stdout)
                 self.assertIn("401", refusal(f"{curl}/metrics"))
                 self.assertIn("access denied", refusal("tidemill list --coordinators localhost:6123"))
@@ -145,14 +148,14 @@ class Operation(ReleaseTest):
         await_servers(5)
         self.assertEqual(addresses() & before, coordinators)
         self.assertNotEqual(self.attempts(), attempts)
-        self.assert_never_failed()
+        self.assertEqual(self.failures(), [])
 
     def change_an_option(self) -> None:
         before = addresses()
         shell(rf"{UPGRADE} --wait --set 'options.rpc\.max-message-size=33554432'")
         await_servers(5)
         self.assertEqual(addresses() & before, set())
-        self.assert_never_failed()
+        self.assertEqual(self.failures(), [])
 
     def roll_back_a_wrong_option(self) -> None:
         before, attempts = addresses(), self.attempts()
@@ -184,7 +187,7 @@ class Operation(ReleaseTest):
         shell(f"{UPGRADE} --wait --set taskmanager.replicas=2")
         await_servers(5)
         self.assertIn("NotFound", refusal(f"kubectl get pod {busy}"))
-        self.assert_never_failed()
+        self.assertEqual(self.failures(), [])
 
     def lose_a_volume(self) -> None:
         name, before, attempts = "tidemill-coordinator-0", voters(), self.attempts()
@@ -209,7 +212,7 @@ class Operation(ReleaseTest):
             shell("kubectl rollout status deployment tidemill-taskmanager")
             await_servers(count + 2)
             self.assertEqual(len(voters()), count)
-        self.assert_never_failed()
+        self.assertEqual(self.failures(), [])
 
     def kill_all_pods(self) -> None:
         before, members = addresses(), voters()
@@ -224,7 +227,7 @@ class Operation(ReleaseTest):
         shell("kubectl uncordon -l kubernetes.io/os")
         await_servers(5)
         self.assertEqual((addresses() & before, voters()), (set(), members))
-        self.assertGreater(self.progress()["restarts"], 0)
+        self.assertNotEqual(self.failures(), [])
 
     def reinstall(self) -> None:
         members = voters()

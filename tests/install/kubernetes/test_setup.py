@@ -1,9 +1,9 @@
 """The setup Job: rendered manifests, interruptions, repetitions, and the user's own Secrets."""
 
-from support import until
+from support import run, until
 
 from .commands import CHART, attempt, enter_namespace, get, secret, shell
-from .release import ReleaseTest, ask, await_servers, follow, log_in
+from .release import ReleaseTest, addresses, ask, await_servers, follow, log_in
 
 RENDER = f"helm template tidemill {CHART} -f timers.json --set coordinator.replicas=1,taskmanager.replicas=1"
 AWAIT_JOB = "kubectl wait --for=condition=Complete --timeout=5m job --all"
@@ -42,13 +42,16 @@ class Setup(ReleaseTest):
         until("the Job refuses to mix keys", lambda: "tidemill-coordinator is missing" in job_log("create-keys"))
         self.assertEqual(len(get("secrets")["items"]), 2)
 
-    def test_own_secrets_give_a_cluster(self) -> None:
+    def test_own_secrets_give_a_cluster_that_any_coordinator_serves(self) -> None:
         enter_namespace("own")
         follow("Keys")
         shell(AWAIT_JOB)
         token = secret("own-admin")["admin.token"]
-        log_in(token)
-        self.assertEqual(len(ask("taskmanager list")["task_managers"]), 2)
         self.assertEqual(get("secrets -l tidemill/cluster")["items"], [])
         self.assertIn("is initialized", job_log("init-cluster"))
         self.assertNotIn(token.split(".")[0] + ".", job_log("init-cluster"), "the log has a token")
+        # A forwarded port leads to one pod, and the leader's name does not resolve outside Kubernetes.
+        for address in addresses("coordinator"):
+            run("tidemill", "login", "--coordinators", f"{address}:6123", stdin=token)
+            self.assertIn("admin", shell("tidemill user list"))
+            self.assertEqual(len(ask("taskmanager list")["task_managers"]), 2)
